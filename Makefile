@@ -18,7 +18,7 @@ SOURCES := registry cluster tests bench deploy/install.py
 LOCKS := deploy/locks
 
 .DEFAULT_GOAL := help
-.PHONY: help install run demo hana-demo test test-lowest test-hana test-browser test-docker test-kubernetes check simulate chaos fuzz soak bench bench-gate wheel image metrics lock audit pictures page-libraries clean
+.PHONY: help install run demo hana-demo test test-lowest test-hana test-clients test-browser test-docker test-kubernetes check simulate chaos fuzz soak bench bench-gate wheel image metrics lock audit pictures page-libraries clean
 
 help:
 	@echo "make run              run a local cluster of three durable replicas, in a terminal view"
@@ -29,6 +29,7 @@ help:
 	@echo "make test-lowest      test the client and a cluster with the oldest versions that pyproject.toml allows"
 	@echo "make test-browser     run the tests of the page at GET / (needs Chromium)"
 	@echo "make test-hana        run the tests of logs in SAP HANA (needs npm)"
+	@echo "make test-clients     run the tests with real clients of Consul and DNS (docs/development.md says what they need)"
 	@echo "make test-docker      run the tests of the image and of clusters of containers (needs docker)"
 	@echo "make test-kubernetes  run the steps of docs/kubernetes.md on a real Kubernetes (needs Linux, root, docker and micromamba)"
 	@echo "make check            run ruff, mypy and the rules of the architecture"
@@ -57,7 +58,7 @@ run: $(VENV)/.installed
 # JOBS tests run at a time, but only one of those marked `realtime` (tests/conftest.py).
 # Tests of whole replicas wait much of their time, so three at a time fit two cores.
 test: $(VENV)/.installed-dev
-	$(PY) -m pytest tests -m "not docker and not kubernetes and not browser and not hana and not soak" --numprocesses $(JOBS) --dist loadgroup $(ARGS)
+	$(PY) -m pytest tests -m "not docker and not kubernetes and not browser and not hana and not clients and not soak" --numprocesses $(JOBS) --dist loadgroup $(ARGS)
 
 # The client needs less than a replica, so each has an environment of its own.
 test-lowest: $(VENV)/lowest-client/.installed $(VENV)/lowest-server/.installed
@@ -85,6 +86,10 @@ $(VENV)/cap/.installed: tests/support/sinks/cap/package.json | $(VENV)/.created
 	mkdir -p $(VENV)/cap && cp tests/support/sinks/cap/package.json $(VENV)/cap/
 	cd $(VENV)/cap && npm install --ignore-scripts --no-package-lock --no-audit --no-fund --loglevel=error
 	@touch $@
+
+# A test whose program is missing is skipped; with CI=true it fails.
+test-clients: $(VENV)/.installed-dev
+	$(PY) -m pytest tests/clients -m clients --numprocesses $(JOBS) --dist loadgroup $(ARGS)
 
 # Without a docker engine these tests are skipped; with CI=true they fail.
 test-docker: $(VENV)/.installed-dev

@@ -17,7 +17,7 @@ ASYNC_TEST_DEADLINE_S = 120.0
 # The property of a test's report that holds a line about what it measured.
 FIGURE = "figure"
 # Tests with these markers depend on real clocks: a busy machine can fail them.
-TIMED = ("e2e", "docker", "browser", "hana")
+TIMED = ("e2e", "docker", "browser", "hana", "clients")
 # The property of a test's report that says why its first try failed.
 FIRST_FAILURE = "first failure"
 

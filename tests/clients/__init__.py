@@ -1,0 +1,1 @@
+"""Real programs that speak the protocols of other registries: `make test-clients`."""
