@@ -21,10 +21,12 @@
     +- NotFound               404  no such path
     +- MethodNotAllowed       405  the path exists, the method does not
     +- UnknownServiceId       404  no such registration: register again
+    +- UnknownCheck           404  no such check that a service reports: register again
     +- UnknownService         404  no instance is registered under this name
     +- UnknownInstance        404  the service has no such instance
     +- UnknownMember          404  the cluster has no such member
     +- ServiceIdTaken         409  the id belongs to a service of another name
+    +- RegistrationChanged    409  it changed since it was read; read it again
     +- NotDrained             409  the instance is not drained
     +- BreakerChanged         409  the breaker changed in the meantime; look again
     +- ChangeRefused          409  the members cannot be changed like this now
@@ -243,6 +245,15 @@ class UnknownServiceId(RegistryError):
     retry_safe = True
 
 
+class UnknownCheck(RegistryError):
+    """No registration has a check with this id that its service reports."""
+
+    status = 404
+    code = "unknown_check"
+    title = "There is no such check"
+    retry_safe = True
+
+
 class UnknownService(RegistryError):
     """No instance is registered under this name."""
 
@@ -274,6 +285,15 @@ class ServiceIdTaken(RegistryError):
     status = 409
     code = "service_id_taken"
     title = "The service_id belongs to another service"
+
+
+class RegistrationChanged(RegistryError):
+    """The registration was changed by another request since it was read."""
+
+    status = 409
+    code = "registration_changed"
+    title = "The registration has changed"
+    retry_safe = True
 
 
 class NotDrained(RegistryError):

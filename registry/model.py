@@ -42,6 +42,80 @@ class Check(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     expected_status: int = 0
 
 
+class CheckState(StrEnum):
+    """The result of a named check. With a warning the instance stays healthy."""
+
+    PASSING = "passing"
+    WARNING = "warning"
+    FAILING = "failing"
+
+
+# The kind of a named check that nobody probes: the service reports its result.
+REPORTED_KIND = "reported"
+
+
+class NamedCheck(Check, frozen=True, gc=False, kw_only=True, omit_defaults=True):
+    """One of several checks of a registration; all must pass. Schema 7.
+
+    Each has a result of its own: see ``catalog.named_checks``.
+    """
+
+    # Unique within the registration.
+    id: str
+    # For people.
+    name: str = ""
+    notes: str = ""
+    # The registration ends when the check has failed for so long; 0: never.
+    remove_after_seconds: float = 0.0
+
+    # Reported: how long a report holds; 0: until the next one.
+    ttl_seconds: float = 0.0
+    # Reported: the result before the first report.
+    initial_state: CheckState = CheckState.FAILING
+
+    # Probed: where, if not at the registered host and port.
+    host: str = ""
+    port: int = 0
+    # http: the request, if it is no plain GET. Headers may hold secrets.
+    method: str = ""
+    headers: tuple[tuple[str, str], ...] = ()
+    body: str = ""
+    # http: a status that passes with a warning.
+    warning_status: int = 0
+    # tcp, grpc: connect with TLS. For http the scheme of ``path`` says it.
+    uses_tls: bool = False
+    # The name in the certificate, if it is not the host.
+    server_name: str = ""
+    skips_verification: bool = False
+
+    @property
+    def is_reported(self) -> bool:
+        """True if the service reports its result; else it is probed."""
+        return self.kind == REPORTED_KIND
+
+
+class Finding(msgspec.Struct, frozen=True, gc=False, array_like=True):
+    """What a probe or a report says of one named check."""
+
+    check_id: str
+    state: CheckState
+    output: str = ""
+
+
+class CheckResult(
+    msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
+):
+    """The last finding of a named check, as the catalog keeps it."""
+
+    check_id: str
+    state: CheckState
+    output: str
+    # Failing: the position since which it fails. Else that of the last finding.
+    position: int
+    # Wall time since which it has this state, for people.
+    since_ms: int
+
+
 class InstanceDescription(msgspec.Struct, frozen=True, gc=False):
     """What a service says of its instance when it registers.
 
@@ -60,6 +134,11 @@ class InstanceDescription(msgspec.Struct, frozen=True, gc=False):
     weight: int = 1
     version: str = ""
     check: Check | None = None
+    # Schema 7.
+    checks: tuple[NamedCheck, ...] = ()
+    # Schema 7. Pairs of key and value that a protocol must give back to its clients,
+    # and that mean nothing to the catalog. Unlike metadata, other clients see none.
+    annotations: tuple[tuple[str, str], ...] = ()
 
 
 # Returns the fields of an InstanceDescription in order: what makes another of them.
@@ -74,6 +153,8 @@ class RegistrationRequest(InstanceDescription, frozen=True, gc=False, kw_only=Tr
     # None: as the replica's settings say.
     ttl_seconds: float | None = None
     initial_status: Status | None = None
+    # See ``catalog.commands.Register``.
+    expected: int = -1
 
 
 class Registration(
@@ -94,11 +175,14 @@ class Registration(
 
     @property
     def probed(self) -> Check | None:
-        """The check that follows from ``check`` and ``health_endpoint``, if any."""
+        """Its first check that is probed, if any."""
         if self.check is not None:
             return self.check
         if self.health_endpoint:
             return Check(path=self.health_endpoint)
+        for check in self.checks:
+            if not check.is_reported:
+                return check
         return None
 
 
@@ -199,6 +283,8 @@ class Instance(msgspec.Struct, frozen=True, gc=False):
     since_ms: int = 0
     # None: closed, and always was.
     breaker: Breaker | None = None
+    # One for each of ``registration.checks``, in their order.
+    results: tuple[CheckResult, ...] = ()
 
     @property
     def is_cut_off(self) -> bool:

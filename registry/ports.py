@@ -8,6 +8,7 @@ from cluster.state_machine import Applied as Applied
 from cluster.status import ClusterView as ClusterView
 from cluster.status import Condition as Condition
 from cluster.status import MemberView as MemberView
+from registry.model import Finding, NamedCheck
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,6 +121,10 @@ class Target:
     timeout_s: float
     # http: 0 takes any 2xx.
     expected_status: int = 0
+    # The named check that it is for, which has further options of the probe.
+    check: NamedCheck | None = None
+    # More probes of the same instance, to be made at the same time. All must pass.
+    others: tuple["Target", ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,6 +137,10 @@ class ProbeResult:
     is_unreachable: bool = False
     # It says nothing of the target: something of the registry failed.
     is_inconclusive: bool = False
+    # It passed, but with a warning.
+    is_warning: bool = False
+    # One for each named check among the target and its others.
+    findings: tuple[Finding, ...] = ()
 
 
 class Prober(Protocol):

@@ -4,7 +4,7 @@ They are stored in snapshots, and some decisions compare them. So they never cha
 """
 
 from registry.catalog.limits import MAX_CAUSE_LENGTH
-from registry.model import Drain
+from registry.model import CheckResult, Drain
 
 REGISTERED = "registered"
 REVIVED = "revived by heartbeat"
@@ -19,6 +19,12 @@ POLICY_REPLACED = "policy replaced"
 POLICY_REMOVED = "policy removed"
 # The beginning of the causes in a service's own reports.
 REPORTED = "reported "
+CHECK_PASSED = "check_passed"
+# The beginnings of causes that name a check.
+CHECK_FAILED = "check_failed"
+WARNING = "warning"
+WAITING = "waiting"
+MAINTENANCE_OVER = "maintenance is over"
 # Between the cause of an expiry and the cause that it replaces.
 BEFORE = "; before: "
 
@@ -26,6 +32,24 @@ BEFORE = "; before: "
 def drained(drain: Drain) -> str:
     """Return the cause of an instance that is drained."""
     return f"drained: {drain.reason}" if drain.reason else "drained"
+
+
+def in_maintenance(maintenance: Drain) -> str:
+    """Return the cause of an instance whose service has taken it off the list."""
+    reason = maintenance.reason
+    return f"drained: maintenance: {reason}" if reason else "drained: maintenance"
+
+
+def of_check(beginning: str, result: CheckResult) -> str:
+    """Return a cause that is the result of a named check."""
+    output = " ".join(result.output.split())
+    parts = (beginning, result.check_id, output)
+    return ": ".join(filter(None, parts))[:MAX_CAUSE_LENGTH]
+
+
+def failed_too_long(check_id: str, after_s: float) -> str:
+    """Return the cause of the end of a registration whose named check fails."""
+    return f"deregistered: failing for {after_s:g} s: {check_id}"[:MAX_CAUSE_LENGTH]
 
 
 def replaced(address: str, name: str) -> str:

@@ -13,6 +13,7 @@ import msgspec
 from registry.catalog.policy import Policy
 from registry.model import (
     BreakerState,
+    Finding,
     InstanceDescription,
     ServiceId,
     ServiceName,
@@ -26,9 +27,11 @@ BRINGS = {
     4: "log lines about the catalog that survive the death of the leader",
     5: "deregistering with tokens that are limited to some services",
     6: "one instance for all spellings of an address, such as fd00::a and [FD00::A]",
+    7: "several checks for an instance, warnings, maintenance: Consul's API needs them",
 }
 # From this schema on, the catalog compares addresses by value.
 ADDRESSES_BY_VALUE = 6
+NAMED_CHECKS = 7
 # The newest schema that this version writes and understands.
 SCHEMA = max(BRINGS)
 
@@ -47,6 +50,7 @@ class Register(
     frozen=True,
     gc=False,
     kw_only=True,
+    omit_defaults=True,
     tag_field="type",
     tag="register",
 ):
@@ -65,6 +69,9 @@ class Register(
     # Schema 2: ends instances of other services at this host and port, a bounded number
     # at a time. Those that had expired cannot be revived.
     exclusive: bool = False
+    # Schema 7: the generation that it replaces; 0: the id must be free; -1: whatever it
+    # is. For a proposer that has read the registration, and changes a part of it.
+    expected: int = -1
 
 
 class Deregister(Command, frozen=True, gc=False, tag="deregister", kw_only=True):
@@ -102,6 +109,52 @@ class SetStatus(Command, frozen=True, gc=False, tag="set_status", kw_only=True):
     # Schema 2: the service says so itself, and what its check found before must give
     # way, though the status is the same.
     by_service: bool = False
+    # Schema 7, with ``by_check``: what the probes of its named checks found.
+    findings: tuple[Finding, ...] = ()
+
+
+class ReportCheck(Command, frozen=True, gc=False, tag="report_check", kw_only=True):
+    """The service reports the result of a named check. That is a proof of life, too."""
+
+    schema: int = NAMED_CHECKS
+    service_id: ServiceId
+    # Only if it is of this service, as it was when that was permitted; empty: any.
+    name: ServiceName = ServiceName("")
+    finding: Finding
+    at_ms: int
+
+
+class CheckExpiry(msgspec.Struct, frozen=True, gc=False, array_like=True):
+    """One result of a named check whose time is over, as the leader saw it."""
+
+    service_id: ServiceId
+    check_id: str
+    # Of the result. A new registration has new positions, so no generation is needed.
+    position: int
+
+
+class ExpireChecks(Command, frozen=True, gc=False, tag="expire_checks", kw_only=True):
+    """A report that is too old turns to failing, and a check that has failed for too
+    long ends its registration. Refused one by one if the result is newer.
+    """
+
+    schema: int = NAMED_CHECKS
+    items: tuple[CheckExpiry, ...]
+    at_ms: int
+
+
+class SetMaintenance(
+    Command, frozen=True, gc=False, tag="set_maintenance", kw_only=True
+):
+    """Begin or end the maintenance of a registration: a drain that ends with it."""
+
+    schema: int = NAMED_CHECKS
+    service_id: ServiceId
+    # As in ReportCheck.
+    name: ServiceName = ServiceName("")
+    is_on: bool
+    reason: str = ""
+    at_ms: int
 
 
 class Expiry(msgspec.Struct, frozen=True, gc=False, array_like=True):
@@ -311,6 +364,9 @@ AnyCommand = (
     | SetPolicy
     | Shipped
     | Respell
+    | ReportCheck
+    | ExpireChecks
+    | SetMaintenance
 )
 
 
@@ -364,12 +420,16 @@ def needing(command: AnyCommand) -> int:
     """Return the schema that a command needs, by the fields that it uses."""
     match command:
         case Register():
+            if command.checks or command.annotations or command.expected >= 0:
+                return NAMED_CHECKS
             is_plain = command.initial_status is Status.HEALTHY
             is_plain = is_plain and command.check is None and not command.exclusive
             return 1 if is_plain else 2
         case Renew():
             return 2 if command.by_check else 1
         case SetStatus():
+            if command.findings:
+                return NAMED_CHECKS
             return 2 if command.by_check or command.by_service else 1
         case Deregister():
             return 5 if command.name else 1

@@ -14,18 +14,22 @@ from itertools import islice
 from msgspec.structs import replace
 
 from registry.addresses import host_port
-from registry.catalog import cause_texts, event_log, merging
+from registry.catalog import cause_texts, event_log, merging, named_checks
 from registry.catalog.commands import (
+    CheckExpiry,
     Deregister,
     Drain,
     Expire,
+    ExpireChecks,
     Expiry,
     Forget,
     Key,
     Register,
     Renew,
+    ReportCheck,
     Respell,
     SetBreaker,
+    SetMaintenance,
     SetPolicy,
     SetStatus,
     Shipped,
@@ -33,6 +37,7 @@ from registry.catalog.commands import (
 )
 from registry.catalog.indexes import former_canonical_host
 from registry.catalog.interning import shared_description, shared_seconds
+from registry.catalog.limits import MAX_OUTPUT_LENGTH
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.policy import DEFAULT, most_ejected
 from registry.catalog.records import (
@@ -49,6 +54,7 @@ from registry.model import (
     CUT_OFF,
     Breaker,
     BreakerState,
+    CheckState,
     Instance,
     Registration,
     ServiceId,
@@ -89,6 +95,9 @@ def register(
     claim = known or gone
     if claim is not None and claim.registration.name != command.name:
         return Outcome(Code.SERVICE_ID_TAKEN)
+    if command.expected not in (-1, known.registration.generation if known else 0):
+        return Outcome(Code.STALE_GENERATION)
+    size_bytes += len(command.checks) * MAX_OUTPUT_LENGTH
     full = _full_for(state, command.name, size_bytes, known)
     if full is not None:
         return Outcome(full)
@@ -258,8 +267,13 @@ def set_status(state: State, position: int, command: SetStatus) -> Outcome:
         return Outcome(Code.STALE_GENERATION)
     is_same = slot.status is status and not _has_new_cause(slot, command)
     is_proof_of_life = by_check and status is Status.HEALTHY
+    when = When(position, command.at_ms)
+    has_news = by_check and _take_findings(state, registration, command, when)
     if is_same and not (is_proof_of_life and lease.expired):
-        return Outcome(Code.UNCHANGED)
+        if not has_news:
+            return Outcome(Code.UNCHANGED)
+        state.refresh(slot.key, when)
+        return Outcome(Code.OK)
     if is_proof_of_life:
         state.leases[command.service_id] = Lease(
             registration,
@@ -267,9 +281,20 @@ def set_status(state: State, position: int, command: SetStatus) -> Outcome:
             max(command.at_ms, lease.heartbeat_ms),
             lease.size_bytes,
         )
-    when = When(position, command.at_ms)
     state.set_status(slot.key, status, command.cause, when)
     return Outcome(Code.OK)
+
+
+def _take_findings(
+    state: State, registration: Registration, command: SetStatus, when: When
+) -> bool:
+    """Store what the probes of named checks found; True if that is a change."""
+    former = state.results.entries.get(registration.service_id)
+    if former is None:
+        return False
+    results = named_checks.with_findings(registration, former, command.findings, when)
+    state.results.update(registration.service_id, results)
+    return results is not former
 
 
 def _has_new_cause(slot: Slot, command: SetStatus) -> bool:
@@ -277,6 +302,93 @@ def _has_new_cause(slot: Slot, command: SetStatus) -> bool:
     if command.by_service:  # A second report of the service changes nothing.
         return not slot.cause.startswith(cause_texts.REPORTED)
     return command.by_check and slot.cause != command.cause
+
+
+# Named checks
+
+
+def report_check(state: State, position: int, command: ReportCheck) -> Outcome:
+    """Store the result of a reported check, and renew the lease.
+
+    To pass again is no change for readers, whatever the output: like a heartbeat, it
+    leaves the service's index as it is. It revives nothing.
+    """
+    lease = _lease_of(state, command.service_id, command.name)
+    if lease is None or lease.expired:
+        return Outcome(Code.UNKNOWN_SERVICE_ID)
+    registration, finding = lease.registration, command.finding
+    place = _place_of(registration, finding.check_id)
+    if place is None or not registration.checks[place].is_reported:
+        return Outcome(Code.UNKNOWN_CHECK)
+    _prolong(state, lease, position, command.at_ms)
+    when = When(position, command.at_ms)
+    _set_result(state, registration, place, finding.state, finding.output, when)
+    return Outcome(Code.OK)
+
+
+def expire_checks(state: State, position: int, command: ExpireChecks) -> Outcome:
+    """Act on each result that is still the one that the leader saw."""
+    when = When(position, command.at_ms)
+    codes = [_expire_check(state, item, when) for item in command.items]
+    return Outcome(Code.OK, 0, tuple(codes))
+
+
+def _expire_check(state: State, item: CheckExpiry, when: When) -> Code:
+    lease = state.leases.get(item.service_id)
+    if lease is None:
+        return Code.UNKNOWN_SERVICE_ID
+    registration = lease.registration
+    place = _place_of(registration, item.check_id)
+    if place is None:
+        return Code.UNKNOWN_CHECK
+    check = registration.checks[place]
+    result = state.results.entries[item.service_id][place]
+    if result.position != item.position:
+        return Code.RENEWED_SINCE
+    if result.state is not CheckState.FAILING:
+        if not check.ttl_seconds:
+            return Code.UNCHANGED
+        output = named_checks.no_report_for(check.ttl_seconds)
+        _set_result(state, registration, place, CheckState.FAILING, output, when)
+        return Code.OK
+    if not check.remove_after_seconds:
+        return Code.UNCHANGED
+    cause = cause_texts.failed_too_long(check.id, check.remove_after_seconds)
+    state.log_event(event_log.DEREGISTERED, registration, when, cause)
+    state.remove(item.service_id, when, cause)
+    state.ended.remember(gone_of(lease, Status.UNHEALTHY, cause, when))
+    return Code.OK
+
+
+def _lease_of(state: State, service_id: ServiceId, name: ServiceName) -> Lease | None:
+    lease = state.leases.get(service_id)
+    is_meant = lease is not None and name in ("", lease.registration.name)
+    return lease if is_meant else None
+
+
+def _place_of(registration: Registration, check_id: str) -> int | None:
+    places = (p for p, c in enumerate(registration.checks) if c.id == check_id)
+    return next(places, None)
+
+
+def _set_result(
+    state: State,
+    registration: Registration,
+    place: int,
+    now: CheckState,
+    output: str,
+    when: When,
+) -> None:
+    results = state.results.entries[registration.service_id]
+    former = results[place]
+    result = named_checks.next_result(former, now, output, when)
+    results = (*results[:place], result, *results[place + 1 :])
+    state.results.update(registration.service_id, results)
+    key = key_of(registration)
+    if now is former.state and (now is CheckState.PASSING or output == former.output):
+        state.put_slot(state.slots[key], state.services[key[0]])
+    else:
+        state.refresh(key, when)
 
 
 # Leases
@@ -326,6 +438,7 @@ def _prolong(state: State, lease: Lease, position: int, at_ms: int) -> None:
             shown.registrations,
             shown.since_ms,
             shown.breaker,
+            shown.results,
         )
         service.view = None
 
@@ -476,7 +589,10 @@ def _drain(state: State, key: Key, record: DrainRecord, when: When) -> Code:
 
 
 def undrain(state: State, position: int, command: Undrain) -> Outcome:
-    """End each drain. The instance shows its underlying status again."""
+    """End each drain. The instance shows its underlying status again.
+
+    An operator also ends a maintenance with it, but the end of a time limit does not.
+    """
     when = When(position, command.at_ms)
     codes = [_undrain(state, k, command, when) for k in command.keys]
     return Outcome(Code.OK, 0, tuple(codes))
@@ -484,14 +600,39 @@ def undrain(state: State, position: int, command: Undrain) -> Outcome:
 
 def _undrain(state: State, key: Key, command: Undrain, when: When) -> Code:
     key = _stored(state, key)
-    record = state.drains.get(key)
-    if record is None:
+    record, slot = state.drains.get(key), state.slots.get(key)
+    in_maintenance = []
+    if slot is not None and not command.drained_at:
+        in_maintenance = [i for i in slot.ids if i in state.maintenance]
+    if record is None and not in_maintenance:
         return Code.NOT_DRAINED
-    if command.drained_at and command.drained_at != record.position:
+    if record is not None and command.drained_at not in (0, record.position):
         return Code.STALE_GENERATION
-    del state.drains[key]
+    state.drains.pop(key, None)
+    for service_id in in_maintenance:
+        del state.maintenance[service_id]
     state.refresh(key, when, command.cause)
     return Code.OK
+
+
+def set_maintenance(state: State, position: int, command: SetMaintenance) -> Outcome:
+    """Begin or end the maintenance of a registration. An operator's drain stays."""
+    service_id = command.service_id
+    lease = _lease_of(state, service_id, command.name)
+    if lease is None:
+        return Outcome(Code.UNKNOWN_SERVICE_ID)
+    former = state.maintenance.get(service_id)
+    if (former and former.reason) == (command.reason if command.is_on else None):
+        return Outcome(Code.UNCHANGED)
+    why = ""
+    if command.is_on:
+        record = DrainRecord(command.reason, command.at_ms, position)
+        state.maintenance[service_id] = record
+    else:
+        del state.maintenance[service_id]
+        why = cause_texts.MAINTENANCE_OVER
+    state.refresh(key_of(lease.registration), When(position, command.at_ms), why)
+    return Outcome(Code.OK)
 
 
 # Addresses

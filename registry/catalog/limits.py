@@ -63,6 +63,15 @@ MAX_TTL_SECONDS = 2_592_000.0
 
 MAX_CAUSE_LENGTH = 256
 
+MAX_CHECKS = 16
+MAX_CHECK_ID_LENGTH = 256
+# All named checks of a registration together, as they stand in the log.
+MAX_CHECKS_BYTES = 16_384
+# Longer ones are cut. Each named check counts so many bytes towards MAX_BYTES.
+MAX_OUTPUT_LENGTH = 512
+# All annotations of a registration together, as they stand in the log.
+MAX_ANNOTATIONS_BYTES = 8_192
+
 MAX_REGISTRATIONS_PER_INSTANCE = 64
 MAX_REGISTRATIONS = 1_000_000
 MAX_SERVICES = 100_000

@@ -17,14 +17,17 @@ from registry.catalog.commands import (
     Deregister,
     Drain,
     Expire,
+    ExpireChecks,
     Forget,
     Key,
     Opinion,
     Outcomes,
     Register,
     Renew,
+    ReportCheck,
     Respell,
     SetBreaker,
+    SetMaintenance,
     SetPolicy,
     SetStatus,
     Shipped,
@@ -59,6 +62,9 @@ _HANDLERS: dict[type, Handler] = {
     SetPolicy: handlers.set_policy,
     Shipped: handlers.shipped,
     Respell: handlers.respell,
+    ReportCheck: handlers.report_check,
+    ExpireChecks: handlers.expire_checks,
+    SetMaintenance: handlers.set_maintenance,
 }
 
 

@@ -33,6 +33,8 @@ class Code(IntEnum):
     EJECTION_LIMIT = 13
     POLICY_CHANGED = 14
     TOO_MANY_POLICIES = 15
+    # The registration has no reported check with this id.
+    UNKNOWN_CHECK = 16
 
 
 class Outcome(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):

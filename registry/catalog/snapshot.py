@@ -1,8 +1,9 @@
 """The catalog's snapshot: what it holds, how it is written and read. Pure.
 
     chunk 1   Header: format and schema, the indices, how many items of each kind follow
-    then      Services, Drains, Breakers, Leases, Slots, Gones, Ended, Transitions,
-              Policies, Events, in this order, each in as many chunks as needed
+    then      Services, Drains, Breakers, Results, Maintenances, Leases, Slots, Gones,
+              Ended, Transitions, Policies, Events, in this order, each in as many
+              chunks as needed
 
 Each chunk is one msgpack array that begins with its kind. A snapshot holds everything
 that decides; what is derived (what readers see, names, counters) is rebuilt. Equal
@@ -21,18 +22,25 @@ from typing import Any
 
 import msgspec
 
-from registry.catalog.commands import Key
+from registry.catalog.commands import NAMED_CHECKS, Key
 from registry.catalog.event_log import NEVER_SHIPPED, CatalogEvent
 from registry.catalog.interning import share, share_lease, share_transition
 from registry.catalog.limits import Limits
 from registry.catalog.records import Lease, PolicyRecord, Slot, key_of
 from registry.catalog.state import State
 from registry.catalog.tombstones import Gone
-from registry.model import Breaker, Drain, ServiceName, Transition
+from registry.model import (
+    Breaker,
+    CheckResult,
+    Drain,
+    ServiceId,
+    ServiceName,
+    Transition,
+)
 
 FORMAT = "registry-catalog"
 # The newest snapshot schema that this version writes and understands.
-SCHEMA = 4
+SCHEMA = NAMED_CHECKS
 # The schema of a state without breakers, policies and a shipped log.
 PLAIN_SCHEMA = 2
 
@@ -127,6 +135,18 @@ class Events(msgspec.Struct, frozen=True, array_like=True, tag="notices"):
     items: list[CatalogEvent]
 
 
+class Results(msgspec.Struct, frozen=True, array_like=True, tag="results"):
+    """Results of named checks, in the order of their registering. Schema 7."""
+
+    items: list[tuple[ServiceId, tuple[CheckResult, ...]]]
+
+
+class Maintenances(msgspec.Struct, frozen=True, array_like=True, tag="maintenances"):
+    """Maintenances, in the order in which they began. Schema 7."""
+
+    items: list[tuple[ServiceId, Drain]]
+
+
 Chunk = (
     Header
     | Services
@@ -139,6 +159,8 @@ Chunk = (
     | Breakers
     | Policies
     | Events
+    | Results
+    | Maintenances
 )
 
 _encoder = msgspec.msgpack.Encoder()
@@ -173,6 +195,8 @@ def write(state: State) -> Iterator[bytes]:
         # Before the slots, because what readers see of a slot depends on them.
         (Drains, list(state.drains.items())),
         (Breakers, list(state.breakers.items())),
+        (Results, list(state.results.entries.items())),
+        (Maintenances, list(state.maintenance.items())),
         (Leases, list(state.leases.values())),
         (Slots, list(state.slots.values())),
         (Gones, list(state.gone.entries.values())),
@@ -185,6 +209,8 @@ def write(state: State) -> Iterator[bytes]:
 
 
 def _schema(state: State) -> int:
+    if state.results or state.maintenance:
+        return NAMED_CHECKS
     if state.events.shipped != NEVER_SHIPPED:
         return 4
     return 3 if state.breakers or state.policies else PLAIN_SCHEMA
@@ -196,6 +222,14 @@ def _chunks(
     indices: list[int],
     sections: list[tuple[type[Any], list[Any]]],
 ) -> Iterator[bytes]:
+    # Here, as it looks at every registration: too long for the event loop.
+    if any(
+        item.registration.annotations or item.registration.checks
+        for kind, items in sections
+        if kind in (Leases, Gones, Ended)
+        for item in items
+    ):
+        header = msgspec.structs.replace(header, schema=NAMED_CHECKS)
     yield _encoder.encode(header)
     yield from _section(Services, sorted(zip(names, indices, strict=True)))
     for kind, items in sections:
@@ -260,6 +294,11 @@ class Reader:
             self._state.drains.update(chunk.items)
         elif isinstance(chunk, Breakers):
             self._state.breakers.load(chunk.items)
+        elif isinstance(chunk, Results):
+            for service_id, results in chunk.items:
+                self._state.results.add(service_id, results)
+        elif isinstance(chunk, Maintenances):
+            self._state.maintenance.update(chunk.items)
         elif isinstance(chunk, Policies):
             self._state.policies.update(chunk.items)
         elif isinstance(chunk, Events):
@@ -306,6 +345,10 @@ class Reader:
             raise ValueError("a snapshot holds a service without instances")
         if not all(key in state.slots for key in state.breakers):
             raise ValueError("a snapshot holds a breaker without its instance")
+        if not all(
+            i in state.leases for i in (*state.results.entries, *state.maintenance)
+        ):
+            raise ValueError("a snapshot holds the state of an unknown registration")
         return state
 
     def _take_header(self, header: Header) -> None:
@@ -327,7 +370,10 @@ class Reader:
     # copy again saves a third of the memory.
 
     def _take_lease(self, lease: Lease) -> None:
-        share_lease(lease)
+        registration = share_lease(lease).registration
+        results = self._state.results.entries.get(registration.service_id, ())
+        if len(results) != len(registration.checks):
+            raise ValueError("a snapshot holds a check without its result")
         self._state.leases[lease.registration.service_id] = lease
         self._state.bytes += lease.size_bytes
 

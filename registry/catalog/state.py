@@ -8,6 +8,8 @@ These maps decide everything, and a snapshot holds exactly them:
     gone      service_id         -> Gone     expired; a heartbeat can revive them
     ended     service_id         -> Gone     ended otherwise; kept for `registry why`
     drains    (name, host, port) -> Drain    also while the instance is away
+    results   service_id         -> Results  of its named checks
+    maintenance  service_id      -> Drain    a drain that ends with the registration
     breakers  (name, host, port) -> Breaker  of instances that were cut off once
     policies  name               -> Policy   also of services without instances
     history   the last transitions of each service
@@ -30,12 +32,24 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from registry.catalog.cause_texts import ALL_EXPIRED, DISPLACED, ELSEWHERE, drained
+from registry.catalog.cause_texts import (
+    ALL_EXPIRED,
+    DISPLACED,
+    ELSEWHERE,
+    drained,
+    in_maintenance,
+)
 from registry.catalog.commands import Key
 from registry.catalog.event_log import DEREGISTERED, STATUS, EventLog
 from registry.catalog.history import History
 from registry.catalog.indexes import Addresses, BreakerRecords, SortedNames, recount
 from registry.catalog.limits import Limits
+from registry.catalog.named_checks import (
+    CheckResults,
+    Results,
+    first_results,
+    shown_status,
+)
 from registry.catalog.records import (
     Lease,
     PolicyRecord,
@@ -78,9 +92,11 @@ class State:
         "index",
         "leases",
         "limits",
+        "maintenance",
         "names",
         "policies",
         "removal_index",
+        "results",
         "services",
         "slots",
     )
@@ -100,6 +116,8 @@ class State:
         self.gone = GoneList(most=limits.gone, most_bytes=limits.gone_bytes)
         self.ended = GoneList(most=limits.ended, most_bytes=limits.ended_bytes)
         self.drains: OrderedDict[Key, Drain] = OrderedDict()
+        self.results = CheckResults()
+        self.maintenance: dict[ServiceId, Drain] = {}
         self.breakers = BreakerRecords()
         self.policies: dict[ServiceName, PolicyRecord] = {}
         self.history = History(
@@ -149,12 +167,36 @@ class State:
                 since_ms = slot.since_ms
         self.leases[service_id] = lease
         self.bytes += lease.size_bytes
+        if lease.registration.checks or former is not None:
+            self._begin_results(lease.registration, former, status, when)
         # First, so that the service does not disappear when a registration moves.
         self.show(Slot(key, ids, status, cause, since_ms), when)
         if former is not None:
             self.bytes -= former.size_bytes
             if key_of(former.registration) != key:
                 self._leave(former.registration, when, ELSEWHERE)
+
+    def _begin_results(
+        self,
+        registration: Registration,
+        former: Lease | None,
+        status: Status,
+        when: When,
+    ) -> None:
+        service_id = registration.service_id
+        checks = () if former is None else former.registration.checks
+        known = zip(checks, self.results.entries.get(service_id, ()), strict=True)
+        results = first_results(registration, status, when, known)
+        self.results.drop(service_id)
+        if results:
+            self.results.add(service_id, results)
+
+    def _pop_lease(self, service_id: ServiceId) -> Lease:
+        lease = self.leases.pop(service_id)
+        self.bytes -= lease.size_bytes
+        self.results.drop(service_id)
+        self.maintenance.pop(service_id, None)
+        return lease
 
     def _others(
         self, slot: Slot, service_id: ServiceId, when: When
@@ -173,15 +215,13 @@ class State:
 
         The caller takes it off the instance, which has this ``status``.
         """
-        lease = self.leases.pop(service_id)
-        self.bytes -= lease.size_bytes
+        lease = self._pop_lease(service_id)
         self.log_event(DEREGISTERED, lease.registration, when, DISPLACED)
         self.ended.remember(gone_of(lease, status, DISPLACED, when))
 
     def remove(self, service_id: ServiceId, when: When, cause: str) -> Lease:
         """Remove a registration; its instance disappears with the last one."""
-        lease = self.leases.pop(service_id)
-        self.bytes -= lease.size_bytes
+        lease = self._pop_lease(service_id)
         self._leave(lease.registration, when, cause)
         return lease
 
@@ -191,7 +231,7 @@ class State:
         self.show(slot, when)
 
     def refresh(self, key: Key, when: When, why: str = "") -> None:
-        """Update what readers see of an instance after its drain began or ended.
+        """Update what readers see of an instance after a change that lies over it.
 
         ``why`` is for the history, if it differs from the cause that readers see.
         """
@@ -225,6 +265,13 @@ class State:
         if former is None:
             self.addresses.add(key)
         status, cause, since_ms = slot.status, slot.cause, slot.since_ms
+        registration, count = newest.registration, len(slot.ids)
+        results: Results = ()
+        if registration.checks:
+            results = self.results.entries[registration.service_id]
+            status, cause, since_ms = shown_status(slot, registration, results)
+        if self.maintenance and (own := self.maintenance.get(registration.service_id)):
+            status, cause, since_ms = Status.DRAINING, in_maintenance(own), own.at_ms
         drain = self.drains.get(key) if self.drains else None
         if drain is not None:
             status, cause, since_ms = Status.DRAINING, drained(drain), drain.at_ms
@@ -235,10 +282,9 @@ class State:
         self.healthy += change
         service.healthy += change
         self.slots[key] = slot
-        registration, count = newest.registration, len(slot.ids)
         breaker = self.breakers.get(key) if self.breakers else None
         shown = service.shown[key] = Instance(
-            registration, status, cause, heartbeat_ms, count, since_ms, breaker
+            registration, status, cause, heartbeat_ms, count, since_ms, breaker, results
         )
         if breaker is not None:
             recount(service, former, shown)
@@ -334,6 +380,7 @@ class State:
             self.gone.entries,
             self.ended.entries,
             self.drains,
+            self.maintenance,
             self.policies,
         )
         for _ in range(count):
@@ -349,6 +396,7 @@ class State:
                     entries.popitem()
         indexes = (
             self.addresses, self.breakers, self.history, self.names, self.events,
+            self.results,
         )  # fmt: skip
         for index in indexes:
             index.discard(count)

@@ -32,6 +32,7 @@ from registry.catalog.tombstones import Gone
 from registry.model import (
     CUT_OFF,
     BreakerState,
+    CheckResult,
     Drain,
     Instance,
     Registration,
@@ -180,6 +181,18 @@ class Catalog:
     def lease(self, service_id: str) -> Lease | None:
         """Return the lease of the registration with this id."""
         return self._state.leases.get(ServiceId(service_id))
+
+    def results(self, service_id: str) -> tuple[CheckResult, ...]:
+        """Return the results of a registration's named checks, in their order."""
+        return self._state.results.entries.get(ServiceId(service_id), ())
+
+    def check_owners(self, check_id: str) -> Iterable[ServiceId]:
+        """Return the registrations that have a check with this id; no copy."""
+        return self._state.results.owners(check_id)
+
+    def maintenance(self, service_id: str) -> Drain | None:
+        """Return the maintenance of a registration."""
+        return self._state.maintenance.get(ServiceId(service_id))
 
     def instance(self, service_id: str) -> Instance | None:
         """Return the instance of the registration with this id."""

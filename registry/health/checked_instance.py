@@ -4,7 +4,7 @@ from registry.catalog.commands import Key
 from registry.catalog.records import Lease
 from registry.health.plan import Plan
 from registry.health.thresholds import Judgement
-from registry.model import ServiceId
+from registry.model import Finding, ServiceId
 
 
 class CheckedInstance:
@@ -13,6 +13,7 @@ class CheckedInstance:
     __slots__ = (
         "fails_here",
         "failure",
+        "findings",
         "generation",
         "has_passed_since",
         "judgement",
@@ -36,6 +37,8 @@ class CheckedInstance:
         # False if the registry itself kept that probe from an answer. Then only the
         # votes of the other replicas count.
         self.fails_here = True
+        # What the last probe found of its named checks.
+        self.findings: tuple[Finding, ...] = ()
         # The cause to store if the instance turns unhealthy.
         self.unhealthy_cause = ""
         # From then on, the next proof of life is put into the log.

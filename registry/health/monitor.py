@@ -24,8 +24,10 @@ from itertools import islice
 import structlog
 
 from registry.addresses import host_port
+from registry.catalog.cause_texts import CHECK_PASSED
 from registry.catalog.commands import Key, Opinion, Suspect
 from registry.catalog.machine import Listener
+from registry.catalog.named_checks import is_news
 from registry.catalog.records import Slot
 from registry.catalog.views import Catalog
 from registry.health.checked_instance import CheckedInstance
@@ -36,7 +38,7 @@ from registry.health.second_opinion import SecondOpinion
 from registry.health.stale_verdicts import StaleVerdicts
 from registry.health.status_changes import StatusChanges
 from registry.health.supervise import supervise
-from registry.health.thresholds import CHECK_PASSED, FLAPPING, Action, Judgement
+from registry.health.thresholds import FLAPPING, Action, Judgement
 from registry.model import Status
 from registry.ports import (
     Clock,
@@ -305,6 +307,7 @@ class Leadership:
             self._not_seen(key, result.cause)
         else:
             self._seen(key)
+        checked.findings = result.findings
         step = checked.judgement.observe(result, now_s)
         share = self._of.random()
         if step.is_first:
@@ -319,6 +322,7 @@ class Leadership:
             self._status_changes.withdraw(key)
             self._renewals.passed(checked)
             self._passed(checked, slot, step.action, step.cause)
+            self._store_findings(checked, slot, Status.HEALTHY)
             self._of.passed(key)
             return
         self._renewals.failed(checked)
@@ -327,6 +331,26 @@ class Leadership:
             checked.failure, checked.unhealthy_cause = result.cause, step.cause
             checked.fails_here = not result.is_inconclusive
             self.opinions.ask(checked)
+        self._store_findings(checked, slot, Status.UNHEALTHY)
+
+    def _store_findings(
+        self, checked: CheckedInstance, slot: Slot, found: Status
+    ) -> None:
+        """Store a new state of a named check that leaves the status as it is.
+
+        Examples: a warning, or a second check that fails. ``found`` is the status that
+        the probe speaks for.
+        """
+        if not checked.findings or slot.status is not found:
+            return
+        if self._status_changes.is_pending(checked.key):
+            return
+        stored = {r.check_id: r for r in self._of.catalog.results(checked.service_id)}
+        if any(
+            f.check_id in stored and is_news(f, stored[f.check_id])
+            for f in checked.findings
+        ):
+            self._status_changes.put(checked, slot.status, slot.cause)
 
     def _seen(self, key: Key) -> None:
         self._missed.discard(key)

@@ -3,11 +3,11 @@
 What the registration asks for comes first, then the registry's settings.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import msgspec
 
-from registry.model import Registration
+from registry.model import Check, NamedCheck, Registration
 from registry.ports import Target
 
 # For the question to the other replicas and their answers, beside the time-out of their
@@ -31,7 +31,7 @@ class CheckSettings:
 
 
 class Plan(msgspec.Struct, frozen=True, gc=False):
-    """One registration's check with every value resolved.
+    """One registration's checks with every value resolved.
 
     Invariant: 0 < ``timeout_s`` <= ``interval_s``; ``failures`` and ``successes`` >= 1.
     """
@@ -48,9 +48,13 @@ class Plan(msgspec.Struct, frozen=True, gc=False):
     expected_status: int
     # See ``lease_s``; 0 means a permanent registration.
     lease_s: float
+    # With named checks: the probes of all checks. The fields above describe the first.
+    targets: tuple[Target, ...] = ()
 
     @property
     def target(self) -> Target:
+        if self.targets:
+            return replace(self.targets[0], others=self.targets[1:])
         return Target(
             kind=self.kind,
             host=self.host,
@@ -63,24 +67,24 @@ class Plan(msgspec.Struct, frozen=True, gc=False):
 
 def plan_of(registration: Registration, settings: CheckSettings) -> Plan | None:
     """Return how the registration is probed; None if it has no check."""
-    check = registration.probed
-    if check is None:
+    checks = _probed_checks(registration)
+    if not checks:
         return None
-    interval_s = _interval_s(check.interval_seconds, settings)
-    path = check.path
-    if check.kind == "http" and not path:
-        path = registration.health_endpoint or "/"
+    targets = tuple([_target(registration, check, settings) for check in checks])
+    first = targets[0]
+    interval_s, timeout_s = _pace_s(checks, settings)
     return Plan(
-        kind=check.kind,
-        host=registration.host,
-        port=registration.port,
-        path=path,
+        kind=first.kind,
+        host=first.host,
+        port=first.port,
+        path=first.path,
         interval_s=interval_s,
-        timeout_s=_timeout_s(check.timeout_seconds, interval_s, settings),
-        failures=max(1, check.failures or settings.failures),
-        successes=max(1, check.successes or settings.successes),
-        expected_status=check.expected_status,
+        timeout_s=timeout_s,
+        failures=_failures(checks, settings),
+        successes=max(1, *[c.successes or settings.successes for c in checks]),
+        expected_status=first.expected_status,
         lease_s=lease_s(registration, settings),
+        targets=targets if registration.checks else (),
     )
 
 
@@ -92,19 +96,59 @@ def lease_s(registration: Registration, settings: CheckSettings) -> float:
     instance that the leader cannot reach.
     """
     ttl_s = registration.ttl_seconds
-    check = registration.probed
-    if check is None or ttl_s == 0:
+    checks = _probed_checks(registration)
+    if not checks or ttl_s == 0:
         return ttl_s
-    interval_s = _interval_s(check.interval_seconds, settings)
-    timeout_s = _timeout_s(check.timeout_seconds, interval_s, settings)
-    failures = max(2, check.failures or settings.failures)
+    interval_s, timeout_s = _pace_s(checks, settings)
+    failures = max(2, _failures(checks, settings))
     return max(ttl_s, failures * interval_s + 2 * timeout_s + OPINIONS_S)
 
 
-def _interval_s(wanted_s: float, settings: CheckSettings) -> float:
-    return max(MIN_INTERVAL_S, wanted_s or settings.interval_s)
+def _probed_checks(registration: Registration) -> list[Check]:
+    first = registration.probed
+    if first is None:
+        return []
+    named = (c for c in registration.checks if not c.is_reported and c is not first)
+    return [first, *named]
 
 
-def _timeout_s(wanted_s: float, interval_s: float, settings: CheckSettings) -> float:
+def _target(
+    registration: Registration, check: Check, settings: CheckSettings
+) -> Target:
+    named = check if isinstance(check, NamedCheck) else None
+    path = check.path
+    if check.kind == "http" and not path:
+        path = registration.health_endpoint or "/"
+    return Target(
+        kind=check.kind,
+        host=(named and named.host) or registration.host,
+        port=(named and named.port) or registration.port,
+        path=path,
+        timeout_s=_timeout_s(check, settings),
+        expected_status=check.expected_status,
+        check=named,
+    )
+
+
+def _pace_s(checks: list[Check], settings: CheckSettings) -> tuple[float, float]:
+    """Return the interval and the time-out of all probes of an instance together.
+
+    They are made at the shortest interval, but each has its own time-out in full.
+    """
+    timeout_s = max([_timeout_s(check, settings) for check in checks])
+    interval_s = min([_interval_s(check, settings) for check in checks])
+    return max(interval_s, timeout_s), timeout_s
+
+
+def _failures(checks: list[Check], settings: CheckSettings) -> int:
+    return max(1, min([check.failures or settings.failures for check in checks]))
+
+
+def _interval_s(check: Check, settings: CheckSettings) -> float:
+    return max(MIN_INTERVAL_S, check.interval_seconds or settings.interval_s)
+
+
+def _timeout_s(check: Check, settings: CheckSettings) -> float:
     # A probe ends before the next one of the same instance is due.
-    return min(interval_s, wanted_s or settings.timeout_s)
+    wanted_s = check.timeout_seconds or settings.timeout_s
+    return min(_interval_s(check, settings), wanted_s)

@@ -9,11 +9,12 @@ have ended.
 
 import asyncio
 
+from registry.catalog.cause_texts import CHECK_FAILED
 from registry.catalog.commands import Key, SetStatus
 from registry.catalog.records import Slot
 from registry.catalog.views import Catalog
 from registry.errors import RegistryError
-from registry.health.thresholds import CHECK_FAILED, FLAPPING
+from registry.health.thresholds import FLAPPING
 from registry.model import Status
 from registry.ports import Clock
 from registry.replication.proposals import Proposals

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from registry.catalog.commands import Key, SetStatus
 from registry.errors import RegistryError
 from registry.health.checked_instance import CheckedInstance
-from registry.model import Status
+from registry.model import CheckState, Finding, Status
 from registry.ports import Clock
 from registry.replication.proposals import Proposals
 from registry.replication.work_queue import WorkQueue
@@ -71,9 +71,24 @@ class StatusChanges:
             cause=change.cause,
             at_ms=self._clock.wall_ms(),
             by_check=True,
+            findings=findings_for(change.status, checked.findings),
         )
         deadline_s = self._clock.now_s() + DEADLINE_S
         try:
             await self._proposals.propose(command, deadline_s=deadline_s)
         except RegistryError:
             self._failed(checked)
+
+
+def findings_for(status: Status, findings: tuple[Finding, ...]) -> tuple[Finding, ...]:
+    """Return the findings to store with a status.
+
+    No probed check of a healthy instance is failing: if one fails here, it has not
+    failed often enough yet, or the other replicas say that it passes.
+    """
+    if status is not Status.HEALTHY:
+        return findings
+    return tuple(
+        Finding(f.check_id, CheckState.PASSING) if f.state is CheckState.FAILING else f
+        for f in findings
+    )

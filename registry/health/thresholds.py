@@ -32,6 +32,7 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Protocol
 
+from registry.catalog.cause_texts import CHECK_FAILED, CHECK_PASSED
 from registry.health.plan import Plan
 from registry.model import Status
 
@@ -51,8 +52,6 @@ FLAPPING_CHANGES = 5
 FLAPPING_INTERVALS = 5
 _REMEMBERED_CHANGES = 16
 
-CHECK_PASSED = "check_passed"
-CHECK_FAILED = "check_failed"
 FLAPPING = "flapping"
 
 

@@ -42,6 +42,8 @@ from registry.node.routing import Routing
 from registry.node.signals import Signals
 from registry.node.tls_and_tokens import Protection
 from registry.ports import ClusterView
+from registry.protocols import PROTOCOLS
+from registry.protocols.frontend import CannotListen, UseCases
 from registry.replication.consensus import ReplicaConsensus
 from registry.replication.proposals import Proposals
 from registry.services.discovery import Discovery
@@ -226,7 +228,10 @@ class RegistryNode:
             steady_s=self.duties.steady_s,
         )
         self._watch = Watch(self._machine, self.consensus, self._clock)
-        self.replication.follow(self.duties, self.routing, self._watch)
+        self._discovery = Discovery(consensus=self.consensus, machine=self._machine)
+        self._registrar = self._make_registrar()
+        self.frontends = [make(self._use_cases()) for make in PROTOCOLS]
+        self.replication.follow(self.duties, self.routing, self._watch, self.frontends)
         events = log_shipping.catalog_event_logger(
             self._machine, self._proposals, self._clock, self.consensus, shipper
         )
@@ -251,7 +256,7 @@ class RegistryNode:
             self._background = asyncio.create_task(self._run_background_tasks())
             await self.replication.replica.start()
         except BaseException:
-            await self.api.stop()
+            await self._stop_listening()
             await self._stop_background_tasks()
             await self.replication.abandon()
             raise
@@ -269,7 +274,7 @@ class RegistryNode:
         self.api.begin_stop()  # In the same turn, /ready turns to 503.
         await self.replication.replica.hand_over()
         await self.api.answer_last_requests(drain_s, hurry)
-        await self.api.stop()
+        await self._stop_listening()
         await self.replication.stop()
         await self._stop_background_tasks()
 
@@ -289,6 +294,16 @@ class RegistryNode:
             bind = self._config.bind_address
             message = f"cannot listen on {bind} (SERVICE_REGISTRY_BIND): {error}"
             raise StartRefused(message) from error
+        try:
+            for frontend in self.frontends:
+                await frontend.start()
+        except CannotListen as error:
+            raise StartRefused(str(error)) from error
+
+    async def _stop_listening(self) -> None:
+        await self.api.stop()
+        for frontend in self.frontends:
+            await frontend.stop()
 
     async def _run_background_tasks(self) -> None:
         """Run everything that goes on from the start to the stop.
@@ -302,6 +317,8 @@ class RegistryNode:
                 group.create_task(self.routing.run())
                 group.create_task(self.protection.run())
                 group.create_task(self._freezer.run())
+                for frontend in self.frontends:
+                    group.create_task(frontend.run())
                 group.create_task(self._sample_activity())
                 group.create_task(systemd.keep_informed(self._view_with_troubles))
         except Exception:
@@ -323,11 +340,11 @@ class RegistryNode:
         return ApiServer(
             ApiDependencies(
                 node_id=config.cluster.node_id,
-                registrar=self._make_registrar(),
+                registrar=self._registrar,
                 drains=Drains(
                     proposals=self._proposals, machine=self._machine, clock=self._clock
                 ),
-                discovery=Discovery(consensus=self.consensus, machine=self._machine),
+                discovery=self._discovery,
                 routing=self.routing.picker,
                 reports=self.routing.reports,
                 policies=self.routing.policies,
@@ -363,6 +380,19 @@ class RegistryNode:
             stop_within_s=STOP_REQUESTS_WITHIN_S,
             tls=None if certificates is None else certificates.context,
             admin_socket=Path(config.cluster.data_dir) / ADMIN_SOCKET,
+        )
+
+    def _use_cases(self) -> UseCases:
+        return UseCases(
+            config=self._config,
+            registrar=self._registrar,
+            discovery=self._discovery,
+            catalog=self._machine.catalog,
+            watch=self._watch,
+            listen=self._machine.listeners.append,
+            view=self.consensus.view,
+            clock=self._clock,
+            metrics=self._metrics,
         )
 
     def _make_registrar(self) -> Registrar:

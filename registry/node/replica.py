@@ -41,6 +41,7 @@ from registry.catalog.commands import SCHEMA
 from registry.config.settings import ClusterSettings, Config
 from registry.node.leader_duties import Duties
 from registry.node.routing import Routing
+from registry.protocols.frontend import Frontend
 from registry.replication.state_machine import ReplicatedCatalog
 from registry.services.watch import Watch
 from registry.telemetry import logs
@@ -174,13 +175,21 @@ class Replication:
             yield "registry_raft_link_bytes_sent_total", stats.bytes_out
             yield "registry_raft_link_bytes_received_total", stats.bytes_in
 
-    def follow(self, duties: Duties, routing: Routing, watch: Watch) -> None:
+    def follow(
+        self,
+        duties: Duties,
+        routing: Routing,
+        watch: Watch,
+        frontends: Sequence[Frontend] = (),
+    ) -> None:
         """Notify them of applied commands, and add their leader's duties."""
 
         def restored(index: int) -> None:
             duties.restored(index)
             routing.restored()
             watch.restored()
+            for frontend in frontends:
+                frontend.restored()
 
         self.machine.on_applied = duties.applied
         self.machine.on_restored = restored

@@ -223,7 +223,9 @@ class Discovery:
 
     def drain(self, instance: Instance) -> Drain | None:
         """Return the drain that keeps an instance out of the list, if there is one."""
-        return self._catalog.drain(key_of(instance.registration))
+        registration = instance.registration
+        drain = self._catalog.drain(key_of(registration))
+        return drain or self._catalog.maintenance(registration.service_id)
 
     def instance(self, key: Key) -> Instance | None:
         """Return an instance in any status."""

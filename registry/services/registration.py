@@ -18,7 +18,14 @@ import structlog
 from registry.addresses import canonical_host
 from registry.catalog import limits
 from registry.catalog.cause_texts import REPORTED
-from registry.catalog.commands import Deregister, Register, SetStatus
+from registry.catalog.commands import (
+    AnyCommand,
+    Deregister,
+    Register,
+    ReportCheck,
+    SetMaintenance,
+    SetStatus,
+)
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code
 from registry.catalog.records import Slot, key_of
@@ -31,14 +38,17 @@ from registry.errors import (
     NotReplicated,
     OutcomeUnknown,
     Overloaded,
+    RegistrationChanged,
     RegistryError,
     ServiceIdTaken,
     TooManyBytes,
     TooManyRegistrations,
     TooManyServices,
+    UnknownCheck,
     UnknownServiceId,
 )
 from registry.model import (
+    Finding,
     RegistrationRequest,
     ServiceId,
     ServiceName,
@@ -182,6 +192,10 @@ def _raise_refusal(code: Code, service_id: ServiceId) -> None:
             f"{service_id} is registered under another service name, "
             "or was until its lease ran out not long ago"
         )
+    if code is Code.UNKNOWN_CHECK:
+        raise UnknownCheck(f"{service_id} has no such check that it reports itself")
+    if code is Code.STALE_GENERATION:
+        raise RegistrationChanged(f"another request has changed {service_id}")
     raise _REFUSALS.get(code, InternalRefusal)(f"refused: {code.name.lower()}")
 
 
@@ -301,8 +315,12 @@ class Registrar:
         address, if addresses are exclusive.
 
         Raises a leaf of NotReplicated, OutcomeUnknown (with the id to retry under),
-        ServiceIdTaken, CatalogFull, AddressDenied, or InvalidField for a kind of check.
+        ServiceIdTaken, CatalogFull, AddressDenied, RegistrationChanged, or InvalidField
+        for a kind of check.
         """
+        for check in request.checks:
+            if not check.is_reported:
+                self._checks.judge(check.kind, check.host or request.host)
         if _has_check(request):
             kind = DEFAULT_KIND if request.check is None else request.check.kind
             self._checks.judge(kind, request.host)
@@ -316,6 +334,7 @@ class Registrar:
             ttl_seconds=self._settings.ttl_seconds if ttl_s is None else ttl_s,
             initial_status=self._initial_status(request),
             exclusive=self._settings.exclusive and may_replace,
+            expected=request.expected,
         )
         await self._queue.enter(deadline_s)
         try:
@@ -362,6 +381,49 @@ class Registrar:
         if report is None:
             return index
         return max(index, await self._report(service_id, report, deadline_s, name))
+
+    async def report_check(
+        self,
+        service_id: ServiceId,
+        finding: Finding,
+        *,
+        deadline_s: float,
+        name: str = "",
+    ) -> int:
+        """Store the result of a reported check; a long output is cut.
+
+        Raises like ``deregister``, or UnknownCheck.
+        """
+        output = finding.output[: limits.MAX_OUTPUT_LENGTH]
+        command = ReportCheck(
+            service_id=service_id,
+            name=ServiceName(name),
+            finding=Finding(finding.check_id, finding.state, output),
+            at_ms=self._clock.wall_ms(),
+        )
+        return await self._propose(command, service_id, deadline_s)
+
+    async def set_maintenance(
+        self,
+        service_id: ServiceId,
+        *,
+        is_on: bool,
+        deadline_s: float,
+        reason: str = "",
+        name: str = "",
+    ) -> int:
+        """Begin or end a drain that ends with the registration; a long reason is cut.
+
+        Raises like ``deregister``.
+        """
+        command = SetMaintenance(
+            service_id=service_id,
+            name=ServiceName(name),
+            is_on=is_on,
+            reason=reason[: limits.MAX_REASON_LENGTH],
+            at_ms=self._clock.wall_ms(),
+        )
+        return await self._propose(command, service_id, deadline_s)
 
     def renew(self, service_id: ServiceId, *, deadline_s: float) -> Renewal:
         """Begin a heartbeat without a report, for callers that need no task to wait."""
@@ -419,7 +481,7 @@ class Registrar:
 
     async def _propose(
         self,
-        command: Register | Deregister | SetStatus,
+        command: AnyCommand,
         service_id: ServiceId,
         deadline_s: float,
         accepted: tuple[Code, ...] = (),

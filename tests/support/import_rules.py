@@ -20,6 +20,7 @@ ROOMS = (
     ("cli",),
     ("commands",),
     ("node",),
+    ("protocols",),
     ("api",),
     ("routing", "config"),
     ("services", "telemetry"),

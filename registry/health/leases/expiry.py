@@ -5,18 +5,27 @@ the last renewal (`apply_times.py`). An Expire names the renewal that the leader
 and a newer one in the log makes it void. If a command cannot be proposed now, the lease
 is examined again later: nothing is remembered but the deadlines.
 
-It also ends drains at their time limit, and lets the catalog forget ended registrations
-after a day. For many leases that end together see `mass_expiry.py`.
+The times of named checks end in the same way. It also ends drains at their time limit,
+and lets the catalog forget ended registrations after a day. For many leases that end
+together see `mass_expiry.py`.
 """
 
 import asyncio
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import Callable, Coroutine, Iterable, Sequence
 from functools import partial
 from typing import Any
 
 import structlog
 
-from registry.catalog.commands import Expire, Expiry, Forget, Key, Undrain
+from registry.catalog.commands import (
+    CheckExpiry,
+    Expire,
+    ExpireChecks,
+    Expiry,
+    Forget,
+    Key,
+    Undrain,
+)
 from registry.catalog.limits import GONE_FOR_S
 from registry.catalog.machine import Listener
 from registry.catalog.outcomes import Code
@@ -29,7 +38,7 @@ from registry.health.leases.expiry_queue import ExpiryQueue
 from registry.health.leases.mass_expiry import MassExpiry
 from registry.health.plan import CheckSettings
 from registry.health.supervise import supervise
-from registry.model import Drain, ServiceId
+from registry.model import CheckState, Drain, ServiceId
 from registry.ports import Clock, DutyObserver
 from registry.replication.proposals import Proposals
 from registry.replication.readiness import EVICTIONS_HELD
@@ -189,24 +198,30 @@ class LeaseExpiry(Listener):
         task.add_done_callback(lambda _: self._room.release())
 
     async def _expire(self, service_ids: list[ServiceId]) -> None:
-        items = []
+        leases, checks = [], []
         # Since they fell due, some may have been renewed, ended or held back.
         for service_id in self._leases.still_due(service_ids, self._now_s()):
             lease = self._catalog.lease(service_id)
-            after_s = None if lease is None else self._leases.lasts_s(lease)
-            if lease is None or after_s is None:
+            term = None if lease is None else self._leases.term(lease)
+            if lease is None or term is None:
                 self._enter_lease(service_id)  # It is gone, so the queue forgets it.
-                continue
-            generation = lease.registration.generation
-            items.append(Expiry(service_id, generation, lease.renewed_at, after_s))
-        if not items:
-            return
-        were_expired = {i.service_id for i in items if self._is_expired(i.service_id)}
-        command = Expire(items=tuple(items), at_ms=self._clock.wall_ms())
+            elif term.check_id:
+                checks.append(CheckExpiry(service_id, term.check_id, term.position))
+            else:
+                now = lease.registration.generation
+                leases.append(Expiry(service_id, now, term.position, term.lasts_s))
+        at_ms = self._clock.wall_ms()
+        deadline_s = self._clock.now_s() + DEADLINE_S
+        if leases:
+            await self._end(Expire(items=tuple(leases), at_ms=at_ms), deadline_s)
+        if checks:
+            await self._end(ExpireChecks(items=tuple(checks), at_ms=at_ms), deadline_s)
+
+    async def _end(self, command: Expire | ExpireChecks, deadline_s: float) -> None:
+        items: Sequence[Expiry | CheckExpiry] = command.items
+        were_expired = {i.service_id for i in items if self._was_over(i)}
         try:
-            proposed = await self._proposals.propose(
-                command, deadline_s=self._clock.now_s() + DEADLINE_S
-            )
+            proposed = await self._proposals.propose(command, deadline_s=deadline_s)
         except RegistryError:
             for item in items:
                 self._leases.examine_at(item.service_id, self._now_s() + RETRY_S)
@@ -226,9 +241,14 @@ class LeaseExpiry(Listener):
     def _enter_lease(self, service_id: ServiceId) -> None:
         self._leases.enter(service_id, self._now_s())
 
-    def _is_expired(self, service_id: ServiceId) -> bool:
-        """Tell if the lease ended before, and the instance was kept for its check."""
-        lease = self._catalog.lease(service_id)
+    def _was_over(self, item: Expiry | CheckExpiry) -> bool:
+        """Tell if it has expired or failed before, so that it is removed now."""
+        if isinstance(item, CheckExpiry):
+            return any(
+                result.check_id == item.check_id and result.state is CheckState.FAILING
+                for result in self._catalog.results(item.service_id)
+            )
+        lease = self._catalog.lease(item.service_id)
         return lease is not None and lease.expired
 
     async def _undrain(self, key: Key) -> None:

@@ -6,19 +6,36 @@
 Only leases that depend on heartbeats alone are ever at risk or held back. The others
 have their checks and second opinions. A lease is examined only when its state could
 change.
+
+The times of named checks are kept here, too: the TTL of a report counts as a lease that
+depends on heartbeats. Of all times of a registration only the next one is in the queue.
 """
+
+from collections.abc import Iterator
+from typing import NamedTuple
 
 from registry.catalog.records import Lease
 from registry.catalog.views import Catalog
 from registry.health.leases.apply_times import ApplyTimes
 from registry.health.leases.deadlines import Deadlines
 from registry.health.plan import CheckSettings, lease_s
-from registry.model import ServiceId
+from registry.model import CheckState, ServiceId
 
 # A lease is at risk if this share of its time is left, or less.
 AT_RISK_SHARE = 1 / 3
 # Fewer leases at risk are never a mass expiry.
 LEAST_AT_RISK = 5
+
+
+class Term(NamedTuple):
+    """A time that runs for a registration: its lease, or that of a named check."""
+
+    # The position at which it began.
+    position: int
+    lasts_s: float
+    is_heartbeat_only: bool
+    # Empty for the lease.
+    check_id: str = ""
 
 
 class ExpiryQueue:
@@ -65,6 +82,26 @@ class ExpiryQueue:
             return self._settings.deregister_after_s or None
         return lease_s(lease.registration, self._settings) or None
 
+    def term(self, lease: Lease) -> Term | None:
+        """Return the registration's time that ends first; None if none ever does."""
+        registration = lease.registration
+        has_check = lease.expired or registration.probed is not None
+        lasts_s = self.lasts_s(lease) if has_check else registration.ttl_seconds
+        own = Term(lease.renewed_at, lasts_s, not has_check) if lasts_s else None
+        if not registration.checks:
+            return own
+        terms = filter(None, (own, *self._terms_of_checks(lease)))
+        return min(terms, key=self._ends_s, default=None)
+
+    def _terms_of_checks(self, lease: Lease) -> Iterator[Term]:
+        registration = lease.registration
+        results = self._catalog.results(registration.service_id)
+        for check, result in zip(registration.checks, results, strict=True):
+            is_failing = result.state is CheckState.FAILING
+            lasts_s = check.remove_after_seconds if is_failing else check.ttl_seconds
+            if lasts_s:
+                yield Term(result.position, lasts_s, not is_failing, check.id)
+
     def is_heartbeat_only(self, service_id: ServiceId) -> bool:
         return service_id in self._heartbeat_only
 
@@ -94,30 +131,26 @@ class ExpiryQueue:
         In all it is held back for one lease time at most.
         """
         lease = self._catalog.lease(service_id)
-        if self._examine(service_id, now_s) and lease is not None:
-            lasts_s = lease.registration.ttl_seconds
-            held_until_s = self._ends_s(lease, lasts_s) + lasts_s
-            soon_s = now_s + lasts_s * AT_RISK_SHARE
+        term = None if lease is None else self.term(lease)
+        if self._examine(service_id, now_s) and term is not None:
+            held_until_s = self._ends_s(term) + term.lasts_s
+            soon_s = now_s + term.lasts_s * AT_RISK_SHARE
+            if not term.is_heartbeat_only:
+                soon_s = now_s
             self._deadlines.put(service_id, min(soon_s, held_until_s))
 
-    def _ends_s(self, lease: Lease, lasts_s: float) -> float:
-        return self._apply_times.at(lease.renewed_at >> 8) + lasts_s
+    def _ends_s(self, term: Term) -> float:
+        return self._apply_times.at(term.position >> 8) + term.lasts_s
 
     def _examine(self, service_id: ServiceId, now_s: float) -> bool:
         """Return True if a lease is due, else plan when to examine it again."""
         lease = self._catalog.lease(service_id)
-        if lease is None:
+        term = None if lease is None else self.term(lease)
+        if term is None:  # It is gone, or never ends.
             self._forget(service_id)
             return False
-        has_check = lease.expired or lease.registration.probed is not None
-        lasts_s = lease.registration.ttl_seconds
-        if has_check:
-            lasts_s = self.lasts_s(lease) or 0.0
-        if not lasts_s:  # It never ends.
-            self._forget(service_id)
-            return False
-        ends_s = self._ends_s(lease, lasts_s)
-        if has_check:
+        lasts_s, ends_s = term.lasts_s, self._ends_s(term)
+        if not term.is_heartbeat_only:
             self._heartbeat_only.discard(service_id)
             self._at_risk.pop(service_id, None)
             next_s = ends_s

@@ -1,0 +1,171 @@
+"""The results of a registration's named checks, and what they mean for readers. Pure.
+
+    probed     the leader's monitor judges all probes of an instance together, and gives
+               the instance its status. The results only say which of them failed.
+    reported   the service sends the result, and it holds for the check's TTL.
+
+Reported results never change the status that the monitor gave. They lie over it, as a
+drain does. So a probe that passes cannot undo a report, nor a report a failed probe.
+
+Invariant: a registration has one result for each of its named checks, in their order.
+"""
+
+from collections.abc import Iterable
+
+from registry.catalog import cause_texts
+from registry.catalog.records import Slot, When
+from registry.model import (
+    CheckResult,
+    CheckState,
+    Finding,
+    NamedCheck,
+    Registration,
+    ServiceId,
+    Status,
+)
+
+Results = tuple[CheckResult, ...]
+
+# Outputs that the catalog itself gives. They are stored, so they never change.
+NOT_REPORTED = "no report yet"
+NOT_PROBED = "not probed yet"
+
+
+def no_report_for(ttl_seconds: float) -> str:
+    """Return the output of a reported check whose TTL is over."""
+    return f"no report for {ttl_seconds:g} s"
+
+
+def first_results(
+    registration: Registration,
+    status: Status,
+    when: When,
+    former: Iterable[tuple[NamedCheck, CheckResult]] = (),
+) -> Results:
+    """Return the results with which a registration begins; its instance has ``status``.
+
+    A reported check keeps the result that it had in the ``former`` registration with
+    this id, so registering again takes nothing off the list. All times begin again.
+    """
+    kept = {check.id: result for check, result in former if check.is_reported}
+    results = []
+    for check in registration.checks:
+        state, output, since_ms = CheckState.FAILING, NOT_PROBED, when.at_ms
+        if not check.is_reported:
+            if status is Status.HEALTHY:
+                state, output = CheckState.PASSING, ""
+        elif (result := kept.get(check.id)) is not None:
+            state, output, since_ms = result.state, result.output, result.since_ms
+        else:
+            state = check.initial_state
+            output = NOT_REPORTED if state is CheckState.FAILING else ""
+        results.append(CheckResult(check.id, state, output, when.position, since_ms))
+    return tuple(results)
+
+
+def next_result(
+    former: CheckResult, state: CheckState, output: str, when: When
+) -> CheckResult:
+    """Return the result that follows. One that goes on failing keeps its position."""
+    is_same = state is former.state
+    position = when.position
+    if is_same and state is CheckState.FAILING:
+        position = former.position
+    since_ms = former.since_ms if is_same else when.at_ms
+    return CheckResult(former.check_id, state, output, position, since_ms)
+
+
+def with_findings(
+    registration: Registration,
+    results: Results,
+    findings: tuple[Finding, ...],
+    when: When,
+) -> Results:
+    """Return the results after a probe. It is ``results`` if no state has changed."""
+    found = {finding.check_id: finding for finding in findings}
+    after = list(results)
+    for place, check in enumerate(registration.checks):
+        finding, former = found.get(check.id), results[place]
+        if finding is not None and not check.is_reported and is_news(finding, former):
+            after[place] = next_result(former, finding.state, finding.output, when)
+    return results if after == list(results) else tuple(after)
+
+
+def is_news(finding: Finding, result: CheckResult) -> bool:
+    """True if a finding is worth a command: another output alone is not."""
+    return finding.state is not result.state or result.output == NOT_PROBED
+
+
+def shown_status(
+    slot: Slot, registration: Registration, results: Results
+) -> tuple[Status, str, int]:
+    """Return the status of an instance as readers see it, its cause and its time."""
+    if slot.status is Status.UNHEALTHY:
+        return slot.status, slot.cause, slot.since_ms
+    failing = [
+        result
+        for check, result in zip(registration.checks, results, strict=True)
+        if check.is_reported and result.state is CheckState.FAILING
+    ]
+    for result in failing:
+        if result.output != NOT_REPORTED:
+            cause = cause_texts.of_check(cause_texts.CHECK_FAILED, result)
+            return Status.UNHEALTHY, cause, result.since_ms
+    if failing:
+        cause = cause_texts.of_check(cause_texts.WAITING, failing[0])
+        return Status.STARTING, cause, failing[0].since_ms
+    if slot.status is not Status.HEALTHY:
+        return slot.status, slot.cause, slot.since_ms
+    for result in results:
+        if result.state is CheckState.WARNING:
+            cause = cause_texts.of_check(cause_texts.WARNING, result)
+            return slot.status, cause, result.since_ms
+    since_ms = max(slot.since_ms, *[result.since_ms for result in results])
+    if slot.cause == cause_texts.REGISTERED and any(
+        check.is_reported for check in registration.checks
+    ):
+        return slot.status, cause_texts.CHECK_PASSED, since_ms
+    return slot.status, slot.cause, since_ms
+
+
+class CheckResults:
+    """The results of all registrations with named checks, also by the id of a check.
+
+    Invariant: ``_owners`` is derived from ``entries`` (I8).
+    """
+
+    __slots__ = ("_owners", "entries")
+
+    def __init__(self) -> None:
+        self.entries: dict[ServiceId, Results] = {}
+        self._owners: dict[str, dict[ServiceId, None]] = {}
+
+    def __len__(self) -> int:
+        return len(self.entries)
+
+    def owners(self, check_id: str) -> Iterable[ServiceId]:
+        """Return the registrations that have a check with this id, oldest first."""
+        return self._owners.get(check_id, ())
+
+    def add(self, service_id: ServiceId, results: Results) -> None:
+        """Add the results of a registration that has none here."""
+        self.entries[service_id] = results
+        for result in results:
+            self._owners.setdefault(result.check_id, {})[service_id] = None
+
+    def update(self, service_id: ServiceId, results: Results) -> None:
+        """Replace the results of a registration by others of the same checks."""
+        self.entries[service_id] = results
+
+    def drop(self, service_id: ServiceId) -> None:
+        """Remove the results of a registration, if it has any."""
+        for result in self.entries.pop(service_id, ()):
+            owners = self._owners.get(result.check_id, {})
+            owners.pop(service_id, None)
+            if not owners:
+                self._owners.pop(result.check_id, None)
+
+    def discard(self, count: int) -> None:
+        """Free about ``count`` entries of a state that is no longer used."""
+        for _ in range(min(count, len(self.entries))):
+            self.drop(next(reversed(self.entries)))
