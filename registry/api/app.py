@@ -1,6 +1,6 @@
 """Builds the HTTP API: all handlers behind two middlewares, and the fast path."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from random import Random
 from typing import Protocol
@@ -35,6 +35,7 @@ from registry.api.fast.reports import FastReports
 from registry.api.fast.tokens import KnownTokens
 from registry.api.fast.writes import FastWrites
 from registry.api.messages.problems import MAX_BODY_BYTES
+from registry.api.mounts import Hold, Mount, Mounts
 from registry.api.openapi.advice import advise
 from registry.api.openapi.nearly_right import leave_out_wrong_values
 from registry.api.openapi.serving import DocsApi
@@ -88,6 +89,8 @@ class ApiDependencies:
     # first.
     keep_alive_s: float = 75.0
     shares: Mapping[Priority, Share] = field(default_factory=lambda: SHARES)
+    # Each returns the paths of another protocol, if that has some.
+    mounts: Sequence[Callable[[Hold], Mount | None]] = ()
 
 
 class Part(Protocol):
@@ -105,6 +108,7 @@ class HttpApi:
     fast_path: FastPath
     # Ends streams and blocking queries, as this replica stops.
     end_watches: Callable[[], None]
+    mounts: Mounts
 
 
 def create_api(deps: ApiDependencies, *, most_connections: int = 1_000) -> HttpApi:
@@ -112,30 +116,7 @@ def create_api(deps: ApiDependencies, *, most_connections: int = 1_000) -> HttpA
     refused = RefusalsApi(deps.refusals, deps.metrics, deps.clock)
     gate = deps.gate
     tokens = KnownTokens(gate, deps.discovery.name_of)
-    guard = Guard(
-        gate,
-        deps.discovery,
-        deps.clock,
-        request_deadline_s=deps.request_deadline_s,
-        has_open_metrics=deps.has_open_metrics,
-        learn=tokens.learn,
-    )
     queues = RequestQueues(deps.shares, deps.clock, deps.metrics)
-    app = web.Application(
-        middlewares=[
-            outermost(
-                deps.metrics,
-                deps.node_id,
-                refused.note,
-                queues.enter,
-                refused.note_warnings,
-            ),
-            leave_out_wrong_values,
-            guard.middleware(),
-            advise,
-        ],
-        client_max_size=MAX_BODY_BYTES,
-    )
     watchers = Watchers(int(most_connections * WATCHERS_SHARE))
     blocking = BlockingQueries(
         deps.watch,
@@ -144,6 +125,33 @@ def create_api(deps: ApiDependencies, *, most_connections: int = 1_000) -> HttpA
         deps.clock,
         queues[Priority.WATCH],
         deps.request_deadline_s,
+    )
+    mounts = Mounts(mount(blocking.hold) for mount in deps.mounts)
+    queues.add_paths(mounts.priorities)
+    guard = Guard(
+        gate,
+        deps.discovery,
+        deps.clock,
+        others=mounts,
+        request_deadline_s=deps.request_deadline_s,
+        has_open_metrics=deps.has_open_metrics,
+        learn=tokens.learn,
+    )
+    app = web.Application(
+        middlewares=[
+            outermost(
+                deps.metrics,
+                deps.node_id,
+                refused.note,
+                queues.enter,
+                refused.note_warnings,
+                mounts.error_response,
+            ),
+            leave_out_wrong_values,
+            guard.middleware(),
+            mounts.instead_of(advise),
+        ],
+        client_max_size=MAX_BODY_BYTES,
     )
     native = NativeApi(
         NativeDependencies(
@@ -197,6 +205,7 @@ def create_api(deps: ApiDependencies, *, most_connections: int = 1_000) -> HttpA
         events,
         PageApi(),
         DocsApi(),
+        mounts,
     )
     for part in parts:
         app.add_routes(part.routes())
@@ -212,8 +221,9 @@ def create_api(deps: ApiDependencies, *, most_connections: int = 1_000) -> HttpA
     def end_watches() -> None:
         events.stop()
         deps.watch.close()
+        mounts.end_watches()
 
-    return HttpApi(app, fast_path, end_watches)
+    return HttpApi(app, fast_path, end_watches, mounts)
 
 
 def _fast_path(

@@ -28,6 +28,7 @@ from registry.api.connections.open_files import (
 from registry.api.connections.tls_queue import QueuedHandshake
 from registry.api.connections.turn_queue import Share, TurnQueue
 from registry.api.fast.protocol import FastProtocol
+from registry.api.mounts import Mounts
 from registry.api.openapi.nearly_right import corrected
 
 BACKLOG = 1024
@@ -82,6 +83,7 @@ class ApiServer:
             log.warning("Few clients can be connected", most=most, hint=hint)
         self._fast_path = api.fast_path
         self._end_watches = api.end_watches
+        self._mounts = api.mounts
         self._is_plain = plain
         self._runner = web.AppRunner(
             api.app, shutdown_timeout=stop_within_s * ANSWERING_SHARE
@@ -133,7 +135,7 @@ class ApiServer:
         loop = asyncio.get_running_loop()
         outermost = self._runner.app.middlewares[0]
         manager.request_handler = refusing_as_problems(
-            manager.request_handler, outermost
+            manager.request_handler, outermost, self._mounts
         )
 
         settings, fast_path = self._settings, self._fast_path
@@ -287,15 +289,17 @@ class ApiServer:
 
 
 def refusing_as_problems(
-    handle: RequestHandling, outermost: Middleware
+    handle: RequestHandling, outermost: Middleware, mounts: Mounts
 ) -> RequestHandling:
     """Pass errors that aiohttp raises before any middleware through ours.
 
-    It does so for an unknown ``Expect`` header. Requests are ``corrected`` first.
+    It does so for an unknown ``Expect`` header. Requests to our own API are
+    ``corrected`` first.
     """
 
     async def run(request: web.BaseRequest) -> web.StreamResponse:
-        request = corrected(request)
+        if not mounts.owns(request):
+            request = corrected(request)
         try:
             return await handle(request)
         except web.HTTPException as refusal:

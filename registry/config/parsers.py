@@ -20,6 +20,7 @@ Parser = Callable[[object], object]
 _HOST = re.compile(r"[A-Za-z0-9_]([A-Za-z0-9._-]{0,252})")
 _IPV6 = re.compile(r"[0-9A-Fa-f:.]+(%[A-Za-z0-9._-]+)?")
 _NODE_ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
+_DATACENTER = re.compile(r"[a-z0-9_-]{1,63}")
 _UNFIT = re.compile("[\x00-\x1f\x7f\ud800-\udfff]")
 _COMMA = re.compile(r"[0-9],[0-9]")
 # Between the items of a list: a YAML text has one in each line.
@@ -232,6 +233,14 @@ def parse_node_id(value: object) -> str:
         raise ValueError(
             "must be 1 to 63 letters, digits, '.', '_' or '-', first a letter or digit"
         )
+    return text
+
+
+def parse_datacenter(value: object) -> str:
+    """Parse the name of a datacenter: one label of DNS, in lower case as in Consul."""
+    text = parse_text(value).lower()
+    if not _DATACENTER.fullmatch(text):
+        raise ValueError("must be 1 to 63 letters, digits, '_' or '-'")
     return text
 
 

@@ -121,6 +121,12 @@ class TlsConfig(msgspec.Struct, frozen=True):
     client_ca_file: str = ""
 
 
+class ConsulConfig(msgspec.Struct, frozen=True):
+    """How the registry appears to Consul's clients."""
+
+    datacenter: str = "dc1"
+
+
 class Config(msgspec.Struct, frozen=True):
     """All settings of one replica."""
 
@@ -137,6 +143,7 @@ class Config(msgspec.Struct, frozen=True):
     cluster: ClusterSettings = ClusterSettings()
     auth: AuthConfig = AuthConfig()
     tls: TlsConfig = TlsConfig()
+    consul: ConsulConfig = ConsulConfig()
     hana: HanaConfig = HanaConfig()
 
 

@@ -16,6 +16,7 @@ from registry.config.parsers import (
     networks,
     one_of,
     parse_advertise,
+    parse_datacenter,
     parse_flag,
     parse_log_url,
     parse_node_id,
@@ -143,6 +144,12 @@ SETTINGS: tuple[Setting, ...] = (
         "SERVICE_REGISTRY_EXCLUSIVE_ADDRESS",
         one_of("warn", "replace"),
         "an address registered under another name: warn, or replace the older entry",
+    ),
+    Setting(
+        "consul.datacenter",
+        "SERVICE_REGISTRY_CONSUL_DATACENTER",
+        parse_datacenter,
+        "name of the datacenter for Consul's clients and in DNS",
     ),
     Setting(
         "load_balancing.strategy",

@@ -374,6 +374,7 @@ class RegistryNode:
                 gate=self.protection.gate,
                 has_open_metrics=config.auth.open_metrics,
                 request_deadline_s=config.request_deadline_seconds,
+                mounts=[frontend.mount for frontend in self.frontends],
             ),
             host=config.bind_address.host,
             port=config.bind_address.port,

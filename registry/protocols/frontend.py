@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from registry.api.mounts import Hold, Mount
 from registry.catalog.machine import Listener
 from registry.catalog.views import Catalog
 from registry.config.settings import Config
@@ -32,6 +33,10 @@ class UseCases:
 
 class Frontend:
     """One protocol on one replica. Subclasses leave out what they do not need."""
+
+    def mount(self, hold: Hold) -> Mount | None:
+        """Return its paths on the HTTP port. It is called once, before the start."""
+        return None
 
     async def start(self) -> None:
         """Open its own ports, before the disk is read. Raises CannotListen."""

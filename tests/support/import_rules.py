@@ -35,7 +35,7 @@ LINE = {room: number for number, rooms in enumerate(ROOMS) for room in rooms}
 API_ROOMS = (
     ("server",),
     ("app",),
-    ("openapi",),
+    ("openapi", "mounts"),
     ("endpoints", "stream", "fast"),
     ("access", "connections"),
     ("messages",),

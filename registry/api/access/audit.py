@@ -58,7 +58,7 @@ class Audit:
     ) -> None:
         if page := page_of(request):
             more["page"] = page
-        subject = parse.claimed(request.get(parse.BODY, b"")) | request.match_info
+        subject = parse.subject_of(request)
         _log.info(
             "Audit",
             who=client or "unknown",

@@ -7,10 +7,11 @@ If the service is in the body, the handler checks the permission (``permit``), b
 only it can parse the body.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from math import ceil
 from socket import AF_UNIX
+from typing import Protocol
 
 from aiohttp import web
 from aiohttp.typedefs import Handler, Middleware
@@ -21,7 +22,7 @@ from registry.api.access.audit import Audit
 from registry.api.access.certificates import names_of
 from registry.api.access.gate import Caller, Gate, demand
 from registry.api.access.grants import Grant, Right
-from registry.api.access.rules import METRICS, OPEN, Rule, rule_of
+from registry.api.access.rules import METRICS, OPEN, RULES, Rule, rule_of
 from registry.errors import RegistryError, SentByPage, TooManyRequests, UnknownServiceId
 from registry.ports import Clock
 from registry.services.discovery import Consistency, Discovery
@@ -45,6 +46,20 @@ _FORWARDED = ("Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Proto", "X-Rea
 _CERTAIN = Consistency(consistent=True)
 
 
+class OtherProtocols(Protocol):
+    """Paths beside our own API, whose clients send tokens in other places."""
+
+    @property
+    def rules(self) -> Mapping[str, Rule]:
+        """As ``RULES``."""
+
+    def owns(self, request: web.BaseRequest) -> bool:
+        """Return True if a request is for one of them."""
+
+    def authorization(self, request: web.Request) -> str | None:
+        """Return the token of such a request, in the form of that header."""
+
+
 def _ignore(request: web.Request, grant: Grant) -> None:
     pass
 
@@ -58,12 +73,15 @@ class Guard:
         discovery: Discovery,
         clock: Clock,
         *,
+        others: OtherProtocols,
         request_deadline_s: float,
         has_open_metrics: bool = False,
         learn: Callable[[web.Request, Grant], None] = _ignore,
     ) -> None:
         """``learn`` is called for each read that a token permitted."""
         self._gate = gate
+        self._others = others
+        self._rules = {**others.rules, **RULES}
         self._learn = learn
         self._discovery = discovery
         self._clock = clock
@@ -73,26 +91,27 @@ class Guard:
 
     def middleware(self) -> Middleware:
         """Return the middleware. It belongs inside the one that answers errors."""
-        gate = self._gate
+        gate, others = self._gate, self._others
 
         @web.middleware
         async def run(request: web.Request, handler: Handler) -> web.StreamResponse:
             resource = request.match_info.route.resource
             if resource is None:
                 return await handler(request)
-            rule = rule_of(request.method, resource.canonical)
+            rule = rule_of(request.method, resource.canonical, self._rules)
             by_page = pages.is_by_page(request)
             is_free = gate.is_open and not rule.is_local and not by_page
             if rule in self._open or is_free:
                 return await handler(request)
             path, client = resource.canonical, ""
             is_logged = request.method not in pages.READS and not rule.is_routine
+            is_ours = not others.owns(request)
             try:
                 if by_page and (
                     why := pages.foreign(request) or page_obstacle(request, gate)
                 ):
                     raise SentByPage(why)
-                grant = grant_of(request, gate)
+                grant = grant_of(request, gate, None if is_ours else others)
                 if grant is not None:
                     client = grant.name
                     self._check_rate(grant)
@@ -104,7 +123,7 @@ class Guard:
                 raise
             if is_logged:
                 self._audit.done(request, path, client, response.status)
-            elif grant is not None:
+            elif grant is not None and is_ours:
                 self._learn(request, grant)
             return response
 
@@ -150,10 +169,15 @@ class Guard:
         return name
 
 
-def grant_of(request: web.Request, gate: Gate) -> Grant | None:
+def grant_of(
+    request: web.Request, gate: Gate, owner: OtherProtocols | None = None
+) -> Grant | None:
     """Return what the client of a request may do. Raises like ``Gate.admit``."""
     headers = request.headers
-    token = headers.get(TOKEN_HEADER) or headers.get("Authorization")
+    sent = (
+        headers.get("Authorization") if owner is None else owner.authorization(request)
+    )
+    token = headers.get(TOKEN_HEADER) or sent
     return gate.admit(caller_of(request), token)
 
 
@@ -178,6 +202,11 @@ def may(request: web.Request, right: Right, service: str) -> bool:
     except RegistryError:
         return False
     return True
+
+
+def judged_grant(request: web.Request) -> Grant | None:
+    """Return what the client of a permitted request may do; None: no token is used."""
+    return request[_JUDGED].grant if _JUDGED in request else None
 
 
 def judged_service(request: web.Request) -> str:

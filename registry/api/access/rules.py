@@ -3,7 +3,7 @@
 Only administrators may use a path that is missing here. A test fails for such a path.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
 from aiohttp import web
@@ -120,7 +120,7 @@ RULES: dict[str, Rule] = {
 }
 
 
-def rule_of(method: str, path: str) -> Rule:
+def rule_of(method: str, path: str, rules: Mapping[str, Rule] = RULES) -> Rule:
     """Return the rule of a path template."""
     method = "GET" if method == "HEAD" else method
-    return RULES.get(f"{method} {path}", ADMIN)
+    return rules.get(f"{method} {path}", ADMIN)

@@ -12,9 +12,8 @@ from aiohttp import web
 from aiohttp.typedefs import Handler, Middleware
 
 from registry.api.messages.problems import (
-    PAGE_HEADER,
+    error_response,
     from_http,
-    problem_response,
     unexpected,
 )
 from registry.api.messages.warnings import add_warnings, warnings_of
@@ -39,6 +38,7 @@ class TimeObserver(RequestObserver, Protocol):
 
 
 OnRefused = Callable[[web.Request, RegistryError], None]
+ErrorResponse = Callable[[web.Request, RegistryError], web.Response]
 OnWarned = Callable[[web.Request, Sequence[str]], None]
 # Returns None if a request may start now, else what it must wait for.
 Enter = Callable[[web.Request], Awaitable[None] | None]
@@ -58,6 +58,7 @@ def outermost(
     on_refused: OnRefused,
     enter: Enter = _at_once,
     on_warned: OnWarned = _ignore,
+    answer: ErrorResponse = error_response,
 ) -> Middleware:
     """Return the middleware of this replica; ``on_refused`` is called for every error.
 
@@ -84,9 +85,7 @@ def outermost(
         else:
             return counted(request, response, began_s)
         on_refused(request, refusal)
-        asks_itself = PAGE_HEADER in request.headers
-        response = problem_response(refusal, asks_itself=asks_itself)
-        return counted(request, response, began_s)
+        return counted(request, answer(request, refusal), began_s)
 
     def counted(
         request: web.Request, response: web.StreamResponse, began_s: float

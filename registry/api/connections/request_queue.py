@@ -62,12 +62,14 @@ SHARES: dict[Priority, Share] = {
 }
 
 
-def priority_of(method: str, path: str | None) -> Priority:
+def priority_of(
+    method: str, path: str | None, priorities: Mapping[str, Priority] = PRIORITIES
+) -> Priority:
     """Return the priority of a path template; None stands for an unknown path."""
     if path is None:
         return Priority.COSTLY
     method = "GET" if method == "HEAD" else method
-    return PRIORITIES.get(f"{method} {path}", Priority.FIRST)
+    return priorities.get(f"{method} {path}", Priority.FIRST)
 
 
 async def wait_for_turn(queue: TurnQueue, connection: ApiProtocol) -> None:
@@ -96,12 +98,17 @@ class RequestQueues:
     def __init__(
         self, shares: Mapping[Priority, Share], clock: Clock, observer: ShedObserver
     ) -> None:
+        self._priorities = dict(PRIORITIES)
         self._of = {
             priority: TurnQueue(
                 share, clock, partial(observer.observe_shed, priority.value)
             )
             for priority, share in shares.items()
         }
+
+    def add_paths(self, priorities: Mapping[str, Priority]) -> None:
+        """Add the priorities of further paths."""
+        self._priorities |= priorities
 
     def __getitem__(self, priority: Priority) -> TurnQueue:
         return self._of[priority]
@@ -110,7 +117,7 @@ class RequestQueues:
         """Return None if a request may start now, else what it must wait for."""
         resource = request.match_info.route.resource
         path = None if resource is None else resource.canonical
-        queue = self._of[priority_of(request.method, path)]
+        queue = self._of[priority_of(request.method, path, self._priorities)]
         if queue.enter():
             return None
         return wait_for_turn(queue, cast(ApiProtocol, request.protocol))

@@ -124,7 +124,7 @@ def _route(request: web.Request) -> str:
 
 
 def _subject(request: web.Request) -> dict[str, str]:
-    subject = parse.claimed(request.get(parse.BODY, b"")) | request.match_info
+    subject = parse.subject_of(request)
     if (name := subject.get("service_name")) is not None:  # In the path.
         subject["name"] = name
     return subject

@@ -26,6 +26,8 @@ from registry.model import ServiceId, ServiceName
 
 # Where a request keeps its body, for the log of refusals.
 BODY = web.RequestKey("body", bytes)
+# The name, service_id and host of a request whose body has other words for them.
+SUBJECT = web.RequestKey("subject", dict[str, str])
 
 # Reports call the name of the service just that.
 _SUBJECT = KnownFields(("name", "service_id", "host"), also={"service": "name"})
@@ -53,6 +55,12 @@ async def read_body(request: web.Request, *, within_s: float) -> bytes:
     if body and encoding not in _PLAIN:
         raise EncodedBody("send it as it is, without Content-Encoding")
     return body
+
+
+def subject_of(request: web.Request) -> dict[str, str]:
+    """Return what a request is about, for the audit log and the log of refusals."""
+    known = request.get(SUBJECT, {})
+    return {**claimed(request.get(BODY, b"")), **request.match_info, **known}
 
 
 def claimed(body: bytes) -> dict[str, str]:

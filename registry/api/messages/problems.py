@@ -7,6 +7,7 @@ the same id.
 import http
 import uuid
 from collections.abc import Mapping
+from urllib.parse import unquote
 
 import orjson
 import structlog
@@ -82,6 +83,11 @@ def problem_response(
     )
 
 
+def error_response(request: web.Request, error: RegistryError) -> web.Response:
+    """Render the error of a request to our own API."""
+    return problem_response(error, asks_itself=PAGE_HEADER in request.headers)
+
+
 def from_http(error: web.HTTPException) -> RegistryError:
     """Translate aiohttp's own errors, but not those for unknown paths and methods."""
     if isinstance(error, web.HTTPRequestEntityTooLarge):
@@ -106,6 +112,8 @@ def body_too_large() -> BodyTooLarge:
 def unexpected(exc: BaseException | None, method: str, path: str) -> InternalError:
     """Log an unexpected exception with its traceback; return the client's error."""
     error = InternalError(_new_error_id())
+    if "token" in unquote(path).partition("?")[2]:  # Other protocols send it there.
+        path = path.partition("?")[0]
     _log.error(
         "Request failed unexpectedly",
         error_id=error.error_id,

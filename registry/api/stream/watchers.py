@@ -7,7 +7,7 @@ others stay free for registrations, heartbeats and ordinary reads.
 import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import cast
+from typing import TypeVar, cast
 
 from aiohttp import web
 
@@ -26,6 +26,8 @@ from registry.services.watch import Watch
 
 # Of the connections that a replica allows.
 WATCHERS_SHARE = 0.75
+
+T = TypeVar("T")
 
 
 class Watchers:
@@ -96,6 +98,13 @@ class BlockingQueries:
         waiting = asyncio.ensure_future(
             self._watch.wait(name, to.index, deadline_s=now_s + to.wait_s)
         )
+        await self.hold(request, waiting)
+
+    async def hold(self, request: web.Request, waiting: asyncio.Future[T]) -> None:
+        """Count a request as a watcher until ``waiting`` is done, then wait for a turn.
+
+        ``waiting`` is cancelled if the client goes. Raises TooManyWatchers.
+        """
         try:
             with self._watchers.admitted(request, CancelWhenLost(waiting)):
                 await asyncio.wait((waiting,))

@@ -81,7 +81,7 @@ class Side:
         assert manager is not None
         outermost = self._api.app.middlewares[0]
         manager.request_handler = refusing_as_problems(
-            manager.request_handler, outermost
+            manager.request_handler, outermost, self._api.mounts
         )
         await fill(self.cases)
         for target in WARM:

@@ -1,9 +1,9 @@
 """A real HTTP server on loopback over the use cases, and a client of it."""
 
 import asyncio
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import orjson
@@ -15,6 +15,7 @@ from registry.api.app import ApiDependencies
 from registry.api.connections.request_queue import SHARES, Priority
 from registry.api.connections.turn_queue import Share
 from registry.api.server import ApiServer
+from registry.protocols.frontend import Frontend
 from registry.services.registration import Settings
 from tests.support.api.surface import dependencies
 from tests.support.api.use_cases import UseCases
@@ -57,7 +58,9 @@ class Harness:
         deps: ApiDependencies,
         server: ApiServer,
         session: ClientSession,
+        frontends: Sequence[Frontend] = (),
     ) -> None:
+        self.frontends = frontends
         self.cases = cases
         self.deps = deps
         self.consensus = cases.consensus
@@ -130,6 +133,7 @@ async def running(
     admin_socket: Path | None = None,
     settings: Settings | None = None,
     shares: Mapping[Priority, Share] = SHARES,
+    frontends: Callable[[UseCases], Sequence[Frontend]] = lambda _: (),
 ) -> AsyncIterator[Harness]:
     """Start a server on a free port, and stop it at the end; ``plain``: by aiohttp."""
     cases = UseCases(clock=LoopClock(), settings=settings, gathers=True)
@@ -142,6 +146,8 @@ async def running(
         has_open_metrics=has_open_metrics,
         shares=shares,
     )
+    protocols = frontends(cases)
+    deps = replace(deps, mounts=[protocol.mount for protocol in protocols])
     server = ApiServer(
         deps,
         host=LOOPBACK,
@@ -155,6 +161,6 @@ async def running(
     await server.start()
     try:
         async with ClientSession(timeout=ClientTimeout(total=20.0)) as session:
-            yield Harness(cases, deps, server, session)
+            yield Harness(cases, deps, server, session, protocols)
     finally:
         await server.stop()

@@ -1,0 +1,52 @@
+"""What Consul's clients say of a registration and expect back, but the catalog does not
+know: the keys in ``Registration.annotations``.
+
+The keys are stored in the log, so they never change. A key is left out if its value is
+the default.
+"""
+
+import orjson
+
+from registry.model import InstanceDescription, Registration
+
+# The id as the client knows it, if it differs from ours.
+ID = "consul.id"
+# The node, as `catalog/register` gave it. Its metadata is a JSON object.
+NODE = "consul.node"
+NODE_ADDRESS = "consul.node_address"
+NODE_META = "consul.node_meta"
+# Of the service; a JSON object: {"lan": {"Address": "10.0.0.1", "Port": 80}}.
+TAGGED_ADDRESSES = "consul.tagged_addresses"
+# A decimal number.
+WARNING_WEIGHT = "consul.warning_weight"
+# "true".
+TAG_OVERRIDE = "consul.tag_override"
+# The address of the client that registered. It is never shown.
+ORIGIN = "consul.origin"
+
+
+def text(described: InstanceDescription, key: str) -> str:
+    """Return an annotation; empty if there is none."""
+    for found, value in described.annotations:
+        if found == key:
+            return value
+    return ""
+
+
+def json_object(described: InstanceDescription, key: str) -> dict[str, object]:
+    """Return an annotation that is a JSON object; empty if there is none."""
+    try:
+        found = orjson.loads(text(described, key) or "{}")
+    except orjson.JSONDecodeError:
+        return {}
+    return found if isinstance(found, dict) else {}
+
+
+def consul_id(registration: Registration) -> str:
+    """Return the id by which Consul's clients know a registration."""
+    return text(registration, ID) or registration.service_id
+
+
+def node_name(described: InstanceDescription) -> str:
+    """Return the node of an instance: its host, unless the client has named one."""
+    return text(described, NODE) or described.host

@@ -1,0 +1,128 @@
+"""What all of Consul's paths have in common: tokens, the datacenter, and errors."""
+
+from dataclasses import replace
+
+from aiohttp import web
+
+from registry.api.mounts import Route
+from registry.errors import (
+    InvalidField,
+    MethodNotAllowed,
+    NotFound,
+    NotPermitted,
+    RegistryError,
+    Unauthenticated,
+    UnknownToken,
+)
+from registry.ports import ClusterView
+from registry.replication.readiness import answer_age_ms
+from registry.texts.visible import visible
+
+PREFIX = "/v1/"
+TOKEN_HEADER = "X-Consul-Token"
+INDEX_HEADER = "X-Consul-Index"
+# Our stable code of an error, which the plain text lacks.
+CODE_HEADER = "X-Registry-Code"
+MAX_SHOWN_CHARS = 100
+
+# By the first part of the path.
+_NOT_OFFERED = {
+    "acl": "ACL system; its tokens are in a file",
+    "config": "service mesh",
+    "connect": "service mesh and no intentions",
+    "coordinate": "network coordinates",
+    "discovery-chain": "service mesh",
+    "event": "user events",
+    "kv": "key-value store",
+    "query": "prepared queries",
+    "session": "sessions",
+    "txn": "transactions",
+}
+
+
+def authorization(request: web.Request) -> str | None:
+    """Return the token from the first of Consul's three places that is not empty."""
+    headers = request.headers
+    for token in (request.query.get("token", ""), headers.get(TOKEN_HEADER, "")):
+        if token.strip():
+            return f"Bearer {token}"
+    sent = headers.get("Authorization", "").strip()
+    return None if sent.lower() in ("", "bearer") else sent
+
+
+def in_datacenter(route: Route, datacenter: str) -> Route:
+    """Return a route that refuses other datacenters, namespaces and partitions."""
+
+    async def handle(request: web.Request) -> web.StreamResponse:
+        query = request.query
+        for option in ("dc", "datacenter"):
+            if (asked := query.get(option, "")).lower() not in ("", datacenter):
+                raise InvalidField(
+                    f"No path to datacenter {shown(asked)}: this registry is"
+                    f" {datacenter} (SERVICE_REGISTRY_CONSUL_DATACENTER)",
+                    field=option,
+                )
+        for option in ("ns", "partition", "peer", "sameness-group"):
+            allowed = ("", "default", "*") if option in ("ns", "partition") else ("",)
+            if query.get(option, "") not in allowed:
+                raise InvalidField(
+                    f"leave out {option}: this registry has no namespaces, partitions"
+                    " or peered clusters",
+                    field=option,
+                )
+        return await route.handler(request)
+
+    return replace(route, handler=handle)
+
+
+def query_headers(index: int, view: ClusterView) -> dict[str, str]:
+    """Return the headers of a read. Go's client fails if one of them is missing."""
+    has_leader = view.leader is not None and answer_age_ms(view) is None
+    return {
+        INDEX_HEADER: str(index),
+        "X-Consul-KnownLeader": "true" if has_leader else "false",
+        "X-Consul-LastContact": str(int((view.contact_age_s or 0.0) * 1000)),
+    }
+
+
+def error_response(
+    request: web.Request, error: RegistryError, view: ClusterView
+) -> web.Response:
+    """Return an error as Consul does: one line of plain text."""
+    status, text = error.status, error.detail or error.title
+    headers = {CODE_HEADER: error.code, "X-Content-Type-Options": "nosniff"}
+    # Clients look for the first words of these two.
+    if isinstance(error, UnknownToken):
+        status, text = 403, f"ACL not found: {text}"
+    elif isinstance(error, Unauthenticated | NotPermitted):
+        status, text = 403, f"Permission denied: {text}"
+    elif isinstance(error, MethodNotAllowed):
+        text = f"method {request.method} not allowed: {text}"
+        headers["Allow"] = ", ".join(error.allow)
+    elif isinstance(error, NotFound) and not error.detail:
+        text = _not_offered(request.path)
+        # So clients of the key-value store read it as "no such key".
+        headers |= query_headers(1, view)
+    if error.retry_after_s is not None:
+        headers["Retry-After"] = str(error.retry_after_s)
+    body = text.encode("utf-8", "backslashreplace")
+    return web.Response(
+        status=status,
+        body=body,
+        content_type="text/plain",
+        charset="utf-8",
+        headers=headers,
+    )
+
+
+def shown(text: str) -> str:
+    """Return a client's text for an error: short, printable and in quotes."""
+    return f'"{visible(text[:MAX_SHOWN_CHARS])}"'
+
+
+def _not_offered(path: str) -> str:
+    missing = _NOT_OFFERED.get(path.removeprefix(PREFIX).partition("/")[0])
+    return (
+        f"This registry has no {missing or 'such path'}. Of Consul's API it offers the"
+        " registration, health checks and discovery of services."
+    )
