@@ -4,25 +4,35 @@ The library (the extra [grpc]) is imported with the first probe. It gets one add
 that is resolved, allowed, and has just accepted a connection. So its own resolver,
 proxies and retries are not used, and its vague "unavailable" only means that the target
 is no gRPC server. Each probe has its own channel.
+
+With TLS, that first connection makes a handshake with the same settings and causes as
+other checks, and the library is told to trust exactly the certificate that it showed.
+The library cannot skip verification. If a check asks for that, the issuer does not
+matter, but the certificate must still have the right name and dates.
 """
 
 import asyncio
 import importlib
+import re
+import ssl
 from typing import Any
 
+from registry.health.probes import tls
 from registry.health.probes.causes import RESET, connect_failed, failed, timed_out
 from registry.health.probes.kind import Tools
-from registry.health.probes.tcp import reached
+from registry.health.probes.tcp import connect
 from registry.ports import ProbeResult, Target
 
 METHOD = "/grpc.health.v1.Health/Check"
 MAX_MESSAGE_BYTES = 64 * 1024
+CANNOT_SKIP = "gRPC cannot skip verifying the name and the dates of a certificate"
 _OPTIONS = (
     ("grpc.enable_http_proxy", 0),
     ("grpc.enable_retries", 0),
     ("grpc.use_local_subchannel_pool", 1),
     ("grpc.max_receive_message_length", MAX_MESSAGE_BYTES),
 )
+_REFUSED_CERTIFICATE = re.compile("certificate|verification")
 _WORDS = {
     "UNIMPLEMENTED": "no grpc.health.v1 service",
     "NOT_FOUND": "unknown to grpc.health.v1",
@@ -36,6 +46,7 @@ class GrpcProbe:
 
     def __init__(self, tools: Tools) -> None:
         self._resolver = tools.resolver
+        self._tls = tools.tls
         self._imported = asyncio.Lock()
         self._grpc: Any = None
         self._messages: Any = None
@@ -43,11 +54,16 @@ class GrpcProbe:
     async def probe(self, target: Target) -> ProbeResult:
         await self._import()
         addresses = await self._resolver.addresses(target.host)
+        name, certificate = tls.server_name(target), None
         try:
-            address = await reached(addresses, target.port, timeout_s=target.timeout_s)
+            address, connection = await connect(addresses, target)
+            with connection:
+                if tls.uses_tls(target):
+                    context = tls.context_for(target, self._tls)
+                    certificate = await tls.shake_hands(connection, context, name)
         except OSError as error:
             return connect_failed(error)
-        authority = target.host.strip("[]")
+        authority = target.host.strip("[]") if certificate is None else name
         if ":" in authority:
             authority = f"[{authority}]"
         # Otherwise a connection that hangs lives 20 s longer than the probe.
@@ -58,8 +74,8 @@ class GrpcProbe:
             ("grpc.initial_reconnect_backoff_ms", limit_ms),
             ("grpc.min_reconnect_backoff_ms", limit_ms),
         )
-        async with self._grpc.aio.insecure_channel(
-            _grpc_target(address, target.port), options=options
+        async with self._channel(
+            _grpc_target(address, target.port), options, certificate
         ) as channel:
             check = channel.unary_unary(
                 METHOD,
@@ -70,12 +86,12 @@ class GrpcProbe:
             try:
                 answer = await check(request, timeout=target.timeout_s)
             except self._grpc.aio.AioRpcError as error:
-                return self._failure(error, target.timeout_s)
+                return self._failure(error, target)
         statuses = self._messages.HealthCheckResponse.ServingStatus
-        name = statuses.Name(answer.status) if answer.status in (0, 1, 2, 3) else "?"
+        status = statuses.Name(answer.status) if answer.status in (0, 1, 2, 3) else "?"
         if answer.status == statuses.SERVING:
-            return ProbeResult(passed=True, cause=name)
-        return failed(name)
+            return ProbeResult(passed=True, cause=status)
+        return failed(status)
 
     async def close(self) -> None:
         """There is nothing to close."""
@@ -90,12 +106,23 @@ class GrpcProbe:
                 self._grpc = await asyncio.to_thread(load, "grpc")
                 await asyncio.to_thread(load, "grpc.aio")
 
-    def _failure(self, error: Any, timeout_s: float) -> ProbeResult:
-        code = error.code().name
+    def _channel(self, place: str, options: object, certificate: bytes | None) -> Any:
+        if certificate is None:
+            return self._grpc.aio.insecure_channel(place, options=options)
+        trusted = ssl.DER_cert_to_PEM_cert(certificate).encode()
+        credentials = self._grpc.ssl_channel_credentials(trusted)
+        return self._grpc.aio.secure_channel(place, credentials, options=options)
+
+    def _failure(self, error: Any, target: Target) -> ProbeResult:
+        code, details = error.code().name, (error.details() or "").lower()
         if code == "DEADLINE_EXCEEDED":
-            return timed_out(timeout_s)
-        if code == "UNAVAILABLE" and "reset" in (error.details() or "").lower():
+            return timed_out(target.timeout_s)
+        if code == "UNAVAILABLE" and "reset" in details:
             return failed(RESET)
+        is_refused = code == "UNAVAILABLE" and _REFUSED_CERTIFICATE.search(details)
+        if is_refused and tls.uses_tls(target):
+            is_skipped = tls.context_for(target, self._tls) is tls.unverified()
+            return failed(CANNOT_SKIP if is_skipped else tls.HANDSHAKE_FAILED)
         return failed(_WORDS.get(code, code))
 
 

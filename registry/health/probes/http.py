@@ -1,7 +1,8 @@
 """http: GET a path of the instance. A 2xx passes, or the one status that is expected.
 
 aiohttp with our resolver, without proxies, cookies, decompression and its own
-redirects.
+redirects. A named check chooses its request (`http_request.py`), and only the status of
+the answer counts, whatever becomes of the body.
 
 Connections are kept between checks for a limited number of instances, and used a few
 times. A failure on a kept connection before an answer says little: the peer may close
@@ -12,30 +13,42 @@ one counts:
     kept --no answer for half of the time-out, or broken--> new one --> its result
        |                                                        |
        +--an answer after all (a slow target)--> its result <---+
+
+Two kinds of checks always get a new connection. A request that may change something
+must not be sent twice. And a connection that was verified in another way, or not at
+all, must not serve other checks.
 """
 
 import asyncio
 import functools
 import time
 from collections import OrderedDict
-from functools import lru_cache
+from contextlib import suppress
 from types import SimpleNamespace
+from typing import Any
 
 import aiohttp
 from aiohttp.client_proto import ResponseHandler
 from aiohttp.http_exceptions import HttpProcessingError
 from aiohttp.http_parser import RawResponseMessage
 from aiohttp.streams import StreamReader
-from yarl import URL
 
+from registry.health.probes import tls
 from registry.health.probes.causes import connect_failed, failed
+from registry.health.probes.http_request import (
+    MAX_REDIRECTS,
+    MAX_REDIRECTS_OF_NAMED,
+    REDIRECTS,
+    NotFollowed,
+    Request,
+    first_request,
+    redirected,
+)
 from registry.health.probes.kind import Tools
-from registry.health.probes.resolver import NUMBER_MARK
 from registry.ports import ProbeResult, Target
 
-USER_AGENT = "service-registry-health-check"
 MAX_BODY_BYTES = 64 * 1024
-MAX_REDIRECTS = 3
+MAX_HEADER_BYTES_OF_NAMED = 64 * 1024
 # Requests on one connection. Something may still answer on an old connection although
 # nothing listens there any more, or the name has moved to another address. A new one
 # finds out.
@@ -45,14 +58,14 @@ MAX_ANSWER_BYTES = 1024 * 1024
 MAX_INTERIM_ANSWERS = 8
 # Parsed without a look at the limits.
 SLICE_BYTES = 16 * 1024
-_REDIRECTS = frozenset({301, 302, 303, 307, 308})
-_HEADERS = {"User-Agent": USER_AGENT, "Accept": "*/*"}
 
 
 class HttpProbe:
-    """Has two sessions, and one of them keeps connections. Needs a running loop."""
+    """Has three sessions, and one of them keeps connections. Needs a running loop."""
 
     def __init__(self, tools: Tools) -> None:
+        self._resolver = tools.resolver
+        self._tls = tools.tls
         self._kept = KeptPeers(max_peers=tools.max_kept, idle_s=tools.keep_s)
         self._keeping = _session(
             aiohttp.TCPConnector(
@@ -64,28 +77,28 @@ class HttpProbe:
             ),
             _reporting_new_connections(),
         )
-        self._closing = _session(
-            aiohttp.TCPConnector(
-                resolver=tools.resolver,
-                use_dns_cache=False,
-                ssl=tools.tls,
-                force_close=True,
-                limit=0,
-            )
-        )
+        self._closing = _closing_session(tools)
+        self._once = _closing_session(tools)
+        # aiohttp would repeat a PUT or DELETE whose connection breaks. The attribute is
+        # private; a test fails if it no longer works.
+        self._once._retry_connection = False
 
     async def probe(self, target: Target) -> ProbeResult:
         """Pass if the status is the expected one and the body is not too long."""
         try:
             now_s = time.monotonic()
+            request, ends_s = first_request(target), now_s + target.timeout_s
+            if not request.may_be_repeated or _has_own_tls(target):
+                return await self._ask(target, request, ends_s, self._once)
             if self._kept.may_keep(target.host, target.port, now_s=now_s):
-                return await self._ask_kept(target)
-            return await self._ask(target, self._closing)
+                return await self._ask_kept(target, request, ends_s)
+            return await self._ask(target, request, ends_s, self._closing)
+        except NotFollowed as error:
+            return failed(str(error))
         except aiohttp.ClientConnectorCertificateError as error:
-            reason = getattr(error.certificate_error, "verify_message", "")
-            return failed(f"bad certificate: {reason or 'not valid'}")
+            return failed(tls.bad_certificate(error.certificate_error))
         except aiohttp.ClientConnectorSSLError:
-            return failed("TLS handshake failed")
+            return failed(tls.HANDSHAKE_FAILED)
         except aiohttp.ClientConnectorError as error:
             return connect_failed(error.os_error)
         except aiohttp.ServerDisconnectedError:
@@ -96,26 +109,33 @@ class HttpProbe:
             return failed("not a usable address")
         except (aiohttp.ClientResponseError, aiohttp.http.HttpProcessingError):
             return failed("not HTTP")
+        except ValueError:
+            # Its text could quote a header.
+            return failed("not a usable request")
 
     async def close(self) -> None:
         await self._keeping.close()
         await self._closing.close()
+        await self._once.close()
         # TLS connections are closed in the next turn of the loop.
         await asyncio.sleep(0)
 
-    async def _ask_kept(self, target: Target) -> ProbeResult:
+    async def _ask_kept(
+        self, target: Target, request: Request, ends_s: float
+    ) -> ProbeResult:
         """Ask on a kept connection, then also on a new one if there is no answer.
 
         The request on the kept one goes on meanwhile. Otherwise a target that is slow,
         but within its time-out, would have to start again and fail.
         """
         is_new = asyncio.Event()
-        kept = asyncio.create_task(self._ask(target, self._keeping, is_new))
+        ask = functools.partial(self._ask, target, request, ends_s)
+        kept = asyncio.create_task(ask(self._keeping, is_new))
         asked = [kept]
         try:
             await asyncio.wait(asked, timeout=target.timeout_s / 2)
             if not is_new.is_set() and not _has_answered(kept):
-                new = asyncio.create_task(self._ask(target, self._closing))
+                new = asyncio.create_task(ask(self._closing))
                 asked.append(new)
                 await asyncio.wait(asked, return_when=asyncio.FIRST_COMPLETED)
                 if new.done() or not _has_answered(kept):
@@ -129,39 +149,69 @@ class HttpProbe:
     async def _ask(
         self,
         target: Target,
+        request: Request,
+        ends_s: float,
         session: aiohttp.ClientSession,
         is_new: asyncio.Event | None = None,
     ) -> ProbeResult:
         """Ask once; ``is_new`` is set if that needs a new connection."""
-        headers = _HEADERS
-        if number := _number(target.host):
-            headers = {**headers, "Host": f"{number}:{target.port}"}
-        first = url = _url(target.host, target.port, target.path)
-        for _ in range(MAX_REDIRECTS + 1):
-            async with session.get(
-                url,
-                headers=headers,
+        is_named = target.check is not None
+        most = MAX_REDIRECTS_OF_NAMED if is_named else MAX_REDIRECTS
+        asked = []
+        for _ in range(most + 1):
+            async with session.request(
+                request.method,
+                request.url,
+                headers=request.headers,
                 allow_redirects=False,
                 trace_request_ctx=is_new,
+                **self._options(target, request),
             ) as response:
-                status = response.status
-                if _is_expected(status, target.expected_status):
-                    if not await _is_short(response):
-                        response.close()
-                        return failed("body over 64 KiB")
-                    return ProbeResult(passed=True, cause=str(status))
-                if status not in _REDIRECTS or target.expected_status:
-                    return failed(str(status))
-                location = response.headers.get("Location", "")
-            try:
-                url = url.join(URL(location))
-            except ValueError:
-                return failed(f"{status} with a bad Location")
-            if not location or url.scheme not in ("http", "https"):
-                return failed(f"{status} with a bad Location")
-            if _place(url) != _place(first) or url.user:
-                return failed("redirect to another host")
-        return failed(f"more than {MAX_REDIRECTS} redirects")
+                if result := await _judged(response, target, ends_s):
+                    return result
+                status, location = response.status, response.headers.get("Location", "")
+            asked.append(request.url)
+            request = redirected(request, status, location, may_leave=is_named)
+            if not request.may_be_repeated and request.url in asked:
+                return failed(f"{status} to the same address")
+            if request.url.raw_host != asked[-1].raw_host:
+                # For the network rules: aiohttp asks the resolver only about names.
+                await self._resolver.addresses(request.url.raw_host or "")
+        return failed(f"more than {most} redirects")
+
+    def _options(self, target: Target, request: Request) -> dict[str, Any]:
+        if target.check is None:
+            return {}
+        is_tls = request.url.scheme == "https"
+        return {
+            "data": request.body or None,
+            "skip_auto_headers": ("Content-Type",),
+            "ssl": tls.context_for(target, self._tls),
+            "server_hostname": (is_tls and request.server_name) or None,
+            "max_field_size": MAX_HEADER_BYTES_OF_NAMED,
+        }
+
+
+async def _judged(
+    response: aiohttp.ClientResponse, target: Target, ends_s: float
+) -> ProbeResult | None:
+    """Return the result of an answer; None for a redirect that is to be followed."""
+    status, check = response.status, target.check
+    is_warning = check is not None and status == check.warning_status
+    if not is_warning and not _is_expected(status, target.expected_status):
+        is_redirect = status in REDIRECTS and not target.expected_status
+        return None if is_redirect else failed(str(status))
+    if check is not None:
+        await _drop_body(response, within_s=(ends_s - time.monotonic()) / 4)
+    elif not await _is_short(response):
+        response.close()
+        return failed("body over 64 KiB")
+    return ProbeResult(passed=True, cause=str(status), is_warning=is_warning)
+
+
+def _has_own_tls(target: Target) -> bool:
+    check = target.check
+    return check is not None and (check.skips_verification or bool(check.server_name))
 
 
 def _is_expected(status: int, expected_status: int) -> bool:
@@ -186,6 +236,18 @@ def _reporting_new_connections() -> aiohttp.TraceConfig:
     trace = aiohttp.TraceConfig()
     trace.on_connection_create_start.append(set_event)
     return trace
+
+
+def _closing_session(tools: Tools) -> aiohttp.ClientSession:
+    return _session(
+        aiohttp.TCPConnector(
+            resolver=tools.resolver,
+            use_dns_cache=False,
+            ssl=tools.tls,
+            force_close=True,
+            limit=0,
+        )
+    )
 
 
 def _session(
@@ -213,27 +275,15 @@ async def _is_short(response: aiohttp.ClientResponse) -> bool:
     return True
 
 
-def _place(url: URL) -> tuple[str, int | None]:
-    return (url.raw_host or "").lower(), url.port
+async def _drop_body(response: aiohttp.ClientResponse, *, within_s: float) -> None:
+    """Read as much as time and ``MAX_ANSWER_BYTES`` allow.
 
-
-def _number(host: str) -> str:
-    """Return a name of digits alone without its final dot, '' for others."""
-    bare = host.removesuffix(".")
-    return bare if bare.isdigit() else ""
-
-
-@lru_cache(maxsize=16_384)
-def _url(host: str, port: int, path: str) -> URL:
-    """Return the URL to ask. If ``path`` is a URL, its host and port are ignored."""
-    named = f"[{host}]" if ":" in host and not host.startswith("[") else host
-    if number := _number(host):
-        named = f"{number}{NUMBER_MARK}"
-    if not path.startswith("/"):
-        given = URL(path, encoded=True)
-        tail = given.raw_path_qs or "/"
-        return URL(f"{given.scheme}://{named}:{port}{tail}", encoded=True)
-    return URL(f"http://{named}:{port}{path}", encoded=True)
+    Then the connection can be kept, and the target has no broken pipe to complain of.
+    """
+    with suppress(OSError, aiohttp.ClientError, HttpProcessingError):
+        async with asyncio.timeout(within_s):
+            while await response.content.readany():
+                pass
 
 
 class KeptPeers:

@@ -19,6 +19,7 @@ from registry.health.probes.causes import (
 )
 from registry.health.probes.kind import Tools
 from registry.health.probes.resolver import Resolver
+from registry.health.probes.tls import unverified
 from registry.ports import ProbeResult, Target
 from registry.texts.pem_files import CERTIFICATE, require_pem
 
@@ -39,10 +40,7 @@ def tls_context(*, verify: bool, ca_file: str) -> ssl.SSLContext:
     It raises ValueError if the CA file cannot be read.
     """
     if not verify:
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.check_hostname = False
-        context.verify_mode = ssl.CERT_NONE
-        return context
+        return unverified()
     try:
         if ca_file:
             require_pem(ca_file, CERTIFICATE, is_bundle=True)

@@ -1,9 +1,14 @@
-"""tcp: passes if a connection is accepted. It is closed at once."""
+"""tcp: passes if a connection is accepted, with TLS if the check asks for it.
+
+The connection is closed at once.
+"""
 
 import asyncio
 import socket
 from collections.abc import Sequence
+from contextlib import ExitStack
 
+from registry.health.probes import tls
 from registry.health.probes.causes import (
     NO_ROUTE,
     REFUSED,
@@ -17,11 +22,16 @@ from registry.ports import ProbeResult, Target
 class TcpProbe:
     def __init__(self, tools: Tools) -> None:
         self._resolver = tools.resolver
+        self._tls = tools.tls
 
     async def probe(self, target: Target) -> ProbeResult:
         addresses = await self._resolver.addresses(target.host)
         try:
-            await reached(addresses, target.port, timeout_s=target.timeout_s)
+            _, connection = await connect(addresses, target)
+            with connection:
+                if tls.uses_tls(target):
+                    context = tls.context_for(target, self._tls)
+                    await tls.shake_hands(connection, context, tls.server_name(target))
         except OSError as error:
             return connect_failed(error)
         return ProbeResult(passed=True, cause="connected")
@@ -30,26 +40,33 @@ class TcpProbe:
         """There is nothing to close."""
 
 
-async def reached(addresses: Sequence[str], port: int, *, timeout_s: float) -> str:
+async def connect(
+    addresses: Sequence[str], target: Target
+) -> tuple[str, socket.socket]:
     """Return the first address that accepts a connection; raise OSError if none does.
 
-    Each address gets its share of the time, so one that drops packets leaves time for
-    the next.
+    The caller closes the connection. Each address gets its share of the time, so one
+    that drops packets leaves time for the next.
     """
     loop = asyncio.get_running_loop()
     last_error: OSError = NotReached(NO_ROUTE)
     for address in addresses:
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
         # The caller limits the time of the last one.
-        share_s = timeout_s / len(addresses) if address != addresses[-1] else None
+        share_s = (
+            target.timeout_s / len(addresses) if address != addresses[-1] else None
+        )
         try:
-            with socket.socket(family, socket.SOCK_STREAM) as connection:
+            with ExitStack() as unless_connected:
+                connection = socket.socket(family, socket.SOCK_STREAM)
+                unless_connected.enter_context(connection)
                 connection.setblocking(False)
                 async with asyncio.timeout(share_s):
-                    await loop.sock_connect(connection, (address, port))
+                    await loop.sock_connect(connection, (address, target.port))
                 if is_to_itself(connection):
                     raise NotReached(REFUSED)
-            return address
+                unless_connected.pop_all()
+            return address, connection
         except OSError as error:
             last_error = error
     raise last_error

@@ -14,14 +14,19 @@ STATUS = health_pb2.HealthCheckResponse
 
 
 @asynccontextmanager
-async def grpc_serving(**statuses: int) -> AsyncIterator[int]:
+async def grpc_serving(
+    credentials: object = None, **statuses: int
+) -> AsyncIterator[int]:
     """Serve these statuses. The server as a whole is healthy."""
     server = grpc.aio.server()
     servicer = health.aio.HealthServicer()
     for service, status in statuses.items():
         await servicer.set(service, status)
     health_pb2_grpc.add_HealthServicer_to_server(servicer, server)
-    port = server.add_insecure_port("127.0.0.1:0")
+    if credentials is None:
+        port = server.add_insecure_port("127.0.0.1:0")
+    else:
+        port = server.add_secure_port("127.0.0.1:0", credentials)
     await server.start()
     try:
         yield port

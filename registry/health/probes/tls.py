@@ -1,0 +1,68 @@
+"""TLS for probes: which settings a target gets, and the words for a failure."""
+
+import asyncio
+import socket
+import ssl
+from functools import cache
+
+from registry.health.probes.causes import NotReached
+from registry.ports import Target
+
+HANDSHAKE_FAILED = "TLS handshake failed"
+
+
+@cache
+def unverified() -> ssl.SSLContext:
+    """Return the settings that accept any certificate. Callers must not change them."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    return context
+
+
+def context_for(target: Target, configured: ssl.SSLContext) -> ssl.SSLContext:
+    """Return the registry's settings, unless the check skips verification."""
+    check = target.check
+    return unverified() if check and check.skips_verification else configured
+
+
+def uses_tls(target: Target) -> bool:
+    """Tell if a tcp or grpc check connects with TLS."""
+    return target.check is not None and target.check.uses_tls
+
+
+def server_name(target: Target) -> str:
+    """Return the name that the certificate must have."""
+    given = target.check.server_name if target.check else ""
+    return given or target.host.strip("[]").removesuffix(".")
+
+
+def bad_certificate(error: Exception) -> str:
+    """Return the cause for a certificate that was not accepted."""
+    return f"bad certificate: {getattr(error, 'verify_message', '') or 'not valid'}"
+
+
+async def shake_hands(
+    connection: socket.socket, context: ssl.SSLContext, name: str
+) -> bytes:
+    """Return the peer's certificate as DER, or raise NotReached.
+
+    The connection is of no use afterwards, and the caller closes it.
+    """
+    # The loop closes the socket that it gets, at a time of its choice.
+    own = connection.dup()
+    try:
+        transport, _ = await asyncio.get_running_loop().create_connection(
+            asyncio.Protocol, sock=own, ssl=context, server_hostname=name
+        )
+    except ssl.SSLCertVerificationError as error:
+        raise NotReached(bad_certificate(error)) from None
+    except (ssl.SSLError, ConnectionError):
+        raise NotReached(HANDSHAKE_FAILED) from None
+    try:
+        peer = transport.get_extra_info("ssl_object")
+        return peer.getpeercert(binary_form=True) or b""
+    finally:
+        # This says goodbye, and does not wait for the peer to say it, too.
+        transport.close()
+        transport.abort()
