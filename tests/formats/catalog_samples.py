@@ -108,6 +108,19 @@ def path_of(name: str) -> Path:
     return FOLDER / f"{name}.msgpack"
 
 
+def as_released(command: AnyCommand) -> bytes:
+    """Encode a command as schemas up to 6 did: a Register with all its fields of then.
+
+    Its size is a part of the state.
+    """
+    if not isinstance(command, Register):
+        return msgspec.msgpack.encode(command)
+    fields = msgspec.structs.asdict(command)
+    for name in ("checks", "annotations", "expected"):
+        del fields[name]
+    return msgspec.msgpack.encode({"type": "register", **fields})
+
+
 def after_history() -> CatalogMachine:
     """Return a machine that has applied the commands in the files."""
     machine = CatalogMachine()

@@ -32,6 +32,7 @@ from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.records import Lease
 from registry.model import Check, ServiceId, ServiceName, Status
+from tests.formats.catalog_samples import as_released
 from tests.support.oracles import catalog_invariants
 
 FOLDER = Path(__file__).parent / "catalog_schema_2"
@@ -127,7 +128,7 @@ def after_all() -> CatalogMachine:
         machine.applied(position >> 8)
         assert outcomes.decode(outcome) == expected, name
     for index, command in enumerate(FILLING, start=10):
-        machine.apply(index << 8, msgspec.msgpack.encode(command))
+        machine.apply(index << 8, as_released(command))
         machine.applied(index)
     return machine
 

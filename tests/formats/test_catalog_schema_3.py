@@ -40,6 +40,7 @@ from registry.catalog.policy import (
 from registry.catalog.records import PolicyRecord
 from registry.catalog.snapshot import Header
 from registry.model import Breaker, BreakerState, ServiceId, ServiceName
+from tests.formats.catalog_samples import as_released
 from tests.support.oracles import catalog_invariants
 
 FOLDER = Path(__file__).parent / "catalog_schema_3"
@@ -166,7 +167,7 @@ def after_all() -> tuple[CatalogMachine, list[bytes]]:
             at_ms=AT_MS,
             ttl_seconds=300.0,
         )
-        machine.apply(index << 8, msgspec.msgpack.encode(command))
+        machine.apply(index << 8, as_released(command))
         machine.applied(index)
     for sample, position, _ in ORDER:
         answers.append(machine.apply(position, path_of(sample).read_bytes()))

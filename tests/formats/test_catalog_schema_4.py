@@ -14,6 +14,7 @@ from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.snapshot import Header
 from registry.model import ServiceId, ServiceName
+from tests.formats.catalog_samples import as_released
 from tests.support.oracles import catalog_invariants
 
 FOLDER = Path(__file__).parent / "catalog_schema_4"
@@ -41,7 +42,7 @@ def after_all() -> tuple[CatalogMachine, list[Outcome]]:
     if SHIPPED.exists():
         sample = SHIPPED.read_bytes()
     begin, end = Shipped(upto=0, at_ms=AT_MS), Deregister(service_id=A, at_ms=AT_MS + 1)
-    before = [msgspec.msgpack.encode(c) for c in (begin, _register(A), _register(B))]
+    before = [as_released(c) for c in (begin, _register(A), _register(B))]
     log = [*before, sample, sample, msgspec.msgpack.encode(end)]
     for index, encoded in enumerate(log, start=1):
         answers.append(outcomes.decode(machine.apply(index << 8, encoded)))

@@ -24,7 +24,7 @@ from registry.catalog.policy import BreakerSettings
 from registry.catalog.records import Lease
 from registry.health.checked_instance import CheckedInstance
 from registry.health.leases.clock import LeaseClock
-from registry.health.leases.expiry_queue import ExpiryQueue
+from registry.health.leases.expiry_queue import ExpiryQueue, Term
 from registry.health.renewals import CheckRenewals
 from registry.health.second_opinion import SecondOpinion
 from registry.model import Breaker
@@ -49,10 +49,32 @@ def _replace(
 
 def _forgets_renewals() -> None:
     """Leases count from the registration; the log refuses to end renewed ones."""
+    _count_from_the_registration(of_checks=False)
 
-    def ends_s(self: ExpiryQueue, lease: Lease, lasts_s: float) -> float:
-        return self._apply_times.at(lease.registration.generation >> 8) + lasts_s
 
+def _forgets_reports() -> None:
+    """The same mistake with the times of named checks."""
+    _count_from_the_registration(of_checks=True)
+
+
+def _count_from_the_registration(*, of_checks: bool) -> None:
+    class Early(Term):
+        begins: int
+
+    def term(self: ExpiryQueue, lease: Lease) -> Term | None:
+        found = right(self, lease)
+        if found is None or bool(found.check_id) != of_checks:
+            return found
+        early = Early(*found)
+        early.begins = lease.registration.generation
+        return early
+
+    def ends_s(self: ExpiryQueue, term: Term) -> float:
+        begins = getattr(term, "begins", term.position)
+        return self._apply_times.at(begins >> 8) + term.lasts_s
+
+    right = ExpiryQueue.term
+    _replace(ExpiryQueue, "term", term)
     _replace(ExpiryQueue, "_ends_s", ends_s)
 
 
@@ -212,6 +234,7 @@ def _forgets_former_terms() -> None:
 
 MISTAKES: dict[str, tuple[Callable[[], None], str]] = {
     "forgets-renewals": (_forgets_renewals, "leases"),
+    "forgets-reports": (_forgets_reports, "checks"),
     "counts-stalls": (_counts_stalls, "leases"),
     "asks-no-other": (_asks_no_other, "leases"),
     "checks-prove-nothing": (_checks_prove_nothing, "leases"),

@@ -32,7 +32,7 @@ from tests.simulation.clients import Ask, Caller
 from tests.simulation.duty_replica import DutyReplica, Scene
 from tests.simulation.lease_calm import Calm, replica_of
 from tests.simulation.lease_judge import LeaseJudge
-from tests.simulation.services import SimService, draw_traits
+from tests.simulation.services import SimService, Traits, draw_traits
 from tests.simulation.spellings import demand_one_spelling, spelled
 from tests.simulation.told_judge import ToldJudge
 from tests.simulation.watch_truth import WatchTruth
@@ -58,10 +58,17 @@ T0_MS = 1_700_000_000_000
 class LeaseWorkload:
     """Implements ``Workload``, and ``Registry`` for its services."""
 
-    def __init__(self, caller: Caller) -> None:
+    def __init__(
+        self,
+        caller: Caller,
+        *,
+        make_judge: type[LeaseJudge] = LeaseJudge,
+        draw: Callable[[int, Random], Traits] = draw_traits,
+        count: int = SERVICES,
+    ) -> None:
         self.caller = caller
         judge = caller.judge
-        self.lease_judge = LeaseJudge(judge, caller.now_s)
+        self.lease_judge = make_judge(judge, caller.now_s)
         self.lease_judge.replicas = len(caller.nodes)
         self._is_calm = asyncio.Event()
         self._random = Random(caller.random.getrandbits(64))
@@ -72,9 +79,9 @@ class LeaseWorkload:
         self.scene = Scene(
             judge, self.lease_judge, caller.net, self._wall_ms, truth, told
         )
-        for number in range(SERVICES):
+        for number in range(count):
             service = SimService(
-                draw_traits(number, self._random),
+                draw(number, self._random),
                 self,
                 random=Random(self._random.getrandbits(64)),
                 now_s=caller.now_s,

@@ -15,13 +15,18 @@ from tests.simulation.lease_machine import SimLeaseCatalog
 class LeaseStage:
     """Makes the parts of one run. ``make_duties`` may be a broken one."""
 
-    def __init__(self, make_duties: Callable[..., Duties] = Duties) -> None:
+    def __init__(
+        self,
+        make_duties: Callable[..., Duties] = Duties,
+        make_workload: type[LeaseWorkload] = LeaseWorkload,
+    ) -> None:
+        self._make_workload = make_workload
         self._make_duties = make_duties
         self._workload: LeaseWorkload | None = None
 
     def workload(self, caller: Caller) -> LeaseWorkload:
         """Make the workload; the machines and replicas of the run belong to it."""
-        self._workload = LeaseWorkload(caller)
+        self._workload = self._make_workload(caller)
         return self._workload
 
     def machine(self) -> SimLeaseCatalog:

@@ -17,6 +17,7 @@ from registry.catalog.commands import SCHEMA
 from registry.node.leader_duties import Duties
 from tests.simulation.call_stage import CallStage
 from tests.simulation.catalog_clients import CatalogWorkload, SimCatalog
+from tests.simulation.check_clients import CheckWorkload
 from tests.simulation.clients import MakeMachine, MakeWorkload
 from tests.simulation.lease_stage import LeaseStage
 from tests.simulation.list_clients import ListWorkload
@@ -61,6 +62,12 @@ def lease_stage(make_duties: Callable[..., Duties] = Duties) -> Stage:
     return Stage(parts.machine, parts.workload, parts.replica, SCHEMA, draw_for_leases)
 
 
+def check_stage() -> Stage:
+    """Make the stage of one run with duties and named checks."""
+    parts = LeaseStage(make_workload=CheckWorkload)
+    return Stage(parts.machine, parts.workload, parts.replica, SCHEMA, draw_for_leases)
+
+
 def moving_stage() -> Stage:
     """Make the stage of one run with duties, while the members change."""
     return replace(lease_stage(), draw=draw_for_moving)
@@ -76,6 +83,7 @@ WORKLOADS: dict[str, Callable[[], Stage]] = {
     "lists": lambda: Stage(ListMachine, ListWorkload, _replica),
     "catalog": lambda: Stage(SimCatalog, CatalogWorkload, _replica),
     "leases": lease_stage,
+    "checks": check_stage,
     "moving": moving_stage,
     "calls": call_stage,
     "members": lambda: Stage(

@@ -15,8 +15,10 @@ from enum import Enum, auto
 from random import Random
 from typing import Protocol
 
+from msgspec.structs import astuple, replace
+
 from registry.catalog.commands import Key, Register
-from registry.model import Check, ServiceId, ServiceName, Status
+from registry.model import Check, NamedCheck, ServiceId, ServiceName, Status
 from tests.simulation.spellings import address, spelled
 
 INTERVALS_S = (1.0, 2.0)
@@ -54,6 +56,8 @@ class Traits:
     beats: bool
     check: Check | None
     initial_status: Status = Status.HEALTHY
+    # Its check is registered as two named ones.
+    has_named_probes: bool = False
 
     @property
     def key(self) -> Key:
@@ -215,6 +219,9 @@ class SimService:
             check=traits.check,
             initial_status=traits.initial_status,
         )
+        if traits.has_named_probes and traits.check is not None:
+            probes = tuple(NamedCheck(*astuple(traits.check), id=i) for i in "ab")
+            command = replace(command, check=None, checks=probes)
         while not await self._registry.register(command):
             await asyncio.sleep(RETRY_S)
         self.acknowledged = True

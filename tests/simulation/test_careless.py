@@ -20,6 +20,7 @@ FIRST = {
 
 EXPECTED = {
     "forgets-renewals": "FALSE EVICTION",
+    "forgets-reports": "ends CheckExpiry",
     "counts-stalls": "FALSE EVICTION",
     "asks-no-other": "no probe that reached it",
     "checks-prove-nothing": "FALSE EVICTION",

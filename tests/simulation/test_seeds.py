@@ -33,6 +33,7 @@ def run(*arguments: str) -> "subprocess.CompletedProcess[str]":
         ("addresses", 0.12),
         ("images", 0.12),
         ("leases", 0.03),
+        ("checks", 0.05),
         ("moving", 0.02),
         ("calls", 0.03),
     ],

@@ -9,8 +9,8 @@ from registry.catalog.commands import SCHEMA
 
 # The schema of a cluster that has none yet, and of all where there are no upgrades.
 FIRST = 1
-# The schemas that the two versions understand: those of the last real upgrade.
-OLD, NEW = SCHEMA - 1, SCHEMA
+# The schemas that the two versions understand: those of the last release, and of today.
+OLD, NEW = 5, SCHEMA
 
 # What an old version says when it stops for a newer schema.
 UPGRADE_FIRST = "upgrade this replica"

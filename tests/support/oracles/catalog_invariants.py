@@ -5,8 +5,10 @@ Tests and simulations call ``check`` after commands. It trusts the maps that dec
 """
 
 from registry.addresses import canonical_host
+from registry.catalog.cause_texts import in_maintenance
 from registry.catalog.commands import Key
 from registry.catalog.event_log import NEVER_SHIPPED
+from registry.catalog.named_checks import shown_status
 from registry.catalog.records import POSITION_BITS, Service, key_of
 from registry.catalog.state import State
 from registry.catalog.views import Catalog
@@ -28,6 +30,7 @@ class InvariantError(AssertionError):
 def check(state: State) -> None:
     """Raise InvariantError where something derived is not what it is derived from."""
     _check_leases(state)
+    _check_results(state)
     _check_slots(state)
     _check_services(state)
     _check_counters(state)
@@ -51,6 +54,22 @@ def _check_leases(state: State) -> None:
         _demand(lease.renewed_at >= registration.generation, "renewed too early", lease)
         is_kept = lease.expired and registration.probed is None
         _demand(not is_kept, "kept without a check", lease)
+
+
+def _check_results(state: State) -> None:
+    owners: dict[str, list[ServiceId]] = {}
+    for service_id, results in state.results.entries.items():
+        _demand(service_id in state.leases, "results of no registration", service_id)
+        for result in results:
+            owners.setdefault(result.check_id, []).append(service_id)
+    for service_id, lease in state.leases.items():
+        ids = [r.check_id for r in state.results.entries.get(service_id, ())]
+        checks = [check.id for check in lease.registration.checks]
+        _demand(ids == checks, "results of other checks", service_id, ids)
+    for check_id, ids in owners.items():
+        _demand(list(state.results.owners(check_id)) == ids, "other owners", check_id)
+    for service_id in state.maintenance:
+        _demand(service_id in state.leases, "maintenance of no registration")
 
 
 def _check_slots(state: State) -> None:
@@ -123,6 +142,11 @@ def _shown(state: State, key: Key) -> Instance:
     slot = state.slots[key]
     leases = [state.leases[service_id] for service_id in slot.ids]
     status, cause, since_ms = slot.status, slot.cause, slot.since_ms
+    results = state.results.entries.get(slot.ids[-1], ())
+    if results:
+        status, cause, since_ms = shown_status(slot, leases[-1].registration, results)
+    if (own := state.maintenance.get(slot.ids[-1])) is not None:
+        status, cause, since_ms = Status.DRAINING, in_maintenance(own), own.at_ms
     drain = state.drains.get(key)
     if drain is not None:
         cause = f"drained: {drain.reason}" if drain.reason else "drained"
@@ -135,6 +159,7 @@ def _shown(state: State, key: Key) -> Instance:
         registrations=len(leases),
         since_ms=since_ms,
         breaker=state.breakers.get(key),
+        results=results,
     )
 
 

@@ -180,7 +180,7 @@ def test_an_expired_id_can_register_again_for_the_same_service() -> None:
 
 
 def test_a_catalog_at_its_size_limit_accepts_replacements_of_equal_size() -> None:
-    log = CatalogDriver(Limits(bytes=400))
+    log = CatalogDriver(Limits(bytes=250))
     log.register("a")
     log.register("b")
     before = log.snapshot()[1:]
@@ -198,7 +198,7 @@ def test_a_catalog_over_its_size_limit_accepts_replacements() -> None:
     log.register("a")
     log.register("b")
     chunks = log.snapshot()
-    log = CatalogDriver(Limits(bytes=200))
+    log = CatalogDriver(Limits(bytes=150))
     for _ in log.machine.restore(iter(chunks)):
         pass
 
@@ -207,7 +207,7 @@ def test_a_catalog_over_its_size_limit_accepts_replacements() -> None:
 
 
 def test_a_revival_respects_the_size_limit() -> None:
-    log = CatalogDriver(Limits(bytes=200))
+    log = CatalogDriver(Limits(bytes=150))
     log.register("a")
     log.expire("a")
 

@@ -143,12 +143,12 @@ def test_a_revival_respects_the_limits_on_counts() -> None:
 
 
 def test_the_size_of_expired_registrations_is_limited() -> None:
-    log = CatalogDriver(Limits(gone_bytes=400))
+    log = CatalogDriver(Limits(gone_bytes=250))
     for service_id in ("a", "b", "c", "d"):
         log.register(service_id)
         log.expire(service_id)
     gone = log.machine.state.gone
 
-    assert 0 < gone.size_bytes <= 400
+    assert 0 < gone.size_bytes <= 250
     assert list(gone.entries)[-1] == "d"
     assert "a" not in gone.entries

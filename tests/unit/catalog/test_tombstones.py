@@ -152,7 +152,7 @@ def test_one_forget_removes_a_limited_number() -> None:
 
 
 def test_tombstones_are_limited_in_number_and_size() -> None:
-    log = CatalogDriver(Limits(ended=3, ended_bytes=500))
+    log = CatalogDriver(Limits(ended=3, ended_bytes=250))
     log.register("kept")
     log.expire("kept")
     for service_id in "abcd":
@@ -161,7 +161,7 @@ def test_tombstones_are_limited_in_number_and_size() -> None:
     ended = log.machine.state.ended
 
     assert list(ended.entries) == ["c", "d"]
-    assert ended.size_bytes <= 500
+    assert ended.size_bytes <= 250
     assert log.renew("kept") == (Code.REVIVED,)
 
 

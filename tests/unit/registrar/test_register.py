@@ -71,7 +71,7 @@ async def test_an_id_of_another_service_is_refused() -> None:
     [
         (Limits(registrations=1), TooManyRegistrations),
         (Limits(services=1), TooManyServices),
-        (Limits(bytes=250), TooManyBytes),
+        (Limits(bytes=150), TooManyBytes),
     ],
 )
 async def test_a_full_catalog_is_told_by_its_own_code(
