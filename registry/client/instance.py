@@ -28,6 +28,7 @@ class Instance(msgspec.Struct, frozen=True, kw_only=True):
 
     service_id: str
     host: str
+    # 0: it has named none, which other protocols allow.
     port: int
     status: str = "healthy"
     weight: int = 1
@@ -44,8 +45,17 @@ class Instance(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def address(self) -> str:
-        """``host:port``, as in a URL. It is unique within the service."""
+        """``host:port``. It is unique within the service."""
         return host_port(canonical_host(self.host), self.port)
+
+    @property
+    def netloc(self) -> str:
+        """The address in a URL. Without a port, the usual one of the scheme is called.
+
+        >>> Instance(service_id="x", host="pay", port=0).url("/invoices")
+        'http://pay/invoices'
+        """
+        return self.address.removesuffix(":0")
 
     @property
     def scheme(self) -> str:
@@ -82,7 +92,7 @@ class Instance(msgspec.Struct, frozen=True, kw_only=True):
         """
         target = _BARE_PERCENT.sub("%25", path.removeprefix("/"))
         target = quote(target, safe=_URL_SIGNS)
-        return f"{scheme or self.scheme}://{self.address}/{target}"
+        return f"{scheme or self.scheme}://{self.netloc}/{target}"
 
 
 class Pick(msgspec.Struct, frozen=True, kw_only=True):

@@ -83,6 +83,8 @@ class Found(msgspec.Struct, frozen=True):
     # disappears now, it was deregistered, and has not expired.
     is_fresh: bool
     details: dict[str, object]
+    # A list shows only their results, so they cannot be copied.
+    has_named_checks: bool = False
 
 
 class Earlier:
@@ -236,6 +238,7 @@ def found_in(name: str, instances: list[object], date: str) -> dict[str, Found]:
             last_heartbeat=last_heartbeat,
             is_fresh=_is_fresh(last_heartbeat, date),
             details={k: fields[k] for k in DETAILS if fields.get(k) is not None},
+            has_named_checks=bool(fields.get("checks")),
         )
     return found
 
@@ -270,7 +273,8 @@ def without_replaced(found: dict[str, Found]) -> list[Found]:
     Such an entry is dead, but stays listed until it expires. Here it could take the
     address back (``registration.exclusive_address``).
     """
-    owners = {(one.host, one.port): one.name for one in found.values() if one.is_fresh}
+    owning = (one for one in found.values() if one.is_fresh and one.port != 0)
+    owners = {(one.host, one.port): one.name for one in owning}
     return [
         one
         for one in found.values()

@@ -46,6 +46,7 @@ ANSWER_S = 10.0
 PROBE_S = 2.0
 LEASE_EXPIRED = "lease_expired"
 ADDRESS_DENIED = "address_denied"
+WITHOUT_NAMED_CHECKS = "without its named checks: its service must register again"
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,14 +149,18 @@ class Arrivals:
 
     async def _register(self, found: Found) -> Arrival:
         details = dict(found.details)
-        notes: list[str] = []
-        if self._health_endpoint and not {"health_endpoint", "check"} & details.keys():
+        notes = [WITHOUT_NAMED_CHECKS] if found.has_named_checks else []
+        # A health endpoint that answers must not overrule a named check that fails.
+        may_guess = self._health_endpoint and (
+            found.is_healthy or not found.has_named_checks
+        )
+        if may_guess and not {"health_endpoint", "check"} & details.keys():
             if await self._can_be_checked(found):
                 details["health_endpoint"] = self._health_endpoint
             else:
-                notes = [
+                notes.append(
                     f"no answer at {self._health_endpoint}, so it needs heartbeats"
-                ]
+                )
         body = {
             "name": found.name,
             "host": found.host,

@@ -207,7 +207,7 @@ class ServiceSession:
                 if cookies := hop.cookies_for(there):
                     headers["Cookie"] = cookies
                 if "%" in call.instance.address:
-                    headers.setdefault("Host", host_header(call.instance.address))
+                    headers.setdefault("Host", host_header(call.instance.netloc))
                 limits = _limits(timeout, attempts)
                 token = HOP.set(hop)
                 try:
@@ -253,7 +253,7 @@ class _Target:
 
     def at(self, instance: Instance) -> URL:
         """Return the URL at an instance."""
-        text = f"{instance.scheme}://{self._user}{instance.address}{self._path}"
+        text = f"{instance.scheme}://{self._user}{instance.netloc}{self._path}"
         return URL(text, encoded=self._is_encoded)
 
 

@@ -144,6 +144,30 @@ async def test_refused_service_is_retried_and_reported_once() -> None:
     assert move.refused == 0
 
 
+@pytest.mark.parametrize(
+    ("status", "result", "note"),
+    [
+        ("healthy", "copied", "without its named checks"),
+        ("unhealthy", "refused", "unhealthy there"),
+    ],
+)
+async def test_loss_of_named_checks_is_reported(
+    status: str, result: str, note: str
+) -> None:
+    listed = {"id": "a", "host": "h", "port": 80, "status": status, "checks": [{}]}
+    arrivals = Arrivals([HERE], Transport(), health_endpoint="/health")
+    arrival = await arrivals.copy(found_in("web", [listed], "")["a"])
+
+    assert arrival.result == result
+    assert arrival.note.startswith(note)
+
+
+def test_service_without_a_port_replaces_no_other() -> None:
+    old, new = (Found(n, n, "h", 0, True, "", n == "new", {}) for n in ("old", "new"))
+
+    assert without_replaced({"old": old, "new": new}) == [old, new]
+
+
 EVENTS = st.lists(
     st.sampled_from(["join", "leave", "restart", "look", "look", "look"]), max_size=60
 )

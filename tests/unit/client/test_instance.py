@@ -94,3 +94,9 @@ def test_scheme_comes_from_metadata_check_or_port(
     assert one.scheme == scheme
     assert one.url("/") == f"{scheme}://shop:{port}/"
     assert one.url("/live", scheme="wss") == f"wss://shop:{port}/live"
+
+
+def test_instance_without_a_port_is_called_at_the_usual_one() -> None:
+    one = Instance(service_id="x", host="fd00::7", port=0)
+
+    assert (one.address, one.url("/up")) == ("[fd00::7]:0", "http://[fd00::7]/up")
