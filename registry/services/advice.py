@@ -306,12 +306,28 @@ ADVICE = {
     "check_unknown_host": "the registry's machines cannot resolve {host}",
     "check_failed": "{path} must answer {expected}: is the path right, and does the"
     " service work?",
+    # An instance with named checks.
+    "maintenance": "its service has begun a maintenance, and should end it; so does"
+    " `registry undrain {id}`",
+    "first_report_missing": "it is listed when its service reports that this check"
+    " passes: does the service send its reports, and do they reach the registry?",
+    "report_missing": "its service must report this check at least every {ttl_s:g} s:"
+    " is it still running, and can it reach the registry? One passing report is enough",
+    "reported_failing": "the service itself reported that this check fails: see its"
+    " log. One passing report is enough",
+    "check_warning": "a warning does not take it off the list; see its log",
+    "check_tls": "does {address} speak TLS, with a certificate for the check's server"
+    " name or else its host? health_check.tls_ca_file names the authorities",
+    "failed_too_long": "its registration asked to be ended when this check fails for so"
+    " long: repair the service, and let it register again",
     # A refused request, by the code of the error. Others: `CORRECT_THE_REQUEST`.
     "not_replicated": "send it again",
     "overloaded": "send it again a little later",
     "outcome_unknown": "send it again, with the same service_id",
     "not_drained": "nothing: it was not drained",
     "unknown_service_id": "register again",
+    "unknown_check": "register again, with this check",
+    "registration_changed": "send it again",
     "service_id_taken": "choose another service_id",
     "not_permitted": "give its token that right in the tokens file, or use another"
     " token",

@@ -2,14 +2,27 @@
 
 from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime
+from urllib.parse import urlsplit
 
 import msgspec
 
 from registry.addresses import host_port, is_loopback
-from registry.catalog.cause_texts import BEFORE
-from registry.health.plan import CheckSettings, Plan, plan_of
-from registry.model import BreakerState, Drain, Instance, ServiceId, Status, Transition
-from registry.ports import ClusterView
+from registry.catalog import cause_texts
+from registry.catalog.named_checks import NOT_PROBED, NOT_REPORTED, no_report_for
+from registry.health.plan import CheckSettings, plan_of
+from registry.model import (
+    BreakerState,
+    CheckResult,
+    CheckState,
+    Drain,
+    Instance,
+    NamedCheck,
+    Registration,
+    ServiceId,
+    Status,
+    Transition,
+)
+from registry.ports import ClusterView, Target
 from registry.replication.readiness import EVICTIONS_HELD, is_leader_silent
 from registry.services.advice import ADVICE, COMPLAINTS, CORRECT_THE_REQUEST, Finding
 from registry.services.refusals import Refusal, Warned
@@ -31,6 +44,9 @@ CAUSES = (
     ("name", "check_unknown_host"),
     ("check_failed", "check_failed"),
 )
+# The same by the output of a named check that is probed.
+OUTPUTS = (("certificate", "check_tls"), ("TLS", "check_tls"), *CAUSES)
+_FAILED_TOO_LONG = "deregistered: failing for"
 
 # What a breaker means for its instance; "since" and the time follow.
 BREAKERS = {
@@ -73,6 +89,8 @@ class Explanation(msgspec.Struct, frozen=True):
     panicking: tuple[str, ...] = ()
     # With the time when each was last seen, newest first.
     warnings: tuple[tuple[Warned, int], ...] = ()
+    # Instances that are draining only because of their maintenance.
+    in_maintenance: frozenset[ServiceId] = frozenset()
 
 
 def findings_of(of: Explanation, settings: CheckSettings) -> Iterator[Finding]:
@@ -90,7 +108,8 @@ def findings_of(of: Explanation, settings: CheckSettings) -> Iterator[Finding]:
     for name in of.panicking:
         text = f"{name}: all healthy instances are cut off, so they are listed anyway"
         yield Finding("panic", text, ADVICE["panic"])
-    yield from (_unwell(i, settings) for i in of.instances if _is_unwell(i))
+    for instance in filter(_is_unwell, of.instances):
+        yield from _of_instance(instance, of, settings)
     yield from (f for i in of.instances for f in _of_breaker(i))
     yield from map(_gone, of.gone[:MAX_GONE])
     for address, names in of.shared:
@@ -123,6 +142,8 @@ def _gone(end: Transition) -> Finding:
     code = "expired" if end.cause.startswith("lease_expired") else "gone"
     instance = f"{end.service_id} ({host_port(end.host, end.port)})"
     text = f"{instance} is gone since {_time(end.at_ms)}: {end.cause}"
+    if end.cause.startswith(_FAILED_TOO_LONG):
+        return Finding(code, text, ADVICE["failed_too_long"])
     return Finding(code, text, ADVICE.get(code, ""))
 
 
@@ -136,17 +157,73 @@ def _refused(refusals: tuple[Refusal, ...]) -> Finding:
     return Finding("refused", text, f"{advice} ({newest.code})")
 
 
-def _unwell(instance: Instance, settings: CheckSettings) -> Finding:
-    r = instance.registration
-    status = instance.status
+def _of_instance(
+    instance: Instance, of: Explanation, settings: CheckSettings
+) -> Iterator[Finding]:
+    """Yield a finding about its status, then one for each other check in trouble."""
+    r, status = instance.registration, instance.status
+    address = host_port(r.host, r.port)
     # 0: written by an older version, which did not record the time.
     since = f" since {_time(instance.since_ms)}" if instance.since_ms else ""
-    text = f"{host_port(r.host, r.port)} is {status.value}{since}: {instance.cause}"
-    if status in (Status.DRAINING, Status.STARTING):
+    text = f"{address} is {status.value}{since}: {instance.cause}"
+    troubled = _troubled_checks(instance)
+    blamed = next((pair for pair in troubled if _is_cause(instance, *pair)), None)
+    if blamed is not None:
+        troubled.remove(blamed)
+        if f": {blamed[0].id}" not in instance.cause:
+            text += f"; the check is {blamed[0].id}"
+        advice = _advice_on_check(r, *blamed, settings)
+    elif r.service_id in of.in_maintenance:
+        advice = ADVICE["maintenance"].format(id=r.service_id)
+    elif status in (Status.DRAINING, Status.STARTING):
         advice = ADVICE[status.value].format(id=r.service_id)
     else:
         advice = _advice_on_cause(instance, settings)
-    return Finding(status.value, text, advice)
+    yield Finding(status.value, text, advice)
+    for check, result in troubled:
+        state = result.state.value
+        text = f"{address}: {cause_texts.of_check(state, result)}"
+        advice = _advice_on_check(r, check, result, settings)
+        yield Finding(f"check_{state}", text, advice)
+
+
+def _troubled_checks(instance: Instance) -> list[tuple[NamedCheck, CheckResult]]:
+    pairs = zip(instance.registration.checks, instance.results, strict=True)
+    return [
+        (check, result)
+        for check, result in pairs
+        if result.state is not CheckState.PASSING
+        and (check.is_reported or result.output != NOT_PROBED)
+    ]
+
+
+def _is_cause(instance: Instance, check: NamedCheck, result: CheckResult) -> bool:
+    """True if the instance's cause is about this check."""
+    beginning = instance.cause.partition(":")[0]
+    if check.is_reported or result.state is CheckState.WARNING:
+        return instance.cause == cause_texts.of_check(beginning, result)
+    # The monitor has worded it, and names the check only if it probes several.
+    plan = plan_of(instance.registration, CheckSettings())
+    if beginning != cause_texts.CHECK_FAILED or plan is None:
+        return False
+    return len(plan.targets) == 1 or f": {check.id}: " in instance.cause
+
+
+def _advice_on_check(
+    r: Registration, check: NamedCheck, result: CheckResult, settings: CheckSettings
+) -> str:
+    if result.state is CheckState.WARNING:
+        return ADVICE["check_warning"]
+    if check.is_reported:
+        code = {
+            NOT_REPORTED: "first_report_missing",
+            no_report_for(check.ttl_seconds): "report_missing",
+        }.get(result.output, "reported_failing")
+        return ADVICE[code].format(ttl_s=check.ttl_seconds)
+    codes = (code for phrase, code in OUTPUTS if phrase in result.output)
+    plan = plan_of(r, settings)
+    target = next((t for t in plan.targets if t.check is check), None) if plan else None
+    return _filled(next(codes, "check_failed"), r, target, settings)
 
 
 def _of_breaker(instance: Instance) -> Iterator[Finding]:
@@ -160,28 +237,43 @@ def _of_breaker(instance: Instance) -> Iterator[Finding]:
 
 def _advice_on_cause(instance: Instance, settings: CheckSettings) -> str:
     r = instance.registration
-    cause = instance.cause.partition(BEFORE)[0]
+    cause = instance.cause.partition(cause_texts.BEFORE)[0]
     code = next((code for phrase, code in CAUSES if phrase in cause), None)
     if code is None:
         return ""
     plan = plan_of(r, settings)
-    address = host_port(r.host, r.port)
+    return _filled(code, r, plan.target if plan else None, settings)
+
+
+def _filled(
+    code: str, r: Registration, target: Target | None, settings: CheckSettings
+) -> str:
+    """Return the advice with this code, about one probe of a registration."""
+    host, port = (target.host, target.port) if target else (r.host, r.port)
+    address = host_port(host, port)
     return ADVICE[code].format(
         id=r.service_id,
-        host=r.host,
+        host=host,
         address=address,
-        beyond_loopback="" if is_loopback(r.host) else ", not only on 127.0.0.1",
+        beyond_loopback="" if is_loopback(host) else ", not only on 127.0.0.1",
         beat_s=r.ttl_seconds / 3,
-        timeout_s=plan.timeout_s if plan else settings.timeout_s,
-        path=plan.path if plan and plan.path else address,
-        expected=_expected(plan),
+        timeout_s=target.timeout_s if target else settings.timeout_s,
+        path=_path(target, address) if target and target.path else address,
+        expected=_expected(target),
     )
 
 
-def _expected(plan: Plan | None) -> str:
-    if plan is not None and plan.kind == "grpc":
+def _path(target: Target, address: str) -> str:
+    if target.check is None or target.kind != "http":
+        return target.path
+    # Without the user and the query of its URL, which may hold secrets.
+    return address + urlsplit(target.path).path
+
+
+def _expected(target: Target | None) -> str:
+    if target is not None and target.kind == "grpc":
         return "SERVING (grpc.health.v1)"
-    return str((plan and plan.expected_status) or "with success (2xx)")
+    return str((target and target.expected_status) or "with success (2xx)")
 
 
 def _time(at_ms: int) -> str:
@@ -196,7 +288,8 @@ def is_well(instance: Instance) -> bool:
 
 
 def _is_unwell(instance: Instance) -> bool:
-    # A healthy instance is worth a finding, too, if some replicas cannot reach it.
+    # A healthy instance is worth a finding, too, if some replicas cannot reach it, or
+    # if a check warns.
     return instance.status is not Status.HEALTHY or instance.cause.startswith(
-        "unreachable from"
+        ("unreachable from", f"{cause_texts.WARNING}: ")
     )

@@ -5,7 +5,7 @@ a service id, an address or a host; `findings` turns that into text. All of it i
 moment, except for the instances of a host and similar names, which take a search.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
 
 import msgspec
@@ -114,6 +114,7 @@ class Why:
             view=self._view(),
             panicking=tuple(filter(self._is_panic, names)),
             warnings=tuple(each for each in warnings if may_show(each[0])),
+            in_maintenance=frozenset(self._in_maintenance(listed)),
         )
         findings = tuple(findings_of(explanation, self._settings))
         return msgspec.structs.replace(explanation, findings=findings)
@@ -201,9 +202,16 @@ class Why:
         found = []
         for registration in (i.registration for i in instances):
             drain = self.catalog.drain(key_of(registration))
+            drain = drain or self.catalog.maintenance(registration.service_id)
             if drain is not None:
                 found.append((registration.service_id, drain))
         return tuple(found)
+
+    def _in_maintenance(self, instances: tuple[Instance, ...]) -> Iterator[ServiceId]:
+        for r in (i.registration for i in instances):
+            is_drained = self.catalog.drain(key_of(r)) is not None
+            if not is_drained and self.catalog.maintenance(r.service_id):
+                yield r.service_id
 
     def _sharing(
         self, instances: tuple[Instance, ...]
@@ -221,6 +229,7 @@ class Why:
         used = (
             (host_port(h, p), tuple(filter(sees, self.catalog.services_at(h, p))))
             for h, p in places
+            if p  # Services without a port share only their host.
         )
         return tuple((address, names) for address, names in used if len(names) > 1)
 
