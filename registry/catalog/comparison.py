@@ -12,7 +12,7 @@ from registry.catalog.policy import Policy
 from registry.catalog.views import Catalog
 from registry.model import BreakerState, ServiceName
 
-COMPARED = "instances, policies, drains and forced breakers"
+COMPARED = "instances, policies, drains, maintenance and forced breakers"
 _FORCED = (BreakerState.FORCED_OPEN, BreakerState.DISABLED)
 
 
@@ -52,6 +52,14 @@ def _drains(catalog: Catalog) -> dict[Key, object]:
     return {key: drain.reason or "drained" for key, drain in catalog.drains()}
 
 
+def _maintenance(catalog: Catalog) -> dict[Key, object]:
+    found: dict[Key, object] = {}
+    for slot in filter(None, map(catalog.slot, catalog.keys())):
+        for maintenance in filter(None, map(catalog.maintenance, slot.ids)):
+            found[slot.key] = maintenance.reason or "in maintenance"
+    return found
+
+
 def _forced(catalog: Catalog) -> dict[Key, object]:
     found: dict[Key, object] = {}
     for key in catalog.breakers():
@@ -67,4 +75,9 @@ def _policies(catalog: Catalog) -> dict[ServiceName, Policy]:
     return {name: record.policy for name, record in records.items() if record}
 
 
-_BY_INSTANCE = {"instance": _instances, "drain": _drains, "forced breaker": _forced}
+_BY_INSTANCE = {
+    "instance": _instances,
+    "drain": _drains,
+    "maintenance": _maintenance,
+    "forced breaker": _forced,
+}

@@ -235,6 +235,8 @@ def _has_ended(urls: list[str], service_id: str) -> bool:
 
 def _register_again(ended: Target) -> str:
     host, port = split_host_port(ended.address) or ("HOST", "PORT")
+    if port == 0:  # `registry register` needs a port.
+        return "it comes back when its service registers again"
     words = (ended.service, host.strip("[]"), str(port), "--id", ended.service_id)
     command = _to_copy("register", *words)
     return f"{command}, with the options that it had, brings it back"

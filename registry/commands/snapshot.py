@@ -128,8 +128,8 @@ def newest(directory: Path) -> None:
 def compare(first: Path, second: Path, output: str) -> None:
     """Show what differs between two snapshots.
 
-    It compares the instances, policies, drains and forced breakers. So it tells what to
-    set again when one of the two is given up.
+    It compares the instances, policies, drains, maintenance and forced breakers. So it
+    tells what to set again when one of the two is given up.
     """
     from registry.catalog.comparison import COMPARED, differences
     from registry.replication import snapshot_files

@@ -25,7 +25,7 @@ from registry.errors import (
     TooManyDrains,
     UnknownServiceId,
 )
-from registry.model import ServiceId
+from registry.model import ServiceId, Status
 from registry.ports import Clock
 from registry.replication.proposals import Proposals
 from registry.services.discovery import keys_of_host
@@ -104,12 +104,19 @@ class Drains:
         return replace(drained, services=frozenset(name for name, *_ in keys))
 
     async def undrain_host(self, host: str, *, deadline_s: float) -> Drained:
-        """End every drain of a host, also those of instances that are gone."""
-        keys = await keys_of_host(host, [key for key, _ in self._catalog.drains()])
+        """End every drain and maintenance of a host, also drains of what is gone."""
+        drained = [key for key, _ in self._catalog.drains()]
+        present = await keys_of_host(host, self._catalog.keys())
+        keys = await keys_of_host(host, drained)
+        keys = list(dict.fromkeys((*keys, *filter(self._is_draining, present))))
         commands = [self._undrain(part) for part in _parts(keys)]
         undrained = await self._propose_all(commands, deadline_s)
         _log.info("Host undrained", host=host, instances=undrained.count)
         return replace(undrained, services=frozenset(name for name, *_ in keys))
+
+    def _is_draining(self, key: Key) -> bool:
+        instance = self._catalog.shown(key)
+        return instance is not None and instance.status is Status.DRAINING
 
     def _key(self, service_id: ServiceId, name: str) -> Key:
         registration = self._catalog.registration(service_id)

@@ -22,10 +22,10 @@ from registry.api.messages.render import (
     json_response,
     timestamp,
 )
-from registry.catalog.records import Lease, key_of
+from registry.catalog.records import Lease
 from registry.errors import UnknownServiceId
 from registry.health.plan import Plan
-from registry.model import Drain, Instance, Transition
+from registry.model import CheckResult, Drain, Instance, Transition
 from registry.ports import Clock
 from registry.replication.readiness import degraded
 from registry.services.discovery import Discovery
@@ -85,16 +85,16 @@ class ExplainApi:
         instance, lease = catalog.instance(service_id), catalog.lease(service_id)
         if instance is not None and lease is not None:
             r = lease.registration
-            fields = _shown(_seen_from(lease, instance))
+            fields = _shown(_seen_from(lease, instance, catalog.results(service_id)))
             fields["lease"] = {
                 "ttl_seconds": r.ttl_seconds,
                 "last_heartbeat": timestamp(lease.heartbeat_ms),
                 "expired": lease.expired,
                 "renewed_index": lease.renewed_at >> 8,
             }
-            plan = self._why.plan(r)
+            plan = self._why.plan(replace(r, checks=()))
             fields["check"] = None if plan is None else _plan(plan)
-            drain = catalog.drain(key_of(r))
+            drain = self._discovery.drain(instance)
             fields["drain"] = None if drain is None else _drain(drain)
             return json_response(orjson.dumps(fields), headers)
         gone = catalog.gone(service_id)
@@ -144,14 +144,18 @@ class ExplainApi:
         return headers
 
 
-def _seen_from(lease: Lease, instance: Instance) -> Instance:
+def _seen_from(
+    lease: Lease, instance: Instance, results: tuple[CheckResult, ...]
+) -> Instance:
     """Return the instance with the fields of one of its registrations.
 
     Only status and cause belong to the instance.
     """
-    heartbeat_ms = lease.heartbeat_ms
     return replace(
-        instance, registration=lease.registration, last_heartbeat_ms=heartbeat_ms
+        instance,
+        registration=lease.registration,
+        last_heartbeat_ms=lease.heartbeat_ms,
+        results=results,
     )
 
 

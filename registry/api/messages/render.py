@@ -8,7 +8,7 @@ import msgspec
 import orjson
 from aiohttp import web
 
-from registry.model import BreakerState, Drain, Instance
+from registry.model import BreakerState, CheckResult, Drain, Instance, NamedCheck
 from registry.ports import ClusterView, Condition, MemberView, Vitals
 from registry.services.cluster_findings import cluster_findings
 from registry.services.discovery import (
@@ -65,9 +65,25 @@ def instance_fields(instance: Instance) -> dict[str, object]:
         # Fields that follow the registry's settings are left out.
         check = msgspec.structs.asdict(registration.check)
         fields["check"] = {name: value for name, value in check.items() if value}
+    if registration.checks:
+        fields["checks"] = list(
+            map(_check_fields, registration.checks, instance.results)
+        )
     fields["registered_at"] = timestamp(registration.registered_at_ms)
     fields["generation"] = registration.generation
     return fields
+
+
+def _check_fields(check: NamedCheck, result: CheckResult) -> dict[str, object]:
+    # Nothing of its request: URL, headers and body may hold secrets.
+    return {
+        "id": check.id,
+        "name": check.name,
+        "kind": check.kind,
+        "state": result.state.value,
+        "output": result.output,
+        "since": timestamp(result.since_ms),
+    }
 
 
 def detailed_fields(instance: Instance, drain: Drain | None) -> dict[str, object]:

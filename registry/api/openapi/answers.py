@@ -13,7 +13,7 @@ from msgspec import UNSET, Meta, Struct, UnsetType, field
 
 from registry.api.openapi.bodies import Check
 from registry.catalog.policy import Retry
-from registry.model import BreakerState, MetadataValue, Status
+from registry.model import BreakerState, CheckState, MetadataValue, Status
 from registry.ports import PartlyReachable
 from registry.services.advice import Finding
 from registry.services.cluster_findings import ClusterFinding
@@ -74,7 +74,7 @@ class HostWritten(Struct):
 
 
 class Drain(Struct, kw_only=True):
-    """An operator's order that keeps an instance out of the list."""
+    """An operator's order or a maintenance: it keeps an instance off the list."""
 
     service_id: str | UnsetType = UNSET
     reason: str
@@ -83,8 +83,19 @@ class Drain(Struct, kw_only=True):
     limit_seconds: float | UnsetType = UNSET
 
 
+class NamedCheck(Struct):
+    """One of the checks that an instance got by another protocol, and its result."""
+
+    id: str
+    name: str
+    kind: str
+    state: CheckState
+    output: str
+    since: datetime
+
+
 class Shown(Struct, kw_only=True):
-    """The fields of an instance in every answer."""
+    """The fields of an instance in every answer. Port 0: it has named none."""
 
     service_id: str
     host: str
@@ -98,6 +109,7 @@ class Shown(Struct, kw_only=True):
     weight: int
     version: str | UnsetType = UNSET
     health_endpoint: str | UnsetType = UNSET
+    checks: list[NamedCheck] | UnsetType = UNSET
     registered_at: datetime
     generation: int
     since: datetime | UnsetType = UNSET
@@ -195,7 +207,7 @@ class Plan(Struct):
 
 
 class Living(Shown, kw_only=True):
-    """A present registration."""
+    """A present registration. `check` is null if it has only named `checks`."""
 
     service_name: str
     cause: str

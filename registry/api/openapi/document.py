@@ -207,7 +207,7 @@ def _described(what: Answer) -> Schema:
 
 def _codes() -> Iterator[Schema]:
     """Yield every code that a problem document can have, with its meaning."""
-    kinds = dict.fromkeys(problems.NO_PATH)
+    kinds = dict.fromkeys((*problems.NO_PATH, *problems.OF_PROTOCOLS))
     for requests in OPERATIONS.values():
         for request, operation in requests.items():
             kinds |= dict.fromkeys(refused(operation, *request.split()))

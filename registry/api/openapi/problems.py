@@ -27,6 +27,7 @@ from registry.errors import (
     NotReplicated,
     OutcomeUnknown,
     Overloaded,
+    RegistrationChanged,
     RegistryError,
     SentByPage,
     ServiceIdTaken,
@@ -36,6 +37,7 @@ from registry.errors import (
     TooManyRequests,
     TooManyServices,
     TooManyWatchers,
+    UnknownCheck,
     UnknownToken,
 )
 
@@ -56,6 +58,8 @@ def leaves(kind: Problem) -> Iterator[Problem]:
 ANY: Problems = (MalformedRequest, HeadTooLarge, BadRequest, InternalError)
 # Unknown paths and methods.
 NO_PATH: Problems = (NotFound, MethodNotAllowed)
+# Only on the paths of other protocols, which the document does not describe.
+OF_PROTOCOLS: Problems = (UnknownCheck, RegistrationChanged)
 BODY: Problems = (InvalidJson, InvalidField, BodyTimeout, BodyTooLarge, EncodedBody)
 CLUSTER: Problems = tuple(leaves(NotReplicated))
 READ: Problems = (InvalidField, NotCaughtUp, IndexNotReached, *CLUSTER)

@@ -4,6 +4,8 @@ import re
 
 import pytest
 
+from registry.model import CheckState
+from tests.integration.api.test_named_checks import register, report
 from tests.support.api.harness import Harness, running
 from tests.support.api.tokens import TOKENS, gate_of
 from tests.support.machine.browser import browsing
@@ -229,6 +231,21 @@ async def test_an_instance_has_a_link_unless_it_names_another_protocol() -> None
             await page.open(f"{harness.url}/#/services/shop/shop-{number}")
             await page.until(f"{_shows(f'10.0.0.{number}:80')} && {_shows('Drain …')}")
             assert not await page.tell("document.querySelector('main a[target]')")
+
+
+async def test_named_checks_are_shown_as_text() -> None:
+    async with running() as harness, browsing() as page:
+        await register(harness, port=0)
+        await report(harness, CheckState.FAILING, MARKUP)
+        await page.open(f"{harness.url}/#/services/shop/shop-1")
+        await page.until(_shows("reported by the service"))
+        facts = "document.querySelector('[aria-label=Registration]').innerText"
+        told = await page.tell(facts)
+
+        assert MARKUP in told
+        assert not re.search("heartbeat|for ever", told)
+        assert await page.tell("document.querySelectorAll('.title a').length") == 0
+        assert page.complaints == []
 
 
 async def test_a_link_with_the_wrong_service_leads_to_the_right_one() -> None:

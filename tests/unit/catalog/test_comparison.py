@@ -1,8 +1,9 @@
 """What two catalogs do not have in common."""
 
+from registry.catalog.commands import SetMaintenance
 from registry.catalog.comparison import differences
 from registry.catalog.policy import Policy
-from registry.model import BreakerState, ServiceName
+from registry.model import BreakerState, ServiceId, ServiceName
 from tests.support.catalog_driver import CatalogDriver
 
 WEB = (ServiceName("web"), "web-1", 8500)
@@ -27,6 +28,7 @@ def test_what_people_and_services_have_set_is_compared() -> None:
     first, second = filled(), filled()
     first.register("b", name="web", host="web-2")
     first.drain(WEB)
+    second.apply(SetMaintenance(service_id=ServiceId("a"), is_on=True, at_ms=0))
     second.set_breaker(WEB, BreakerState.FORCED_OPEN)
     second.set_policy("web", Policy(failover=(ServiceName("api"),)))
     second.set_policy("api", Policy())
@@ -38,6 +40,7 @@ def test_what_people_and_services_have_set_is_compared() -> None:
     ] == [
         ("instance", "web", "web-2:8500", True, False),
         ("drain", "web", "web-1:8500", True, False),
+        ("maintenance", "web", "web-1:8500", False, True),
         ("forced breaker", "web", "web-1:8500", False, True),
         ("policy", "api", "", False, True),
         ("policy", "web", "", True, True),

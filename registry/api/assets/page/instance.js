@@ -24,8 +24,8 @@ function checkText({ kind, path: at, interval_seconds: interval, timeout_seconds
   return `${what}; every ${duration(interval)}, within ${duration(timeout)}. Unhealthy after ${plural(failures, "failure")}, healthy again after ${plural(successes, "pass", "passes")}.`;
 }
 
-function leaseText({ ttl_seconds: ttl, expired }, hasCheck) {
-  if (!ttl) return "for ever: it stays until somebody deregisters it";
+function leaseText({ ttl_seconds: ttl, expired }, hasCheck, checks) {
+  if (!ttl) return checks ? "none: its checks decide" : "for ever: it stays until somebody deregisters it";
   const proof = hasCheck ? "a heartbeat or passing check" : "a heartbeat";
   return expired ? `ended: ${proof} brings it back` : `ends ${duration(ttl)} after the last sign of life, unless ${proof} comes`;
 }
@@ -51,16 +51,22 @@ function Processes({ told }) {
     ${ids.length > 0 && html` The others: ${ids.map((id, place) => html`${place ? ", " : ""}<a href=${link(["services", told.service_name, id])}>${id}</a>`)}`}`;
 }
 
+const CHECK_LEVELS = { passing: "ok", warning: "warn", failing: "bad" };
+
+const NamedCheck = ({ one: { name, kind, state, output, since } }) => html`
+  <${Mark} level=${CHECK_LEVELS[state]}>${state}<//> ${output}${" "}
+  <span class="dim">${name && `${name} · `}${kind === "reported" ? "reported by the service" : kind} · for <${Since} time=${since} /></span>`;
+
 function Facts({ told }) {
-  const { check, drain: drained, lease, registrations } = told;
+  const { check, checks, drain: drained, lease, registrations } = told;
   return html`
     <section class="card" aria-label="Registration">
       <h2>Registration</h2>
       <${Known} rows=${[
         ["Id", html`<code>${told.service_id}</code>`],
         ["Last sign of life", html`<${Since} time=${told.last_heartbeat} /> ago`],
-        ["Lease", leaseText(lease, Boolean(check))],
-        ["Check", check ? checkText(check) : "none: it lives by its heartbeats"],
+        ["Lease", leaseText(lease, Boolean(check || checks?.some(({ kind }) => kind !== "reported")), checks)],
+        ["Check", check ? checkText(check) : !checks && "none: it lives by its heartbeats"],
         ["Drained", drained && html`<${Since} time=${drained.at} /> ago: ${drained.reason || "no reason given"}`],
         ["Drain ends", drained && (drained.limit_seconds ? html`<${Until} time=${endOf(drained)} />` : "when somebody ends it")],
         ["Zone", told.zone],
@@ -70,6 +76,7 @@ function Facts({ told }) {
         ["Registered", html`<${Since} time=${told.registered_at} /> ago`],
         ["Processes", registrations > 1 && html`<${Processes} told=${told} />`],
       ]} />
+      ${checks && html`<h3>Checks</h3><${Known} rows=${checks.map((one) => [one.id, html`<${NamedCheck} one=${one} />`])} />`}
       ${told.metadata && html`<h3>Metadata</h3><${Known} rows=${Object.entries(told.metadata).map(([key, value]) => [key, String(value)])} />`}
     </section>`;
 }

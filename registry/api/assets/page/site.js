@@ -12,7 +12,7 @@ const SAYS = {
   ssl: { true: "https" },
 };
 
-function scheme({ metadata = {}, check, health_endpoint: endpoint }) {
+function scheme({ metadata = {}, checks = [], check, health_endpoint: endpoint }) {
   for (const [key, value] of Object.entries(metadata)) {
     const said = SAYS[key.toLowerCase()]?.[String(value).toLowerCase()];
     if (said) return said;
@@ -20,14 +20,16 @@ function scheme({ metadata = {}, check, health_endpoint: endpoint }) {
   const probed = check?.path ?? endpoint ?? "";
   if (/^https:/i.test(probed)) return "https";
   if (endpoint || check) return endpoint || (check.kind ?? "http") === "http" ? "http" : null;
+  const kinds = checks.map(({ kind }) => kind).filter((kind) => kind !== "reported");
+  if (kinds.length && !kinds.includes("http")) return null;
   // Most services speak HTTP without saying so.
   return Object.keys(metadata).some((key) => /^(scheme|protocol)$/i.test(key)) ? null : "http";
 }
 
-// Returns a URL, or null if its check or its metadata name another protocol.
+// Returns a URL, or null if it has no port, or if its checks or its metadata name another protocol.
 export function siteOf(instance) {
   const found = scheme(instance);
-  if (!found) return null;
+  if (!found || !instance.port) return null;
   const host = instance.host.includes(":") ? `[${instance.host}]` : instance.host.toLowerCase();
   try {
     const url = new URL(`${found}://${address(instance)}/`);
