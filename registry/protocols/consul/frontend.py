@@ -2,6 +2,7 @@
 
 from registry.api.mounts import Hold, Mount, Route
 from registry.protocols.consul import conventions
+from registry.protocols.consul.writing.endpoints import Writes
 from registry.protocols.frontend import Frontend, UseCases
 
 
@@ -11,7 +12,7 @@ class ConsulFrontend(Frontend):
 
     def mount(self, hold: Hold) -> Mount:
         uses = self._uses
-        routes: list[Route] = []
+        routes: list[Route] = [*Writes(uses).routes()]
         datacenter = uses.config.consul.datacenter
         return Mount(
             prefix=conventions.PREFIX,

@@ -1,0 +1,6 @@
+"""The PUT paths of Consul's API.
+
+endpoints -> services, checks (bodies, read with document) -> writer -> Registrar
+                                                                |
+                            ids (which registration is meant), changes (the result)
+"""

@@ -1,0 +1,195 @@
+"""What a registration becomes when a client registers again or changes a check. Pure.
+
+Each result expects the generation that it was made from, so the log refuses it if
+another request came in between.
+"""
+
+from collections.abc import Iterable, Sequence
+
+import msgspec
+from msgspec.structs import replace
+
+from registry.addresses import canonical_host
+from registry.api.messages.fields import invalid
+from registry.catalog import limits
+from registry.catalog.cause_texts import REPORTED
+from registry.catalog.records import Slot
+from registry.model import (
+    CheckState,
+    NamedCheck,
+    Registration,
+    RegistrationRequest,
+    ServiceId,
+    Status,
+    description_of,
+)
+from registry.protocols.consul import annotations
+from registry.protocols.consul.writing.checks import is_made_up
+from registry.protocols.consul.writing.ids import Client
+from registry.protocols.consul.writing.services import Service
+
+_OF_NODE = (annotations.NODE, annotations.NODE_ADDRESS, annotations.NODE_META)
+
+
+class Former(msgspec.Struct, frozen=True):
+    """The registration that is replaced, and its instance."""
+
+    registration: Registration
+    slot: Slot
+
+
+def registered(
+    service: Service,
+    service_id: ServiceId,
+    client: Client,
+    former: Former | None,
+    *,
+    keeps_checks: bool,
+) -> RegistrationRequest:
+    """Return the request that registers a service. Raises InvalidField."""
+    request = service.request
+    pairs = dict(request.annotations)
+    if service_id != service.consul_id:
+        pairs[annotations.ID] = service.consul_id
+    if client.origin:
+        pairs[annotations.ORIGIN] = client.origin
+    request = replace(
+        request, service_id=service_id, annotations=tuple(pairs.items()), expected=0
+    )
+    if former is not None:
+        before = former.registration
+        kept = _kept_checks(before, request) if keeps_checks else []
+        if client.node:
+            checks = with_statuses(kept, request.checks)
+        else:
+            checks = merged(_not_renamed(kept, service), request.checks)
+        request = replace(request, checks=checks)
+        if client.node and not annotations.text(before, annotations.NODE):
+            request = _written_back(request, before)
+        request = replace(request, expected=before.generation)
+    return _bounded(replace(request, initial_status=_first_status(request, former)))
+
+
+def with_checks(former: Former, checks: Sequence[NamedCheck]) -> RegistrationRequest:
+    """Return the request that changes nothing but the checks. Raises InvalidField."""
+    before = former.registration
+    request = RegistrationRequest(
+        *description_of(before),
+        service_id=before.service_id,
+        ttl_seconds=before.ttl_seconds,
+        expected=before.generation,
+    )
+    request = replace(request, checks=tuple(checks))
+    return _bounded(replace(request, initial_status=_same_status(request, former)))
+
+
+def merged(
+    former: Iterable[NamedCheck], new: Iterable[NamedCheck]
+) -> tuple[NamedCheck, ...]:
+    """Return both; a new check takes the place of the former one with its id."""
+    return tuple({check.id: check for check in (*former, *new)}.values())
+
+
+def with_statuses(
+    former: Iterable[NamedCheck], new: Iterable[NamedCheck]
+) -> tuple[NamedCheck, ...]:
+    """As ``merged``, for the checks of ``catalog/register``, which have only a status.
+
+    They replace no check with a TTL or a probe. A new status alone changes nothing
+    here: it is reported afterwards.
+    """
+    by_id = {check.id: check for check in former}
+    for check in new:
+        before = by_id.setdefault(check.id, check)
+        if before.is_reported and not before.ttl_seconds:
+            by_id[check.id] = replace(check, initial_state=before.initial_state)
+    return tuple(by_id.values())
+
+
+def is_same(request: RegistrationRequest, before: Registration) -> bool:
+    """True if a request describes the registration as it is."""
+    described = description_of(replace(request, host=canonical_host(request.host)))
+    return bool(described == description_of(before))
+
+
+def _kept_checks(
+    before: Registration, request: RegistrationRequest
+) -> list[NamedCheck]:
+    """Checks outlast registering again, but not probes of an address that was left."""
+    has_moved = not _is_at(before, request)
+    return [check for check in before.checks if check.is_reported or not has_moved]
+
+
+def _not_renamed(kept: list[NamedCheck], service: Service) -> list[NamedCheck]:
+    """Leave out ``service:ID`` if it is ``service:ID:1`` now: nobody would pass it."""
+    new_ids = {check.id for check in service.request.checks}
+    if not new_ids:
+        return kept
+    return [
+        check
+        for check in kept
+        if check.id in new_ids or not is_made_up(check.id, service.consul_id)
+    ]
+
+
+def _written_back(
+    request: RegistrationRequest, before: Registration
+) -> RegistrationRequest:
+    """Keep what a service lives by, when a tool changes it through the catalog."""
+    pairs = [pair for pair in request.annotations if pair[0] not in _OF_NODE]
+    pairs += [pair for pair in before.annotations if pair[0] == annotations.ORIGIN]
+    request = replace(request, annotations=tuple(pairs), ttl_seconds=before.ttl_seconds)
+    if not _is_at(before, request):
+        return request
+    return replace(request, check=before.check, health_endpoint=before.health_endpoint)
+
+
+def _is_at(before: Registration, request: RegistrationRequest) -> bool:
+    is_same_host = canonical_host(before.host) == canonical_host(request.host)
+    return is_same_host and before.port == request.port
+
+
+def _is_probed(request: RegistrationRequest) -> bool:
+    has_named = any(not check.is_reported for check in request.checks)
+    return has_named or request.check is not None or bool(request.health_endpoint)
+
+
+def _first_status(request: RegistrationRequest, former: Former | None) -> Status:
+    """An instance that is healthy stays so with either status."""
+    if not _is_probed(request):
+        return Status.HEALTHY
+    # ``Status`` is for a new check. It must not undo what a probe has found.
+    if (
+        former is not None
+        and former.slot.status is not Status.HEALTHY
+        and _is_at(former.registration, request)
+    ):
+        return Status.STARTING
+    probed = (check for check in request.checks if not check.is_reported)
+    waits = any(check.initial_state is CheckState.FAILING for check in probed)
+    return Status.STARTING if waits else Status.HEALTHY
+
+
+def _same_status(request: RegistrationRequest, former: Former) -> Status:
+    """Return the status that leaves the instance as it is, unless nothing could end
+    that status any more.
+    """
+    before, slot = former.registration, former.slot
+    lost_probes = before.probed is not None and not _is_probed(request)
+    if lost_probes and not slot.cause.startswith(REPORTED):
+        return Status.HEALTHY
+    if slot.status is Status.HEALTHY and before.initial_status is Status.STARTING:
+        return Status.STARTING  # As it was registered; the instance stays healthy.
+    return slot.status
+
+
+def _bounded(request: RegistrationRequest) -> RegistrationRequest:
+    if len(request.checks) > limits.MAX_CHECKS:
+        raise invalid("Checks", f"of one service may be at most {limits.MAX_CHECKS}")
+    if len(msgspec.msgpack.encode(request.checks)) > limits.MAX_CHECKS_BYTES:
+        rule = f"of one service may have at most {limits.MAX_CHECKS_BYTES} bytes"
+        raise invalid("Checks", rule)
+    if len(msgspec.msgpack.encode(request.annotations)) > limits.MAX_ANNOTATIONS_BYTES:
+        rule = f"and NodeMeta may have at most {limits.MAX_ANNOTATIONS_BYTES} bytes"
+        raise invalid("TaggedAddresses", rule)
+    return request

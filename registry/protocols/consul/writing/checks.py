@@ -1,0 +1,281 @@
+"""Translates Consul's definitions of checks into named checks. Pure."""
+
+import re
+from base64 import b64encode
+from string import punctuation
+from typing import NamedTuple
+from urllib.parse import SplitResult, quote, unquote_to_bytes, urlsplit
+
+from msgspec.structs import replace
+
+from registry.addresses import canonical_host, host_port, is_loopback, is_wildcard
+from registry.api.messages.checks import INTERVAL_S, MAX_TIMES, TIMEOUT_S
+from registry.api.messages.fields import remark
+from registry.api.messages.hosts import HOST_RULE, is_host
+from registry.catalog import limits
+from registry.model import REPORTED_KIND, CheckState, Finding, NamedCheck
+from registry.protocols.consul.writing.document import Document
+
+# Consul's own. Its users rely on the last: they ask for removal after a few seconds,
+# which would end a service that is still starting.
+DEFAULT_TIMEOUT_S = 10.0
+MIN_INTERVAL_S = 1.0
+MIN_REMOVE_AFTER_S = 60.0
+# HTTP's "Too Many Requests".
+WARNING_STATUS = 429
+
+MAX_NAME_LENGTH = 512
+MAX_NOTES_LENGTH = 512
+MAX_METHOD_LENGTH = 16
+
+STATES = {
+    "passing": CheckState.PASSING,
+    "warning": CheckState.WARNING,
+    "critical": CheckState.FAILING,
+}
+# How the ids begin that Consul makes up for the checks of a service.
+ID_PREFIX = "service:"
+
+_NO_AGENT = "no agent runs beside the service"
+# The keys of other kinds of checks, and why the registry cannot make them.
+_NOT_OFFERED = {
+    "DockerContainerID": _NO_AGENT,
+    "Args": _NO_AGENT,
+    "Script": _NO_AGENT,
+    "ScriptArgs": _NO_AGENT,
+    "OSService": _NO_AGENT,
+    "AliasNode": "a check cannot follow other checks",
+    "AliasService": "a check cannot follow other checks",
+    "UDP": "the registry has no such probe",
+    "H2PING": "the registry has no such probe",
+}
+_DEFAULT_PORTS = {"http": 80, "https": 443}
+_THIS_MACHINE = frozenset(("", "localhost", "localhost.", "127.0.0.1", "::1"))
+# A method or the name of a header (RFC 9110).
+_TOKEN = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
+# The probe frames its request itself, as Go does.
+_FRAMING = frozenset(("content-length", "transfer-encoding", "trailer"))
+
+
+class Address(NamedTuple):
+    """Of the service that is checked."""
+
+    host: str
+    port: int
+
+
+def of_service(
+    service: Document, consul_id: str, address: Address
+) -> tuple[NamedCheck, ...]:
+    """Return the checks in the body of ``agent/service/register``."""
+    sent = definitions(service)
+    checks: dict[str, NamedCheck] = {}
+    for number, definition in enumerate(sent, 1):
+        made_up = ID_PREFIX + consul_id + (f":{number}" if len(sent) > 1 else "")
+        check_id = definition.text("CheckID", limits.MAX_CHECK_ID_LENGTH) or made_up
+        if check_id in checks:
+            raise definition.invalid("CheckID", "is that of another check, too")
+        checks[check_id] = translated(definition, check_id, address)
+    return tuple(checks.values())
+
+
+def definitions(body: Document) -> list[Document]:
+    """Return ``Check`` and ``Checks`` as one list, without empty ones."""
+    sent = [body.child("Check"), *body.children("Checks", limits.MAX_CHECKS)]
+    return [definition for definition in sent if not definition.is_empty()]
+
+
+def is_made_up(check_id: str, consul_id: str) -> bool:
+    """True if a check of this service has the id that it gets by default."""
+    own = ID_PREFIX + consul_id
+    return check_id == own or (
+        check_id.startswith(f"{own}:") and check_id[len(own) + 1 :].isdigit()
+    )
+
+
+def own_id(definition: Document) -> str:
+    """Return the id of a check that is registered by itself: by default its name."""
+    key = next((key for key in ("ID", "CheckID") if definition.get(key)), "Name")
+    return definition.text(key, limits.MAX_CHECK_ID_LENGTH, is_required=True)
+
+
+def finding(sent: Document, check_id: str) -> Finding:
+    """Return the ``Status`` and ``Output`` of a check."""
+    output = remark(sent.free_text("Output"), limits.MAX_OUTPUT_LENGTH)
+    return Finding(check_id, _state(sent), output)
+
+
+def status_only(definition: Document, check_id: str) -> NamedCheck:
+    """Return a check that keeps its status until it is given another one."""
+    return NamedCheck(
+        kind=REPORTED_KIND,
+        id=check_id,
+        name=definition.text("Name", MAX_NAME_LENGTH),
+        notes=remark(definition.free_text("Notes"), MAX_NOTES_LENGTH),
+        initial_state=_state(definition),
+    )
+
+
+def translated(definition: Document, check_id: str, address: Address) -> NamedCheck:
+    """Return a TTL, HTTP, TCP or gRPC check. Raises InvalidField."""
+    for other, why in _NOT_OFFERED.items():
+        if definition.get(other):
+            rule = f"is not supported, as {why}: use TTL, HTTP, TCP or GRPC"
+            raise definition.invalid(other, rule)
+    longest_s = limits.MAX_TTL_SECONDS
+    check = replace(
+        status_only(definition, check_id),
+        ttl_seconds=definition.seconds("TTL", limits.MIN_TTL_SECONDS, longest_s),
+        interval_seconds=definition.seconds("Interval", MIN_INTERVAL_S, INTERVAL_S[1]),
+        remove_after_seconds=definition.seconds(
+            "DeregisterCriticalServiceAfter", MIN_REMOVE_AFTER_S, longest_s
+        ),
+    )
+    if check.ttl_seconds and check.interval_seconds:
+        raise definition.invalid("Interval", "and TTL cannot both be specified")
+    key = next((key for key in _PROBES if definition.get(key)), None)
+    if key is None:
+        if not check.ttl_seconds:
+            raise definition.invalid("TTL", "must be > 0, or give HTTP, TCP or GRPC")
+        return check
+    if not check.interval_seconds:
+        raise definition.invalid("Interval", f"must be > 0 for {key} checks")
+    return _PROBES[key](definition, _probed(definition, check, key.lower()), address)
+
+
+def _state(sent: Document) -> CheckState:
+    state = STATES.get(sent.free_text("Status").lower() or "critical")
+    if state is None:
+        raise sent.invalid("Status", 'must be "passing", "warning" or "critical"')
+    return state
+
+
+def _probed(definition: Document, check: NamedCheck, kind: str) -> NamedCheck:
+    server_name = definition.text("TLSServerName", limits.MAX_HOST_LENGTH)
+    if server_name and not is_host(server_name):
+        raise definition.invalid("TLSServerName", HOST_RULE)
+    return replace(
+        check,
+        kind=kind,
+        timeout_seconds=definition.seconds("Timeout", *TIMEOUT_S) or DEFAULT_TIMEOUT_S,
+        failures=definition.integer("FailuresBeforeCritical", MAX_TIMES) or 1,
+        successes=definition.integer("SuccessBeforePassing", MAX_TIMES) or 1,
+        server_name=server_name,
+        skips_verification=definition.flag("TLSSkipVerify"),
+    )
+
+
+def _http(definition: Document, check: NamedCheck, address: Address) -> NamedCheck:
+    rule = "must be a URL that begins with http:// or https://"
+    url, target = _target(definition, "HTTP", "", address, rule)
+    if url.scheme not in _DEFAULT_PORTS:
+        raise definition.invalid("HTTP", rule)
+    path = f"{url.path or '/'}{url.query and '?'}{url.query}"
+    # Like Go, send no port in Host if the URL has none.
+    authority = host_port(*target).removesuffix("" if url.port else f":{target.port}")
+    written = f"{url.scheme}://{authority}{quote(path, safe=punctuation)}"
+    if len(written) > limits.MAX_HEALTH_ENDPOINT_LENGTH:
+        longest = limits.MAX_HEALTH_ENDPOINT_LENGTH
+        raise definition.invalid("HTTP", f"may have at most {longest} characters")
+    return replace(
+        _aimed(check, target, address),
+        path=written,
+        method=_method(definition),
+        headers=_with_login(_headers(definition), url),
+        body=definition.free_text("Body"),
+        warning_status=WARNING_STATUS,
+    )
+
+
+def _tcp(definition: Document, check: NamedCheck, address: Address) -> NamedCheck:
+    rule = "must be host:port"
+    url, target = _target(definition, "TCP", "//", address, rule)
+    if url.path or url.query or "@" in url.netloc:
+        raise definition.invalid("TCP", rule)
+    uses_tls = definition.flag("TCPUseTLS")
+    return replace(_aimed(check, target, address), uses_tls=uses_tls)
+
+
+def _grpc(definition: Document, check: NamedCheck, address: Address) -> NamedCheck:
+    rule = "must be host:port or host:port/service"
+    url, target = _target(definition, "GRPC", "//", address, rule)
+    if url.query or "@" in url.netloc:
+        raise definition.invalid("GRPC", rule)
+    return replace(
+        _aimed(check, target, address),
+        path=url.path.removeprefix("/"),
+        uses_tls=definition.flag("GRPCUseTLS"),
+    )
+
+
+# In the order in which Consul looks for them.
+_PROBES = {"HTTP": _http, "TCP": _tcp, "GRPC": _grpc}
+
+
+def _target(
+    definition: Document, key: str, before: str, address: Address, rule: str
+) -> tuple[SplitResult, Address]:
+    """Return a field as a URL, and where its probe connects."""
+    text = definition.text(key, limits.MAX_HEALTH_ENDPOINT_LENGTH).strip()
+    try:
+        url = urlsplit(before + text)
+        port = _DEFAULT_PORTS.get(url.scheme) if url.port is None else url.port
+    except ValueError as error:
+        raise definition.invalid(key, rule) from error
+    if not port or not url.netloc:
+        raise definition.invalid(key, rule)
+    host = url.hostname or ""
+    if _means_own_host(host, address.host):
+        return url, Address(address.host, port)
+    if not is_host(host):
+        raise definition.invalid(key, f"has a host that {HOST_RULE}")
+    return url, Address(host, port)
+
+
+def _means_own_host(host: str, own: str) -> bool:
+    """Consul's agent runs on the machine of the service, so that is its localhost."""
+    if canonical_host(host) in _THIS_MACHINE or is_wildcard(host):
+        return True
+    is_same = canonical_host(host) == canonical_host(own)
+    return is_same or (is_loopback(host) and not is_loopback(own))
+
+
+def _aimed(check: NamedCheck, target: Address, own: Address) -> NamedCheck:
+    return replace(
+        check,
+        host="" if target.host == own.host else target.host,
+        port=0 if target.port == own.port else target.port,
+    )
+
+
+def _method(definition: Document) -> str:
+    method = definition.text("Method", MAX_METHOD_LENGTH).upper() or "GET"
+    if _TOKEN.fullmatch(method) is None or method == "CONNECT":
+        raise definition.invalid("Method", "must be a method such as GET or POST")
+    return "" if method == "GET" else method
+
+
+def _headers(definition: Document) -> tuple[tuple[str, str], ...]:
+    headers = []
+    for name, sent in definition.mapping("Header").items():
+        if _TOKEN.fullmatch(name) is None:
+            raise definition.invalid("Header", "has a name that no header can have")
+        values = [] if sent is None else sent if isinstance(sent, list) else [sent]
+        for value in values:
+            if not isinstance(value, str) or not value.isprintable():
+                rule = "must hold lists of strings with printable characters only"
+                raise definition.invalid("Header", rule)
+            if name.lower() not in _FRAMING:
+                headers.append((name, value.strip()))
+    return tuple(headers)
+
+
+def _with_login(
+    headers: tuple[tuple[str, str], ...], url: SplitResult
+) -> tuple[tuple[str, str], ...]:
+    """Move a password from the URL, which readers see, into a header."""
+    has_own = any(name.lower() == "authorization" for name, _ in headers)
+    if url.username is None or has_own:
+        return headers
+    login = b64encode(unquote_to_bytes(f"{url.username}:{url.password or ''}"))
+    return (*headers, ("Authorization", f"Basic {login.decode()}"))

@@ -1,0 +1,157 @@
+"""Reads a JSON object as Consul does. Pure.
+
+Keys may have any letter case, with or without underscores. Null and other empty values
+mean absent, since Go's clients send all fields. Errors name a field as it was sent.
+"""
+
+import math
+import re
+from typing import Self
+
+from registry.api.messages import fields
+from registry.api.messages.json_body import Fields, json_object, kind_of
+from registry.errors import InvalidField
+from registry.texts import scalars
+from registry.texts.visible import visible
+
+MAX_SHOWN_KEY_CHARS = 64
+
+_UNITS_S = {
+    "ns": 1e-9,
+    "us": 1e-6,
+    "\u00b5s": 1e-6,
+    "\u03bcs": 1e-6,
+    "ms": 1e-3,
+    "s": 1.0,
+    "m": 60.0,
+    "h": 3600.0,
+}
+_PART = re.compile(rf"([0-9]+(?:\.[0-9]*)?|\.[0-9]+)({'|'.join(_UNITS_S)})")
+_DURATION = re.compile(rf"[+-]?(?:0|(?:{_PART.pattern})+)")
+
+
+def go_seconds(value: object) -> float | None:
+    """Return one of Go's durations in seconds; None if it is something else.
+
+    >>> go_seconds("1m30s"), go_seconds("500ms"), go_seconds(2_000_000_000)
+    (90.0, 0.5, 2.0)
+    """
+    if not isinstance(value, str):
+        nanoseconds = scalars.number(value)
+        return None if nanoseconds is None else nanoseconds / 1e9
+    text = value.strip()
+    if len(text) > scalars.MAX_CHARS or _DURATION.fullmatch(text) is None:
+        return None
+    total_s = math.fsum(float(n) * _UNITS_S[unit] for n, unit in _PART.findall(text))
+    return -total_s if text.startswith("-") else total_s
+
+
+class Document:
+    """One object of a body. Its methods take keys as Consul's documentation has them,
+    and raise InvalidField.
+    """
+
+    def __init__(self, sent: Fields, prefix: str = "") -> None:
+        self._prefix = prefix
+        self._sent: dict[str, tuple[str, object]] = {}
+        for key, value in sent.items():
+            if value is not None:
+                self._sent[_folded(key)] = (key, value)
+
+    @classmethod
+    def of_body(cls, body: bytes) -> Self:
+        """Parse a whole body. Raises InvalidJson."""
+        return cls(json_object(body))
+
+    def name(self, key: str) -> str:
+        """Return the full name of a field, as the client wrote it."""
+        written, _ = self._sent.get(_folded(key), (key, None))
+        return self._prefix + visible(written[:MAX_SHOWN_KEY_CHARS])
+
+    def invalid(self, key: str, rule: str) -> InvalidField:
+        """Return the refusal of a field."""
+        return fields.invalid(self.name(key), rule)
+
+    def has(self, key: str) -> bool:
+        """True if a field is there and not null, even if it is empty."""
+        return _folded(key) in self._sent
+
+    def get(self, key: str) -> object:
+        """Return a value as it was sent; None if it is absent or empty."""
+        _, value = self._sent.get(_folded(key), (key, None))
+        return value or None
+
+    def is_empty(self) -> bool:
+        """True if no field has a value."""
+        return not any(value for _, value in self._sent.values())
+
+    def text(self, key: str, max_length: int, *, is_required: bool = False) -> str:
+        """Return a printable text."""
+        value = self.get(key)
+        if value is None and is_required:
+            raise self.invalid(key, "is missing")
+        return fields.printable(value or "", self.name(key), max_length)
+
+    def strict_text(self, key: str, max_length: int) -> str:
+        """Return a printable text. Other empty values, such as 0, are refused."""
+        _, value = self._sent.get(_folded(key), (key, ""))
+        return fields.printable(value, self.name(key), max_length)
+
+    def free_text(self, key: str) -> str:
+        """Return a text that may have several lines."""
+        return fields.string(self.get(key) or "", self.name(key))
+
+    def integer(self, key: str, high: int) -> int:
+        """Return a whole number from 0 on; 0 if it is absent."""
+        return fields.whole_number(self.get(key) or 0, self.name(key), 0, high)
+
+    def flag(self, key: str) -> bool:
+        """Return a boolean."""
+        found = scalars.flag(self.get(key) or False)
+        if found is None:
+            raise self.invalid(key, "must be true or false")
+        return found
+
+    def seconds(self, key: str, low_s: float, high_s: float) -> float:
+        """Return a duration; 0 if it is absent or negative.
+
+        One below ``low_s`` is raised to it, as Consul does.
+        """
+        value = self.get(key)
+        found_s = go_seconds(value or 0)
+        if found_s is None:
+            rule = 'must be a duration with a unit, such as "10s" or "1m30s"'
+            raise self.invalid(key, rule + fields.unfilled(value))
+        if found_s > high_s:
+            raise self.invalid(key, f"may be at most {high_s:.0f}s")
+        return max(low_s, found_s) if found_s > 0 else 0.0
+
+    def mapping(self, key: str) -> Fields:
+        """Return an object whose keys are the client's own."""
+        return _object(self.get(key) or {}, self.name(key))
+
+    def child(self, key: str) -> "Document":
+        """Return an object; an empty one if it is absent."""
+        return Document(self.mapping(key), f"{self.name(key)}.")
+
+    def children(self, key: str, most: int) -> list["Document"]:
+        """Return a list of objects."""
+        name, values = self.name(key), self.get(key) or []
+        if not isinstance(values, list):
+            raise self.invalid(key, f"must be a list, not {kind_of(values)}")
+        if len(values) > most:
+            raise self.invalid(key, f"may hold at most {most}")
+        return [
+            Document(_object(value or {}, f"{name}[{place}]"), f"{name}[{place}].")
+            for place, value in enumerate(values)
+        ]
+
+
+def _folded(key: str) -> str:
+    return key.lower().replace("_", "")
+
+
+def _object(value: object, name: str) -> Fields:
+    if not isinstance(value, dict):
+        raise fields.invalid(name, f"must be an object, not {kind_of(value)}")
+    return value

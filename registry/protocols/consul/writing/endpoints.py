@@ -1,0 +1,190 @@
+"""The handlers of Consul's writes: each parses, calls the writer and answers."""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+
+from aiohttp import web
+from aiohttp.typedefs import Handler
+
+from registry.api.access.grants import EVERY, Right
+from registry.api.access.guard import may, permit
+from registry.api.access.rules import Rule
+from registry.api.connections.request_queue import Priority
+from registry.api.messages import parse
+from registry.api.messages.fields import invalid, remark
+from registry.api.mounts import Route
+from registry.catalog import limits
+from registry.errors import UnknownCheck, UnknownServiceId
+from registry.model import CheckState, Finding, NamedCheck, Registration
+from registry.protocols.consul.conventions import PREFIX, shown
+from registry.protocols.consul.writing import changes, checks, services
+from registry.protocols.consul.writing.document import Document
+from registry.protocols.consul.writing.ids import Client
+from registry.protocols.consul.writing.origin import origin_of, peer_of
+from registry.protocols.consul.writing.writer import Writer
+from registry.protocols.frontend import UseCases
+from registry.texts import scalars
+
+BODY_WITHIN_S = 10.0
+
+# The writer finds out which service a request is about, and checks the right for it.
+_WRITE = Rule(Right.REGISTER)
+_REPORT = Rule(Right.REGISTER, is_routine=True)
+# Ids may have slashes.
+_SERVICE, _CHECK = "{service_id:.+}", "{check_id:.+}"
+_STATE_OF_VERB = {
+    "pass": CheckState.PASSING,
+    "warn": CheckState.WARNING,
+    "fail": CheckState.FAILING,
+}
+
+
+class Writes:
+    """The PUT paths of one replica."""
+
+    def __init__(self, uses: UseCases) -> None:
+        self._uses = uses
+
+    def routes(self) -> list[Route]:
+        """Return the paths of these handlers."""
+        queued = Priority.REGISTRATION
+        return [
+            _put("agent/service/register", self._register, priority=queued),
+            _put(f"agent/service/deregister/{_SERVICE}", self._deregister),
+            _put(f"agent/service/maintenance/{_SERVICE}", self._set_maintenance),
+            _put("agent/check/register", self._add_check, priority=queued),
+            _put(f"agent/check/deregister/{_CHECK}", self._remove_check),
+            *[
+                _put(f"agent/check/{verb}/{_CHECK}", partial(self._set, state), _REPORT)
+                for verb, state in _STATE_OF_VERB.items()
+            ],
+            _put(f"agent/check/update/{_CHECK}", self._update, _REPORT),
+            _put("catalog/register", self._register_in_catalog, priority=queued),
+            _put("catalog/deregister", self._deregister_in_catalog, priority=queued),
+        ]
+
+    async def _register(self, request: web.Request) -> web.Response:
+        service = services.of_agent(await _body(request), peer_of(request))
+        _describe(request, service)
+        option = request.query.get("replace-existing-checks")
+        replaces = option is not None and (not option or scalars.flag(option))
+        await self._writer(request).register(service, keeps_checks=not replaces)
+        return web.Response()
+
+    async def _deregister(self, request: web.Request) -> web.Response:
+        await self._writer(request).deregister(request.match_info["service_id"])
+        return web.Response()
+
+    async def _set_maintenance(self, request: web.Request) -> web.Response:
+        is_on = scalars.flag(request.query.get("enable", ""))
+        if is_on is None:
+            raise invalid("enable", "must be true or false")
+        reason = remark(request.query.get("reason", ""), limits.MAX_REASON_LENGTH)
+        consul_id = request.match_info["service_id"]
+        await self._writer(request).set_maintenance(consul_id, is_on, reason)
+        return web.Response()
+
+    async def _add_check(self, request: web.Request) -> web.Response:
+        definition = await _body(request)
+        check_id = checks.own_id(definition)
+        consul_id = services.checked_service(definition)
+        request[parse.SUBJECT] = {"service_id": consul_id, "check_id": check_id}
+
+        def add(before: Registration) -> Sequence[NamedCheck]:
+            request[parse.SUBJECT]["name"] = before.name
+            address = checks.Address(before.host, before.port)
+            check = checks.translated(definition, check_id, address)
+            return changes.merged(before.checks, [check])
+
+        await self._writer(request).change_checks(consul_id, add)
+        return web.Response()
+
+    async def _remove_check(self, request: web.Request) -> web.Response:
+        await self._writer(request).remove_check(request.match_info["check_id"])
+        return web.Response()
+
+    async def _set(self, state: CheckState, request: web.Request) -> web.Response:
+        note = remark(request.query.get("note", ""), limits.MAX_OUTPUT_LENGTH)
+        finding = Finding(request.match_info["check_id"], state, note)
+        await self._writer(request).report(finding)
+        return web.Response()
+
+    async def _update(self, request: web.Request) -> web.Response:
+        body = await _body(request)
+        if not body.get("Status"):
+            raise body.invalid("Status", "is missing")
+        finding = checks.finding(body, request.match_info["check_id"])
+        await self._writer(request).report(finding)
+        return web.Response()
+
+    async def _register_in_catalog(self, request: web.Request) -> web.Response:
+        entry = services.of_catalog(await self._catalog_body(request))
+        if entry.service is not None:
+            _describe(request, entry.service)
+        await self._writer(request, entry.node).register_entry(entry)
+        return web.json_response(True)
+
+    async def _deregister_in_catalog(self, request: web.Request) -> web.Response:
+        body = await self._catalog_body(request)
+        node = services.node_of(body)
+        # Never take a wrong id, such as 0, for none: that means the whole node.
+        consul_id = body.strict_text("ServiceID", services.MAX_ID_LENGTH)
+        check_id = body.strict_text("CheckID", limits.MAX_CHECK_ID_LENGTH)
+        subject = {"node": node, "service_id": consul_id, "check_id": check_id}
+        request[parse.SUBJECT] = {key: text for key, text in subject.items() if text}
+        writer = self._writer(request, node)
+        # As in Consul, it is no error if there is nothing to remove.
+        with suppress(UnknownServiceId, UnknownCheck):
+            if consul_id:
+                await writer.deregister(consul_id)
+            elif check_id:
+                await writer.remove_check(check_id)
+            else:
+                await writer.deregister_node()
+        return web.json_response(True)
+
+    async def _catalog_body(self, request: web.Request) -> Document:
+        body, own = await _body(request), self._uses.config.consul.datacenter
+        if (asked := body.free_text("Datacenter")).lower() not in ("", own):
+            rule = f"is {shown(asked)}, but this registry is {own}"
+            raise body.invalid("Datacenter", rule)
+        return body
+
+    def _writer(self, request: web.Request, node: str = "") -> Writer:
+        """Call it once the body has arrived: the deadline begins now."""
+        client = Client(node=node) if node else Client(origin=origin_of(request))
+        return Writer(self._uses, client, _Rights(request))
+
+
+class _Rights:
+    def __init__(self, request: web.Request) -> None:
+        self._request = request
+
+    def permit(self, *names: str) -> None:
+        permit(self._request, Right.REGISTER, *names)
+
+    def covers_all(self) -> bool:
+        return may(self._request, Right.REGISTER, EVERY)
+
+
+def _put(
+    path: str,
+    handler: Handler,
+    rule: Rule = _WRITE,
+    priority: Priority = Priority.FIRST,
+) -> Route:
+    return Route("PUT", PREFIX + path, handler, rule, priority)
+
+
+async def _body(request: web.Request) -> Document:
+    return Document.of_body(await parse.read_body(request, within_s=BODY_WITHIN_S))
+
+
+def _describe(request: web.Request, service: services.Service) -> None:
+    """Tell the audit log and the log of refusals what a request is about."""
+    request[parse.SUBJECT] = {
+        "name": service.request.name,
+        "service_id": service.consul_id,
+        "host": service.request.host,
+    }

@@ -1,0 +1,207 @@
+"""Which registration a client means by an id. Pure.
+
+In Consul an id is unique on one agent only, so a fleet may use the same id on every
+machine. Here ids are unique in the cluster. So each of Consul's ids has two of ours:
+
+    plain     the same text, if it is a valid id of ours; the first client gets it
+    private   derived from the id and the client; used if the plain one is taken
+
+A client looks for its own registration first. One that has none may be an operator, or
+come through another proxy: it gets another client's registration if only one can be
+meant.
+"""
+
+import hashlib
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from registry.addresses import canonical_host
+from registry.api.messages.fields import SERVICE_ID
+from registry.catalog.records import key_of
+from registry.catalog.views import Catalog
+from registry.model import Registration, ServiceId
+from registry.protocols.consul import annotations
+from registry.protocols.consul.writing.checks import ID_PREFIX
+from registry.protocols.consul.writing.services import Service
+
+# Clients find their registrations by derived ids, so none of this can ever change.
+_READABLE_CHARS = 100
+_DIGEST_BYTES = 8
+_NOT_ALLOWED = re.compile(r"^[^A-Za-z0-9_]|[^A-Za-z0-9._:-]")
+
+
+@dataclass(frozen=True, slots=True)
+class Client:
+    """What stands for Consul's agent: an address, or the node that a request names."""
+
+    origin: str = ""
+    node: str = ""
+
+    @property
+    def scope(self) -> str:
+        """The text that its private ids are derived from."""
+        return f"node {self.node.lower()}" if self.node else self.origin
+
+    def owns(self, registration: Registration) -> bool:
+        """True if a registration is on this client's agent."""
+        if self.node:
+            return annotations.node_name(registration).lower() == self.node.lower()
+        return annotations.text(registration, annotations.ORIGIN) == self.origin
+
+
+@dataclass(frozen=True, slots=True)
+class Found:
+    """The result of a look-up."""
+
+    registration: Registration | None = None
+    # False if a replica that is behind could have missed a better one.
+    is_certain: bool = False
+    # True if nothing was found because several registrations could be meant.
+    is_ambiguous: bool = False
+
+
+def plain_id(consul_id: str) -> ServiceId:
+    """Return our id for the first client that registers this one."""
+    if SERVICE_ID.fullmatch(consul_id):
+        return ServiceId(consul_id)
+    return _derived(consul_id, "")
+
+
+def private_id(consul_id: str, client: Client) -> ServiceId:
+    """Return our id for a client that finds the plain one taken."""
+    return _derived(consul_id, client.scope)
+
+
+def _derived(consul_id: str, scope: str) -> ServiceId:
+    both = f"{consul_id}\n{scope}".encode("utf-8", "surrogatepass")
+    digest = hashlib.sha256(both).digest()[:_DIGEST_BYTES].hex()
+    readable = _NOT_ALLOWED.sub("_", consul_id[:_READABLE_CHARS])
+    return ServiceId(f"{readable}~{digest}")
+
+
+def id_to_register(catalog: Catalog, service: Service, client: Client) -> ServiceId:
+    """Return the id that a registration gets; it replaces what has this id."""
+    consul_id = service.consul_id
+    if own := own_registrations(catalog, consul_id, client):
+        return own[0].service_id
+    plain = plain_id(consul_id)
+    holder = catalog.holder(plain)
+    if holder is None or _gives_way(holder, service, client):
+        return plain
+    return private_id(consul_id, client)
+
+
+def _gives_way(holder: Registration, service: Service, client: Client) -> bool:
+    """True if another client's registration is taken for an earlier one of this."""
+    request = service.request
+    if holder.name != request.name or client.node:
+        return False
+    if annotations.text(holder, annotations.NODE):
+        return False
+    is_same_host = canonical_host(holder.host) == canonical_host(request.host)
+    is_of_our_api = not annotations.text(holder, annotations.ORIGIN)
+    # Without checks, nothing would ever end it if the service has moved.
+    return is_same_host or is_of_our_api or not holder.checks
+
+
+def own_registrations(
+    catalog: Catalog, consul_id: str, client: Client
+) -> list[Registration]:
+    """Return what a client has registered under an id, newest first.
+
+    There are two only if a replica that was behind has chosen the id of one.
+    """
+    private = catalog.registration(private_id(consul_id, client))
+    plain = catalog.registration(plain_id(consul_id))
+    own = [] if private is None else [private]
+    if plain is not None and client.owns(plain):
+        own.append(plain)
+    return sorted(own, key=lambda found: found.generation, reverse=True)
+
+
+def find_service(catalog: Catalog, consul_id: str, client: Client) -> Found:
+    """Return the registration that a client means by the id of a service."""
+    if own := own_registrations(catalog, consul_id, client):
+        return Found(own[0], is_certain=True)
+    plain = catalog.registration(plain_id(consul_id))
+    if client.node:
+        return _only([r for r in _namesakes(catalog, consul_id) if client.owns(r)])
+    if _has_ended(catalog, consul_id, client):
+        return Found()
+    if plain is not None and annotations.consul_id(plain) != consul_id:
+        return Found(plain, is_certain=True)  # It was asked for by a derived id.
+    return _of_others(list(_namesakes(catalog, consul_id)), client)
+
+
+def find_check(catalog: Catalog, check_id: str, client: Client) -> Found:
+    """Return the registration that has the check which a client means."""
+    for consul_id in _services_named_in(check_id):
+        for own in own_registrations(catalog, consul_id, client):
+            if any(check.id == check_id for check in own.checks):
+                return Found(own, is_certain=True)
+    owners = [
+        owner
+        for owner in map(catalog.registration, catalog.check_owners(check_id))
+        if owner is not None
+    ]
+    if owned := [owner for owner in owners if client.owns(owner)]:
+        # As on an agent, the id belongs to the check that was registered last.
+        return Found(max(owned, key=lambda owner: owner.generation), is_certain=True)
+    found = Found() if client.node else _of_others(owners, client)
+    if found.registration is not None:
+        consul_id = annotations.consul_id(found.registration)
+        has_own = own_registrations(catalog, consul_id, client)
+        if has_own or _has_ended(catalog, consul_id, client):
+            return Found()
+    return found
+
+
+def _services_named_in(check_id: str) -> Iterator[str]:
+    """Yield what ID may be in ``service:ID`` and ``service:ID:n``."""
+    if check_id.startswith(ID_PREFIX):
+        rest = check_id.removeprefix(ID_PREFIX)
+        yield rest
+        consul_id, _, number = rest.rpartition(":")
+        if consul_id and number.isdigit():
+            yield consul_id
+
+
+def _has_ended(catalog: Catalog, consul_id: str, client: Client) -> bool:
+    """True if the client had this id. It must register again, not use another's."""
+    if catalog.gone(private_id(consul_id, client)) is not None:
+        return True
+    gone = catalog.gone(plain_id(consul_id))
+    return gone is not None and client.owns(gone.registration)
+
+
+def _namesakes(catalog: Catalog, consul_id: str) -> Iterator[Registration]:
+    """Yield all registrations with this id in the service that has the plain one."""
+    plain = plain_id(consul_id)
+    first = catalog.registration(plain)
+    if first is None and (gone := catalog.gone(plain)) is not None:
+        first = gone.registration
+    view = None if first is None else catalog.service(first.name)
+    for instance in () if view is None else view.instances:
+        for found in registrations_behind(catalog, instance.registration):
+            if annotations.consul_id(found) == consul_id:
+                yield found
+
+
+def registrations_behind(catalog: Catalog, shown: Registration) -> list[Registration]:
+    """Return all registrations of the instance that shows this one."""
+    slot = catalog.slot(key_of(shown))
+    found = map(catalog.registration, () if slot is None else slot.ids)
+    return [registration for registration in found if registration is not None]
+
+
+def _of_others(candidates: Sequence[Registration], client: Client) -> Found:
+    """Choose among other clients' registrations: the only one, or that at its host."""
+    here = [c for c in candidates if canonical_host(c.host) == client.origin]
+    return _only(here or candidates)
+
+
+def _only(candidates: Sequence[Registration]) -> Found:
+    if len(candidates) == 1:
+        return Found(candidates[0])
+    return Found(is_ambiguous=bool(candidates))

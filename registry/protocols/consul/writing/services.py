@@ -1,0 +1,200 @@
+"""Translates the bodies that describe a service into registrations. Pure.
+
+The results have no id of ours yet: which one they get depends on the catalog.
+"""
+
+from dataclasses import dataclass
+from typing import Any
+
+import orjson
+from msgspec.structs import replace
+
+from registry.addresses import is_wildcard
+from registry.api.messages import registration
+from registry.api.messages.hosts import HOST_RULE, is_host
+from registry.api.messages.warnings import ignore
+from registry.catalog import limits
+from registry.model import Finding, MetadataValue, NamedCheck, RegistrationRequest
+from registry.protocols.consul import annotations
+from registry.protocols.consul.writing import checks
+from registry.protocols.consul.writing.document import Document
+
+# So that the ids that are made up for its checks fit.
+MAX_ID_LENGTH = limits.MAX_CHECK_ID_LENGTH - len(
+    f"{checks.ID_PREFIX}:{limits.MAX_CHECKS}"
+)
+MAX_NODE_LENGTH = 255
+DEFAULT_WEIGHT = 1
+
+_OUR_RULES = {field.name: field.rule for field in registration.FIELDS}
+_NO_MESH = "is not supported, as this registry has no service mesh"
+
+
+@dataclass(frozen=True, slots=True)
+class Service:
+    """What a client wants to register."""
+
+    # As the client knows it.
+    consul_id: str
+    request: RegistrationRequest
+
+
+@dataclass(frozen=True, slots=True)
+class CatalogCheck:
+    """A check in the body of ``catalog/register``, with the status that it has now."""
+
+    consul_id: str
+    check: NamedCheck
+    finding: Finding
+
+
+@dataclass(frozen=True, slots=True)
+class CatalogEntry:
+    """The body of ``catalog/register``."""
+
+    node: str
+    service: Service | None
+    checks: tuple[CatalogCheck, ...]
+
+
+def of_agent(body: Document, peer: str) -> Service:
+    """Read ``agent/service/register``; ``peer`` is the address of the connection."""
+    service = _service(body, "Name", peer)
+    request = service.request
+    address = checks.Address(request.host, request.port)
+    named = checks.of_service(body, service.consul_id, address)
+    return Service(service.consul_id, replace(request, checks=named))
+
+
+def of_catalog(body: Document) -> CatalogEntry:
+    """Read ``catalog/register``."""
+    node = node_of(body)
+    found: dict[tuple[str, str], CatalogCheck] = {}
+    for definition in checks.definitions(body):
+        consul_id, check_id = checked_service(definition), checks.own_id(definition)
+        found[consul_id, check_id] = CatalogCheck(
+            consul_id,
+            checks.status_only(definition, check_id),
+            checks.finding(definition, check_id),
+        )
+    sent = body.child("Service")
+    service = None if sent.is_empty() else _on_node(sent, body, node)
+    return CatalogEntry(node, service, tuple(found.values()))
+
+
+def node_of(body: Document) -> str:
+    """Return the node that a request to the catalog is about."""
+    return body.text("Node", MAX_NODE_LENGTH, is_required=True)
+
+
+def checked_service(definition: Document) -> str:
+    """Return the id of the service that a check belongs to."""
+    if not definition.get("ServiceID"):
+        rule = "is missing: this registry has checks of services, but none of nodes"
+        raise definition.invalid("ServiceID", rule)
+    return definition.text("ServiceID", MAX_ID_LENGTH)
+
+
+def _on_node(sent: Document, body: Document, node: str) -> Service:
+    node_address = _host(body)
+    # Registrators that skip the node's update send only its name.
+    service = _service(sent, "Service", node_address or (node if is_host(node) else ""))
+    request = service.request
+    node_meta = _metadata(body, "NodeMeta")
+    more = (
+        (annotations.NODE, node),
+        (
+            annotations.NODE_ADDRESS,
+            "" if node_address == request.host else node_address,
+        ),
+        (annotations.NODE_META, _json(node_meta)),
+    )
+    pairs = request.annotations + tuple(pair for pair in more if pair[1])
+    return Service(service.consul_id, replace(request, annotations=pairs))
+
+
+def _service(sent: Document, name_key: str, default_host: str) -> Service:
+    if sent.free_text("Kind") not in ("", "typical"):
+        raise sent.invalid("Kind", _NO_MESH)
+    # An empty object asks for a sidecar with all defaults.
+    if (connect := sent.child("Connect")).has("SidecarService"):
+        raise connect.invalid("SidecarService", _NO_MESH)
+    if not sent.get(name_key):
+        raise sent.invalid(name_key, "is missing: it is the name of the service")
+    name = _by_our_rule("name", sent, name_key)
+    host = _host(sent) or default_host
+    if not is_host(host):
+        raise sent.invalid("Address", "is missing")
+    metadata = _metadata(sent, "Meta")
+    weights = sent.child("Weights")
+    request = RegistrationRequest(
+        name=name,
+        host=host,
+        port=sent.integer("Port", limits.MAX_PORT),
+        metadata=metadata,
+        tags=_by_our_rule("tags", sent, "Tags") if sent.get("Tags") else (),
+        zone=_label(metadata.get("zone"), limits.MAX_ZONE_LENGTH),
+        version=_label(metadata.get("version"), limits.MAX_VERSION_LENGTH),
+        weight=weights.integer("Passing", limits.MAX_WEIGHT) or DEFAULT_WEIGHT,
+        annotations=_annotations(sent, weights),
+        ttl_seconds=0.0,
+    )
+    consul_id = sent.text("ID" if sent.get("ID") else name_key, MAX_ID_LENGTH)
+    return Service(consul_id, request)
+
+
+def _by_our_rule(field: str, sent: Document, key: str) -> Any:
+    """Check a value as ``POST /register`` checks this field."""
+    reading = registration.Reading({}, {}, ignore, "", ())
+    return _OUR_RULES[field](sent.get(key), sent.name(key), reading)
+
+
+def _metadata(sent: Document, key: str) -> dict[str, MetadataValue]:
+    return _by_our_rule("metadata", sent, key) if sent.get(key) else {}
+
+
+def _host(sent: Document) -> str:
+    """Return ``Address``; empty if it names no machine."""
+    host = sent.text("Address", limits.MAX_HOST_LENGTH).strip()
+    if not host or is_wildcard(host):
+        return ""
+    if not is_host(host):
+        raise sent.invalid("Address", HOST_RULE)
+    return host
+
+
+def _label(value: object, max_length: int) -> str:
+    """Return a value of the metadata, if it fits a field of ours."""
+    if isinstance(value, str) and len(value) <= max_length and value.isprintable():
+        return value
+    return ""
+
+
+def _annotations(sent: Document, weights: Document) -> tuple[tuple[str, str], ...]:
+    warning = DEFAULT_WEIGHT
+    if not weights.is_empty():
+        warning = weights.integer("Warning", limits.MAX_WEIGHT)
+    pairs = (
+        (annotations.TAGGED_ADDRESSES, _json(_tagged_addresses(sent))),
+        (annotations.WARNING_WEIGHT, "" if warning == DEFAULT_WEIGHT else str(warning)),
+        (annotations.TAG_OVERRIDE, "true" if sent.flag("EnableTagOverride") else ""),
+    )
+    return tuple(pair for pair in pairs if pair[1])
+
+
+def _tagged_addresses(sent: Document) -> dict[str, object]:
+    found: dict[str, object] = {}
+    for tag, value in sent.mapping("TaggedAddresses").items():
+        if len(tag) > limits.MAX_TAG_LENGTH or not tag.isprintable():
+            rule = f"keys may have at most {limits.MAX_TAG_LENGTH} printable characters"
+            raise sent.invalid("TaggedAddresses", rule)
+        one = Document({tag: value}, f"{sent.name('TaggedAddresses')}.").child(tag)
+        found[tag] = {
+            "Address": one.text("Address", limits.MAX_HOST_LENGTH),
+            "Port": one.integer("Port", limits.MAX_PORT),
+        }
+    return found
+
+
+def _json(value: object) -> str:
+    return orjson.dumps(value).decode() if value else ""

@@ -1,0 +1,305 @@
+"""Carries out one write of a Consul client with our own use cases.
+
+Most writes read the catalog of this replica first, which may be behind. So a look-up
+that is not certain is repeated behind a barrier, and a registration is written only if
+what it replaces is still there (compare-and-set).
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from typing import Protocol
+
+from msgspec.structs import replace
+
+from registry.api.messages.fields import invalid
+from registry.catalog.records import key_of
+from registry.errors import (
+    Overloaded,
+    RegistrationChanged,
+    ServiceIdTaken,
+    UnknownCheck,
+    UnknownServiceId,
+)
+from registry.model import Finding, NamedCheck, Registration, RegistrationRequest
+from registry.protocols.consul.conventions import shown
+from registry.protocols.consul.writing import changes, ids
+from registry.protocols.consul.writing.changes import Former
+from registry.protocols.consul.writing.ids import Client, Found
+from registry.protocols.consul.writing.services import CatalogEntry, Service
+from registry.protocols.frontend import UseCases
+from registry.services.discovery import Consistency
+
+# One of several writers wins each round, and a service may add all its checks at once.
+MOST_TRIES = 20
+# Registrations that one request for a whole node ends.
+MOST_OF_A_NODE = 1_000
+# Instances that a search for a node looks at in one turn of the loop.
+SEARCHED_AT_ONCE = 1_000
+
+_CERTAIN = Consistency(consistent=True)
+_AMBIGUOUS = (
+    " Several machines have registered it: send the request from the one that is meant."
+)
+
+# Returns the checks that a registration is to have.
+ChangeChecks = Callable[[Registration], Sequence[NamedCheck]]
+
+
+class Rights(Protocol):
+    """What the client of a request may do."""
+
+    def permit(self, *names: str) -> None:
+        """Raise NotPermitted unless it may register these services."""
+
+    def covers_all(self) -> bool:
+        """True if it may register every service."""
+
+
+class Writer:
+    """For one request. Its methods raise like those of ``Registrar``."""
+
+    def __init__(self, uses: UseCases, client: Client, rights: Rights) -> None:
+        self._uses = uses
+        self._catalog = uses.catalog
+        self._registrar = uses.registrar
+        self._client = client
+        self._rights = rights
+        self._deadline_s = uses.clock.now_s() + uses.config.request_deadline_seconds
+
+    # Services
+
+    async def register(self, service: Service, *, keeps_checks: bool = True) -> None:
+        """Make or replace a registration."""
+        self._rights.permit(service.request.name)
+        await _repeated(lambda: self._try_to_register(service, keeps_checks))
+        # This replica has caught up by now, and may see one that it did not know of.
+        own = ids.own_registrations(self._catalog, service.consul_id, self._client)
+        for older in own[1:]:
+            self._rights.permit(older.name)
+            await self._end_if_there(older)
+
+    async def _try_to_register(self, service: Service, keeps_checks: bool) -> None:
+        service_id = ids.id_to_register(self._catalog, service, self._client)
+        before = self._catalog.registration(service_id)
+        is_renamed = before is not None and before.name != service.request.name
+        former = None if before is None or is_renamed else self._former(before)
+        request = changes.registered(
+            service, service_id, self._client, former, keeps_checks=keeps_checks
+        )
+        if before is not None and is_renamed:  # The log gives no id to another name.
+            self._rights.permit(before.name)
+            await self._end_if_there(before)
+        elif before and self._client.node and changes.is_same(request, before):
+            return  # Registrators repeat everything at intervals.
+        await self._write(request, may_replace=True)
+
+    async def deregister(self, consul_id: str) -> None:
+        """End a registration."""
+        found = await self._service(consul_id)
+        try:
+            await self._end(found)
+        except UnknownServiceId as error:
+            raise _unknown_service(consul_id) from error
+
+    async def set_maintenance(self, consul_id: str, is_on: bool, reason: str) -> None:
+        """Begin or end the maintenance of a registration."""
+        found = await self._service(consul_id)
+        try:
+            await self._registrar.set_maintenance(
+                found.service_id,
+                is_on=is_on,
+                reason=reason,
+                name=found.name,
+                deadline_s=self._deadline_s,
+            )
+        except UnknownServiceId as error:
+            raise _unknown_service(consul_id) from error
+
+    # Checks
+
+    async def change_checks(self, consul_id: str, change: ChangeChecks) -> None:
+        """Give a registration other checks."""
+
+        async def attempt() -> None:
+            before = await self._service(consul_id)
+            await self._write_checks(before, change(before))
+
+        await _repeated(attempt)
+
+    async def remove_check(self, check_id: str) -> None:
+        """Take a check from its registration."""
+
+        async def attempt() -> None:
+            before = await self._owner(check_id)
+            others = [check for check in before.checks if check.id != check_id]
+            await self._write_checks(before, others)
+
+        await _repeated(attempt)
+
+    async def report(self, finding: Finding) -> None:
+        """Store the result of a TTL check."""
+        check_id = finding.check_id
+        owner = await self._owner(check_id)
+        if _is_probed(owner, check_id):
+            raise invalid("CheckID", f"{shown(check_id)} does not have associated TTL")
+        await self._report(owner, finding)
+
+    # The catalog's paths
+
+    async def register_entry(self, entry: CatalogEntry) -> None:
+        """Register a service and set the status of checks, as far as they differ."""
+        await self._catch_up()
+        by_service: dict[str, list[NamedCheck]] = {}
+        for sent in entry.checks:
+            by_service.setdefault(sent.consul_id, []).append(sent.check)
+        service = entry.service
+        own = [] if service is None else by_service.pop(service.consul_id, [])
+        for consul_id in by_service:  # Refuse before anything is written.
+            await self._service(consul_id)
+        if service is not None:
+            request = replace(service.request, checks=tuple(own))
+            await self.register(Service(service.consul_id, request))
+        for consul_id, named in by_service.items():
+            await self.change_checks(consul_id, _adding(named))
+        for sent in entry.checks:
+            await self._set_status(await self._service(sent.consul_id), sent.finding)
+
+    async def _set_status(self, owner: Registration, finding: Finding) -> None:
+        results = self._catalog.results(owner.service_id)
+        is_known = finding in (Finding(r.check_id, r.state, r.output) for r in results)
+        if not is_known and not _is_probed(owner, finding.check_id):
+            await self._report(owner, finding)
+
+    async def deregister_node(self) -> None:
+        """End all registrations of the client's node."""
+        await self._catch_up()
+        found = await self._on_node()
+        self._rights.permit(*{registration.name for registration in found})
+        ends = [self._end_if_there(one) for one in found[:MOST_OF_A_NODE]]
+        for result in await asyncio.gather(*ends, return_exceptions=True):
+            if result is not None:
+                raise result
+        if len(found) > MOST_OF_A_NODE:
+            raise Overloaded(
+                f"{MOST_OF_A_NODE} services of the node were deregistered: send the"
+                " request again for the others"
+            )
+
+    async def _on_node(self) -> list[Registration]:
+        """Search the whole catalog, which has no index of nodes."""
+        catalog = self._catalog
+        found: list[Registration] = []
+        for count, key in enumerate(catalog.keys(), 1):
+            if (instance := catalog.shown(key)) is not None:
+                behind = ids.registrations_behind(catalog, instance.registration)
+                found += filter(self._client.owns, behind)
+            if len(found) > MOST_OF_A_NODE:
+                break
+            if count % SEARCHED_AT_ONCE == 0:
+                await asyncio.sleep(0)
+                if self._uses.clock.now_s() > self._deadline_s:
+                    raise Overloaded(
+                        "the node's services were not found in time: name each by its"
+                        " ServiceID"
+                    )
+        return found
+
+    # Look-ups
+
+    async def _service(self, consul_id: str) -> Registration:
+        found = await self._look_up(
+            lambda: ids.find_service(self._catalog, consul_id, self._client)
+        )
+        if found.registration is None:
+            raise _unknown_service(consul_id, _AMBIGUOUS if found.is_ambiguous else "")
+        return found.registration
+
+    async def _owner(self, check_id: str) -> Registration:
+        found = await self._look_up(
+            lambda: ids.find_check(self._catalog, check_id, self._client)
+        )
+        if found.registration is None:
+            raise _unknown_check(check_id, _AMBIGUOUS if found.is_ambiguous else "")
+        return found.registration
+
+    async def _look_up(self, find: Callable[[], Found]) -> Found:
+        """Find a registration that the client may change."""
+        found = find()
+        if not found.is_certain:
+            await self._catch_up()
+            found = find()
+        if found.registration is not None:
+            self._rights.permit(found.registration.name)
+        return found
+
+    async def _catch_up(self) -> None:
+        await self._uses.discovery.reach(_CERTAIN, deadline_s=self._deadline_s)
+
+    def _former(self, registration: Registration) -> Former:
+        slot = self._catalog.slot(key_of(registration))
+        assert slot is not None
+        return Former(registration, slot)
+
+    # Commands
+
+    async def _write_checks(
+        self, before: Registration, checks: Sequence[NamedCheck]
+    ) -> None:
+        if self._client.node and tuple(checks) == before.checks:
+            return
+        request = changes.with_checks(self._former(before), checks)
+        await self._write(request, may_replace=before.exclusive)
+
+    async def _write(self, request: RegistrationRequest, *, may_replace: bool) -> None:
+        # Services without a port share no address.
+        may_replace = may_replace and request.port != 0 and self._rights.covers_all()
+        await self._registrar.register(
+            request, deadline_s=self._deadline_s, may_replace=may_replace
+        )
+
+    async def _report(self, owner: Registration, finding: Finding) -> None:
+        try:
+            await self._registrar.report_check(
+                owner.service_id, finding, name=owner.name, deadline_s=self._deadline_s
+            )
+        except (UnknownServiceId, UnknownCheck) as error:
+            raise _unknown_check(finding.check_id) from error
+
+    async def _end(self, registration: Registration) -> None:
+        await self._registrar.deregister(
+            registration.service_id, name=registration.name, deadline_s=self._deadline_s
+        )
+
+    async def _end_if_there(self, registration: Registration) -> None:
+        with suppress(UnknownServiceId):
+            await self._end(registration)
+
+
+async def _repeated(attempt: Callable[[], Awaitable[None]]) -> None:
+    """Repeat a write that another has overtaken; this replica knows that one now."""
+    for _ in range(MOST_TRIES - 1):
+        with suppress(RegistrationChanged, ServiceIdTaken):
+            return await attempt()
+    return await attempt()
+
+
+def _adding(checks: Sequence[NamedCheck]) -> ChangeChecks:
+    return lambda before: changes.with_statuses(before.checks, checks)
+
+
+def _is_probed(owner: Registration, check_id: str) -> bool:
+    return any(check.id == check_id and not check.is_reported for check in owner.checks)
+
+
+# Clients look for the words of these two.
+
+
+def _unknown_service(consul_id: str, more: str = "") -> UnknownServiceId:
+    advice = more or " Ensure that the service ID is passed, not the service name."
+    return UnknownServiceId(f"Unknown service ID {shown(consul_id)}.{advice}")
+
+
+def _unknown_check(check_id: str, more: str = "") -> UnknownCheck:
+    advice = more or " Ensure that the check ID is passed, not the check name."
+    return UnknownCheck(f"Unknown check ID {shown(check_id)}.{advice}")

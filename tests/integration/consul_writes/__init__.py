@@ -1,0 +1,1 @@
+"""The writes of Consul's API, over real HTTP."""
