@@ -6,6 +6,7 @@ from urllib.parse import urlsplit
 from registry.addresses import is_wildcard
 from registry.config.env_values import is_quoted
 from registry.config.settings import Config
+from registry.config.table import default_of, value_of
 from registry.texts.placeholders import placeholder_in
 
 
@@ -37,6 +38,12 @@ def find_doubts(config: Config, origins: Mapping[str, str]) -> list[str]:
             f"cluster.advertise ({origins.get('cluster.advertise', 'derived')}) ="
             f" {where}: nobody can call that address; name the host of this replica"
         )
+    if config.dns.bind_address is None:
+        doubts += [
+            f"{name} ({origins[name]}) has no effect without SERVICE_REGISTRY_DNS_BIND"
+            for name in ("dns.zone", "dns.ttl_seconds")
+            if value_of(config, name) != default_of(name) and name in origins
+        ]
     password = config.hana.password
     # Others, such as $ecret, may be passwords.
     if password.startswith(("$(", "${")) and placeholder_in(password) == password:

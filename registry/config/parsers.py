@@ -21,6 +21,7 @@ _HOST = re.compile(r"[A-Za-z0-9_]([A-Za-z0-9._-]{0,252})")
 _IPV6 = re.compile(r"[0-9A-Fa-f:.]+(%[A-Za-z0-9._-]+)?")
 _NODE_ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 _DATACENTER = re.compile(r"[a-z0-9_-]{1,63}")
+_ZONE = re.compile(r"[A-Za-z0-9_-]{1,63}(\.[A-Za-z0-9_-]{1,63})*")
 _UNFIT = re.compile("[\x00-\x1f\x7f\ud800-\udfff]")
 _COMMA = re.compile(r"[0-9],[0-9]")
 # Between the items of a list: a YAML text has one in each line.
@@ -37,6 +38,8 @@ MAX_TEXT_CHARS = 4096
 MAX_PEERS = 64
 # Each connection of a health check is compared with all of them.
 MAX_NETWORKS = 256
+# Half of a name of DNS: the rest is for the service and its tag.
+MAX_ZONE_CHARS = 127
 
 
 def parse_text(value: object) -> str:
@@ -123,6 +126,19 @@ def seconds(*, least: float, most: float, zero: str = "") -> Parser:
         if not (least <= number <= most or (zero and number == 0)):
             raise ValueError(wanted)
         return number
+
+    return parse
+
+
+def whole_seconds(*, most: int) -> Parser:
+    """Build a parser of durations that have no fraction of a second."""
+    wanted = f"must be 0 to {most} whole seconds, such as 0, 30 or 5m"
+
+    def parse(value: object) -> int:
+        number = scalars.seconds(value)
+        if number is None or not 0 <= number <= most or number != int(number):
+            raise ValueError(wanted)
+        return int(number)
 
     return parse
 
@@ -242,6 +258,17 @@ def parse_datacenter(value: object) -> str:
     if not _DATACENTER.fullmatch(text):
         raise ValueError("must be 1 to 63 letters, digits, '_' or '-'")
     return text
+
+
+def parse_zone(value: object) -> str:
+    """Parse a domain of DNS: in lower case, without dots around it."""
+    text = parse_text(value).removeprefix(".").removesuffix(".")
+    if len(text) > MAX_ZONE_CHARS or not _ZONE.fullmatch(text):
+        raise ValueError(
+            f"must be a domain of at most {MAX_ZONE_CHARS} characters, such as consul"
+            " or services.example.com"
+        )
+    return text.lower()
 
 
 def parse_peers(value: object) -> dict[str, Address]:

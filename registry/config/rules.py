@@ -11,7 +11,7 @@ from pathlib import Path
 
 import msgspec
 
-from registry.addresses import canonical_host, is_loopback
+from registry.addresses import canonical_host, is_loopback, is_wildcard
 from registry.config import hana
 from registry.config.settings import Address, ClusterSettings, Config, TlsConfig
 from registry.config.table import BY_NAME
@@ -42,7 +42,25 @@ def find_mistakes(
         mistakes += _tls_mistakes(config.tls)
     if not any(name.startswith("hana.") for name in failed):
         mistakes += hana.mistakes(config.hana)
+    if not failed & {"bind_address", "cluster.raft_bind"}:
+        mistakes += _dns_mistakes(config, origins)
     return mistakes
+
+
+def _dns_mistakes(config: Config, origins: Mapping[str, str]) -> list[str]:
+    dns = config.dns.bind_address
+    others = {"HTTP": config.bind_address, "Raft": _raft_bind(config.cluster)}
+    return [
+        f"{_named('dns.bind_address', origins)} = '{dns}' and {name} ({other}) cannot"
+        f" share port {dns.port}: DNS uses TCP, too"
+        for name, other in others.items()
+        if dns is not None and other is not None and _overlap(dns, other)
+    ]
+
+
+def _overlap(one: Address, other: Address) -> bool:
+    is_everywhere = is_wildcard(one.host) or is_wildcard(other.host)
+    return one.port == other.port and (is_everywhere or _place(one) == _place(other))
 
 
 def _peer_mistakes(

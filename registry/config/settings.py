@@ -127,6 +127,14 @@ class ConsulConfig(msgspec.Struct, frozen=True):
     datacenter: str = "dc1"
 
 
+class DnsConfig(msgspec.Struct, frozen=True):
+    """DNS; off without an address. ``zone`` is in lower case, without a final dot."""
+
+    bind_address: Address | None = None
+    zone: str = "consul"
+    ttl_seconds: int = 0
+
+
 class Config(msgspec.Struct, frozen=True):
     """All settings of one replica."""
 
@@ -140,6 +148,7 @@ class Config(msgspec.Struct, frozen=True):
     health_check: HealthCheckConfig = HealthCheckConfig()
     registration: RegistrationConfig = RegistrationConfig()
     load_balancing: LoadBalancingConfig = LoadBalancingConfig()
+    dns: DnsConfig = DnsConfig()
     cluster: ClusterSettings = ClusterSettings()
     auth: AuthConfig = AuthConfig()
     tls: TlsConfig = TlsConfig()

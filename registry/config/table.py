@@ -24,7 +24,9 @@ from registry.config.parsers import (
     parse_peers,
     parse_secret,
     parse_text,
+    parse_zone,
     seconds,
+    whole_seconds,
 )
 from registry.config.settings import Address, Config
 from registry.telemetry.sinks import SINKS
@@ -162,6 +164,24 @@ SETTINGS: tuple[Setting, ...] = (
         "",
         parse_flag,
         "leave out instances with failing calls",
+    ),
+    Setting(
+        "dns.bind_address",
+        "SERVICE_REGISTRY_DNS_BIND",
+        address(is_own=True),
+        "where DNS is served over UDP and TCP, such as 0.0.0.0:8600; default: nowhere",
+    ),
+    Setting(
+        "dns.zone",
+        "SERVICE_REGISTRY_DNS_ZONE",
+        parse_zone,
+        "the domain of its names: NAME.service.ZONE",
+    ),
+    Setting(
+        "dns.ttl_seconds",
+        "SERVICE_REGISTRY_DNS_TTL",
+        whole_seconds(most=86_400),
+        "how long resolvers may keep an answer, also an empty one",
     ),
     Setting(
         "cluster.node_id",

@@ -24,6 +24,7 @@ import uvloop
 from cluster.errors import DiskCorrupt, StartRefused
 from cluster.links.lifetimes import lifetime_in
 from registry.api.app import ApiDependencies
+from registry.api.connections.open_files import connections_allowed, read_limit
 from registry.api.endpoints.status import all_degraded
 from registry.api.server import ApiServer
 from registry.config.rules import with_http_port
@@ -337,6 +338,7 @@ class RegistryNode:
     def _make_api(self) -> ApiServer:
         config, certificates = self._config, self.protection.certificates
         refusals = Refusals()
+        elsewhere = sum(frontend.most_connections for frontend in self.frontends)
         return ApiServer(
             ApiDependencies(
                 node_id=config.cluster.node_id,
@@ -379,6 +381,7 @@ class RegistryNode:
             host=config.bind_address.host,
             port=config.bind_address.port,
             stop_within_s=STOP_REQUESTS_WITHIN_S,
+            max_connections=max(1, connections_allowed(read_limit()[0]) - elsewhere),
             tls=None if certificates is None else certificates.context,
             admin_socket=Path(config.cluster.data_dir) / ADMIN_SOCKET,
         )

@@ -34,6 +34,9 @@ class UseCases:
 class Frontend:
     """One protocol on one replica. Subclasses leave out what they do not need."""
 
+    # At its own ports. HTTP gets so many fewer, as they share the limit of open files.
+    most_connections = 0
+
     def mount(self, hold: Hold) -> Mount | None:
         """Return its paths on the HTTP port. It is called once, before the start."""
         return None

@@ -62,6 +62,23 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_watch_cut_off_total": (COUNTER, "Streams closed because the client"
             " did not read them"),
     },
+    "DNS, where it is served": {
+        "registry_dns_questions_total": (COUNTER, "Answered questions, by the rcode of"
+            " the answer", "rcode"),
+        "registry_dns_truncated_total": (COUNTER, "Answers that had no room for all"
+            " their records"),
+        "registry_dns_malformed_total": (COUNTER, "Packets that were dropped, as they"
+            " were no question"),
+        "registry_dns_connections": (GAUGE, "Open TCP connections"),
+        "registry_dns_connections_cut_off_total": (COUNTER, "TCP connections closed"
+            " because they were idle, or to make room"),
+        "registry_dns_cache_bytes": (GAUGE, "Memory of the records that are kept"
+            " rendered"),
+        "registry_host_names": (GAUGE, "Host names of instances that this replica"
+            " resolves"),
+        "registry_host_names_unresolved": (GAUGE, "Host names without an address: they"
+            " do not exist, or the name server is silent"),
+    },
     "Certificates": {
         "registry_certificate_ends_timestamp_seconds": (GAUGE, "When the current"
             " certificate ends: `http` for clients, `raft` for the other replicas",

@@ -35,7 +35,7 @@ from registry.errors import RegistryError, Unauthenticated
 from registry.model import ServiceName
 from registry.routing.policies.policies import parsed
 from tests.formats.catalog_samples import FOLDER, HISTORY, SNAPSHOT, path_of
-from tests.fuzz import fast_path, http
+from tests.fuzz import dns_packets, fast_path, http
 from tests.support.simulation.files import SimFiles
 
 FORMATS = FOLDER.parent
@@ -206,6 +206,7 @@ TARGETS: dict[str, Target] = {
         ),
     ),
     "fast-path": Target(fast_path.SAMPLES, fast_path.compare),
+    "dns": Target(dns_packets.SAMPLES, dns_packets.compare),
     "catalog": Target(
         (path_of(SNAPSHOT).read_bytes(),), _catalog, (ValueError, msgspec.DecodeError)
     ),

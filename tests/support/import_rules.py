@@ -80,6 +80,7 @@ OWNERS = {
     "aiohttp": "registry/",
     "click": "registry/commands/",
     "cryptography": "cluster/links/",
+    "dns": "registry/protocols/dns/",
     "grpc": "registry/health/probes/",
     "hdbcli": "registry/telemetry/sinks/",
     "prometheus_client": "registry/telemetry/",

@@ -5,6 +5,8 @@ log and the other replicas, and some for health checks, which would fail without
 connection. Clients get the rest.
 
     all = RESERVED_DESCRIPTORS + for_checks + connections_allowed
+
+Where DNS is served, ``for_dns`` of the connections are its own.
 """
 
 import resource
@@ -19,6 +21,7 @@ RESERVED_DESCRIPTORS = 256
 # 2,000 connections are kept, and 1,024 probes and 256 opinions run at once. The rest is
 # for second tries on a new connection and for name servers.
 MOST_FOR_CHECKS = 4_096
+MOST_FOR_DNS = 256
 LEAST_CONNECTIONS = 64
 # What a replica without clients has open, with a snapshot under way. If hardly more is
 # allowed, clients get less than LEAST_CONNECTIONS.
@@ -61,6 +64,11 @@ def connections_allowed(soft_limit: int) -> int:
     if left >= LEAST_CONNECTIONS:
         return left
     return max(1, min(LEAST_CONNECTIONS, (soft_limit - OWN_DESCRIPTORS) // 2))
+
+
+def for_dns(soft_limit: int) -> int:
+    """Return how many of the clients may be those of DNS: at most an eighth."""
+    return max(1, min(MOST_FOR_DNS, connections_allowed(soft_limit) // 8))
 
 
 def _not_reserved(soft_limit: int) -> int:

@@ -17,7 +17,7 @@ import socket
 import time
 from collections import OrderedDict
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TypeVar
 
 import aiodns
@@ -121,6 +121,13 @@ class Resolver(AbstractResolver):
         if not allowed:
             raise NotReached(denied(refusals[0]))
         return allowed
+
+    def expire(self, host: str) -> None:
+        """Have the next use look the host up again; its answer counts as an old one."""
+        name = host.rstrip(".").lower()
+        if (known := self._answers.get(name)) is not None:
+            until_s = min(known.until_s, self._now_s())
+            self._answers[name] = replace(known, until_s=until_s)
 
     def holds_up(self, host: str) -> bool:
         """Tell if checks of this host must wait for a look-up."""

@@ -1,1 +1,9 @@
-"""DNS."""
+"""DNS: the listed instances as A, AAAA and SRV records. See docs/dns.md.
+
+    udp, tcp -> responder -> questions    what is asked
+                          -> zone         what the name means, with ``service_names``
+                             -> records   the instances as bytes, kept in ``cache``
+
+dnspython parses each distinct question once, and renders names and the records that
+never change. It needs 100 us for a message, so answers are joined from kept bytes.
+"""

@@ -1,8 +1,61 @@
-"""Wires the parts of DNS."""
+"""Runs DNS on a replica that has ``dns.bind_address``."""
 
+from typing import TYPE_CHECKING
+
+import structlog
+
+from registry.api.connections.open_files import for_dns, read_limit
 from registry.protocols.frontend import Frontend, UseCases
+from registry.protocols.host_addresses import HostAddresses
+
+if TYPE_CHECKING:
+    from registry.protocols.dns.server import DnsServer
+
+log = structlog.get_logger()
 
 
 class DnsFrontend(Frontend):
     def __init__(self, uses: UseCases) -> None:
-        self._uses = uses
+        self._config = uses.config
+        self._server: DnsServer | None = None
+        if uses.config.dns.bind_address is not None:
+            self._server = _server_for(uses)
+            self.most_connections = for_dns(read_limit()[0])
+
+    async def start(self) -> None:
+        config, where = self._config, self._config.dns.bind_address
+        if self._server is None or where is None:
+            return
+        await self._server.listen(where, most_connections=self.most_connections)
+        log.info("Answering DNS", dns=str(where), zone=config.dns.zone)
+        if config.auth.tokens_file or config.tls.client_ca_file:
+            log.warning(
+                "DNS needs no token: every client that reaches it finds all services",
+                dns=str(where),
+                hint="see docs/dns.md",
+            )
+
+    async def run(self) -> None:
+        if self._server is not None:
+            await self._server.run()
+
+    def restored(self) -> None:
+        if self._server is not None:
+            self._server.restored()
+
+    async def stop(self) -> None:
+        if self._server is not None:
+            await self._server.close()
+
+
+def _server_for(uses: UseCases) -> "DnsServer":
+    # Only now: dnspython would add a tenth of a second to each start without DNS.
+    from registry.protocols.dns.server import DnsServer
+
+    hosts = HostAddresses(uses.catalog)
+    server = DnsServer(uses.config, uses.catalog, hosts, lambda: uses.view().caught_up)
+    for listener in server.listeners:
+        uses.listen(listener)
+    uses.metrics.register_families(server.families)
+    uses.metrics.register_source(server.counters)
+    return server

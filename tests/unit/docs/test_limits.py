@@ -23,6 +23,8 @@ from registry.errors import CatalogFull, RegistryError, TooManyRequests, TooMany
 from registry.health import scheduler
 from registry.health.leases import heartbeats
 from registry.health.probes import http
+from registry.protocols import host_addresses
+from registry.protocols.dns import listings, questions, responder, tcp, udp
 from registry.routing.outcomes import pending
 from registry.routing.picks import leases
 from registry.routing.policies import rules
@@ -97,6 +99,18 @@ BOUNDS = {
     "lists of `GET /sd/prometheus`": f"{prometheus.MOST_AT_ONCE}",
     "refused writes": f"{refusals.KEPT:,}",
     "refusals of one code": f"{audit.MOST_REFUSALS} in a second",
+    "packet with a question": f"{questions.MOST_QUESTION_BYTES:,} bytes",
+    "answer over UDP": f"{_size(questions.LEAST_UDP_BYTES)}; "
+    f"{_size(questions.MOST_UDP_BYTES)}",
+    "answer over TCP": f"{responder.MOST_TCP_BYTES:,} bytes",
+    "open TCP connections": f"{open_files.MOST_FOR_DNS}, at most an eighth of those of "
+    "HTTP, which gets so many fewer",
+    "time for a question": f"{tcp.IDLE_S:g} s",
+    "answering in one turn": f"{udp.TURN_S * 1000:g} ms; {tcp.TURN_S * 1000:g} ms",
+    "what is kept: parsed": f"{questions.MOST_REMEMBERED:,}; "
+    f"{_size(listings.MOST_RECORDS_BYTES)}; {_size(listings.MOST_TAGS_BYTES)}",
+    "look-ups of host names": f"{host_addresses.MOST_AT_ONCE}; "
+    f"{host_addresses.MOST_REFRESHED_PER_S} a second",
     "checks at once": f"{scheduler.MOST_AT_ONCE:,} (an eighth of the open files "
     "allowed, if that is less)",
     "body of an answer": f"{_size(http.MAX_BODY_BYTES)}; {http.MAX_REDIRECTS}",

@@ -1,0 +1,135 @@
+"""The listed instances of a service as records, rendered once for each change."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import lru_cache
+from random import sample
+from sys import getsizeof
+
+from registry.catalog.views import Catalog
+from registry.model import Instance, Registration
+from registry.protocols.dns.cache import Cache
+from registry.protocols.dns.records import AAAA, ANY, SRV, A, RecordSet, Renderer
+from registry.protocols.host_addresses import Addresses, HostAddresses, packed_address
+
+MOST_RECORDS_BYTES = 32 * 1024**2
+MOST_TAGS_BYTES = 8 * 1024**2
+# More do not fit into any message: 64 KiB hold about 4,090 A records.
+MOST_INSTANCES = 4_096
+
+# The lengths of the addresses that a type of question asks for.
+_ADDRESS_BYTES = {A: (4,), AAAA: (16,), ANY: (4, 16)}
+TYPES = frozenset((*_ADDRESS_BYTES, SRV))
+
+
+@dataclass(frozen=True, slots=True)
+class Listing:
+    """What there is to say of a service."""
+
+    # None: there is no record of this type.
+    records: RecordSet | None
+    # False if some host names are not resolved: no records means nothing then.
+    is_complete: bool
+    # That of ``HostAddresses``; None if no instance has a host name.
+    hosts_version: int | None
+
+
+class Listings:
+    """``names`` are services that differ only in letter case: DNS has them as one."""
+
+    def __init__(
+        self, catalog: Catalog, hosts: HostAddresses, renderer: Renderer
+    ) -> None:
+        self._catalog = catalog
+        self._hosts = hosts
+        self._renderer = renderer
+        self._listings: Cache[Listing] = Cache(MOST_RECORDS_BYTES)
+        self._tags: Cache[frozenset[str]] = Cache(MOST_TAGS_BYTES)
+
+    @property
+    def size_bytes(self) -> int:
+        """About the memory of what is kept."""
+        return self._listings.size_bytes + self._tags.size_bytes
+
+    def restored(self) -> None:
+        """Forget all that was made of the former catalog."""
+        self._listings.clear()
+        self._tags.clear()
+
+    def of(self, names: tuple[str, ...], tag: str, kind: int) -> Listing:
+        """Return the records of one of ``TYPES``; an empty ``tag`` means all."""
+        key = (names, tag, kind)
+        stamp = [*map(self._catalog.service_index, names)]
+        found = self._listings.get(key, stamp)
+        if found is None or found.hosts_version not in (None, self._hosts.version):
+            found = self._render(self._listed(names, tag), kind)
+            size_bytes = 0 if found.records is None else found.records.size_bytes
+            self._listings.put(key, stamp, found, size_bytes)
+        return found
+
+    def tags(self, names: tuple[str, ...]) -> frozenset[str]:
+        """Return the tags of all instances, listed or not, in lower case."""
+        stamp = [*map(self._catalog.service_index, names)]
+        found = self._tags.get(names, stamp)
+        if found is None:
+            views = filter(None, map(self._catalog.service, names))
+            distinct = {i.registration.tags for view in views for i in view.instances}
+            found = frozenset().union(*map(_in_lower_case, distinct))
+            size_bytes = getsizeof(found) + sum(map(getsizeof, found))
+            self._tags.put(names, stamp, found, size_bytes)
+        return found
+
+    def _listed(self, names: tuple[str, ...], tag: str) -> list[Registration]:
+        def has_tag(instance: Instance) -> bool:
+            return tag in _in_lower_case(instance.registration.tags)
+
+        listed: list[Instance] = []
+        for view in filter(None, map(self._catalog.service, names)):
+            listed += filter(has_tag, view.listed_of(has_tag)) if tag else view.listed
+        return [instance.registration for instance in listed]
+
+    def _render(self, listed: list[Registration], kind: int) -> Listing:
+        if kind == SRV:
+            listed = [each for each in listed if each.port]
+        # Weight 0 is the reserve, as for picks. Clients would not leave it alone: A
+        # records have no weight, and RFC 2782 gives a small share to 0.
+        listed = [each for each in listed if each.weight] or listed
+        if len(listed) > MOST_INSTANCES:
+            listed = sample(listed, MOST_INSTANCES)
+        found: list[tuple[Registration, Addresses]] = []
+        version = None
+        for each in listed:
+            if (address := packed_address(each.host)) is not None:
+                found.append((each, (address,)))
+                continue
+            version = self._hosts.version
+            if (addresses := self._hosts.of(each.host)) is not None:
+                found.append((each, addresses))
+        records = self._services(found) if kind == SRV else self._addresses(found, kind)
+        return Listing(records, len(found) == len(listed), version)
+
+    def _addresses(
+        self, found: Sequence[tuple[Registration, Addresses]], kind: int
+    ) -> RecordSet | None:
+        sizes = _ADDRESS_BYTES[kind]
+        distinct = {a: None for _, each in found for a in each if len(a) in sizes}
+        return self._renderer.addresses(distinct) if distinct else None
+
+    def _services(
+        self, found: Sequence[tuple[Registration, Addresses]]
+    ) -> RecordSet | None:
+        weights: dict[tuple[bytes, int], float] = {}
+        for registration, addresses in found:
+            # A host with both families is one instance, and must not count twice.
+            usable = [a for a in addresses if len(a) == 4] or addresses
+            for address in usable:
+                target = (address, registration.port)
+                share = (registration.weight or 1) / len(usable)
+                weights[target] = weights.get(target, 0.0) + share
+        return self._renderer.services(weights) if weights else None
+
+
+@lru_cache(1_024)
+def _in_lower_case(tags: tuple[str, ...]) -> frozenset[str]:
+    # As in questions: DNS knows the case of ASCII letters only.
+    return frozenset(tag.encode().lower().decode() for tag in tags)

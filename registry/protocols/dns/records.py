@@ -1,0 +1,142 @@
+"""Records as bytes, and sets of them that rotate."""
+
+import io
+import struct
+from array import array
+from bisect import bisect_right
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import accumulate
+from random import randrange
+
+import dns.name
+import dns.rdataclass
+import dns.rdatatype
+import dns.rrset
+
+A = int(dns.rdatatype.A)
+AAAA = int(dns.rdatatype.AAAA)
+SRV = int(dns.rdatatype.SRV)
+SOA = int(dns.rdatatype.SOA)
+NS = int(dns.rdatatype.NS)
+ANY = int(dns.rdatatype.ANY)
+
+# The labels under the zone: for the targets of SRV records, and for its name server.
+ADDRESSES_LABEL = "addr"
+SERVER_LABEL = "ns"
+MOST_WEIGHT = 65_535
+
+_IN = int(dns.rdataclass.IN)
+# A pointer to the name in the question. So the owner has the client's letter case.
+_ASKED_NAME = b"\xc0\x0c"
+# Behind the owner: type, class, TTL, and the length of the data.
+_RECORD_HEAD = struct.Struct("!HHIH")
+# Priority, weight and port.
+_SRV_HEAD = struct.Struct("!HHH")
+_PRIORITY = 1
+
+
+class Ring:
+    """Records in a circle: a message takes as many as fit, from any of them on."""
+
+    __slots__ = ("_bytes", "_starts", "count")
+
+    def __init__(self, records: Sequence[bytes]) -> None:
+        self.count = len(records)
+        self._bytes = b"".join(records)
+        # Twice around.
+        self._starts = array("I", accumulate([*map(len, records)] * 2, initial=0))
+
+    @property
+    def size_bytes(self) -> int:
+        return len(self._bytes) + len(self._starts) * self._starts.itemsize
+
+    def take(self, first: int, room_bytes: int) -> tuple[int, bytes]:
+        """Return how many records fit, and those."""
+        whole, starts = self._bytes, self._starts
+        start = starts[first]
+        if len(whole) <= room_bytes:
+            return self.count, whole[start:] + whole[:start]
+        beyond = bisect_right(starts, start + room_bytes) - 1
+        end = starts[beyond]
+        return beyond - first, whole[start:end] + whole[: max(0, end - len(whole))]
+
+
+class RecordSet:
+    """The answer to one question. Each use begins one record later.
+
+    ``additional`` is empty, or has the address of each SRV record's target.
+    """
+
+    __slots__ = ("_first", "additional", "answers")
+
+    def __init__(self, answers: Sequence[bytes], additional: Sequence[bytes] = ()):
+        self.answers = Ring(answers)
+        self.additional = Ring(additional)
+        # Else all replicas would name the same instance first after each change.
+        self._first = randrange(len(answers))
+
+    @property
+    def size_bytes(self) -> int:
+        return self.answers.size_bytes + self.additional.size_bytes
+
+    def rotate(self) -> int:
+        """Return the record to begin with."""
+        self._first = first = (self._first + 1) % self.answers.count
+        return first
+
+
+class Renderer:
+    """Renders the records of one zone.
+
+    Those of instances have a fixed layout, and are packed here: dnspython takes twenty
+    times as long, so a change of a large service would hold up Raft.
+    """
+
+    def __init__(self, zone: str, ttl_s: int) -> None:
+        self._ttl_s = ttl_s
+        self._origin = dns.name.from_text(zone)
+        addresses = dns.name.from_text(ADDRESSES_LABEL, self._origin)
+        self._addresses = addresses.to_digestable()  # Without compression.
+        server = f"{SERVER_LABEL}.{zone}."
+        self.ns = self._of_apex("NS", server)
+        # Nobody transfers the zone, so only the last number counts: how long the lack
+        # of a name may be cached.
+        self.soa = self._of_apex(
+            "SOA", f"{server} hostmaster.{zone}. 1 3600 600 86400 {ttl_s}"
+        )
+
+    def addresses(self, addresses: Iterable[bytes]) -> RecordSet:
+        """Return A or AAAA records of the name in the question; one at least."""
+        return RecordSet([self._address(_ASKED_NAME, each) for each in addresses])
+
+    def services(self, weights: Mapping[tuple[bytes, int], float]) -> RecordSet:
+        """Return an SRV record for each address and port; one at least.
+
+        The largest weight becomes 65,535: HAProxy divides weights by 256.
+        """
+        scale = MOST_WEIGHT / max(weights.values())
+        records = []
+        targets: dict[bytes, bytes] = {}
+        for (address, port), weight in weights.items():
+            target = targets.get(address) or self._target(address)
+            targets[address] = target
+            scaled = max(1, round(weight * scale))
+            data = _SRV_HEAD.pack(_PRIORITY, scaled, port) + target
+            head = _RECORD_HEAD.pack(SRV, _IN, self._ttl_s, len(data))
+            records.append(_ASKED_NAME + head + data)
+        additional = [self._address(name, each) for each, name in targets.items()]
+        return RecordSet(records, additional)
+
+    def _target(self, address: bytes) -> bytes:
+        """Return the name that spells an address, as Consul does: 0a000001.addr.ZONE"""
+        label = address.hex().encode()
+        return b"%c%b%b" % (len(label), label, self._addresses)
+
+    def _address(self, owner: bytes, address: bytes) -> bytes:
+        kind = A if len(address) == 4 else AAAA
+        return owner + _RECORD_HEAD.pack(kind, _IN, self._ttl_s, len(address)) + address
+
+    def _of_apex(self, kind: str, text: str) -> bytes:
+        output = io.BytesIO()
+        dns.rrset.from_text(self._origin, self._ttl_s, "IN", kind, text).to_wire(output)
+        return output.getvalue()

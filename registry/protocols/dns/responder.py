@@ -1,0 +1,116 @@
+"""Turns a packet into its answer, without waiting for anything."""
+
+import struct
+from collections import Counter
+from collections.abc import Callable
+
+import dns.flags
+import dns.rcode
+
+from registry.protocols.dns import questions
+from registry.protocols.dns.questions import HEADER_BYTES, Question
+from registry.protocols.dns.records import RecordSet
+from registry.protocols.dns.zone import Lack, Zone
+
+MOST_TCP_BYTES = 65_535
+
+# The packet, and the address at which it arrived -> the answer; None: none is sent.
+Respond = Callable[[bytes, bytes], bytes | None]
+
+_AUTHORITATIVE = int(dns.flags.AA)
+_TRUNCATED = int(dns.flags.TC)
+_NOERROR = int(dns.rcode.NOERROR)
+_SERVFAIL = int(dns.rcode.SERVFAIL)
+_NXDOMAIN = int(dns.rcode.NXDOMAIN)
+_REFUSED = int(dns.rcode.REFUSED)
+_RCODES = ("NOERROR", "NXDOMAIN", "SERVFAIL", "REFUSED", "NOTIMP", "BADVERS")
+# The other bits of an rcode stand in the EDNS record.
+_RCODE_IN_HEADER = 0xF
+# The id, the flags, and the number of records in each section.
+_HEADER = struct.Struct("!2sHHHHH")
+
+
+class Responder:
+    """``may_answer`` tells if this replica knows the catalog (I10)."""
+
+    def __init__(self, zone: Zone, soa: bytes, may_answer: Callable[[], bool]) -> None:
+        self._zone = zone
+        self._soa = soa
+        self._may_answer = may_answer
+        self._by_rcode: Counter[int] = Counter()
+        self.truncated = 0
+        self.malformed = 0
+
+    def answers_by_rcode(self) -> dict[str, int]:
+        return {name: self._by_rcode[dns.rcode.from_text(name)] for name in _RCODES}
+
+    def over_udp(self, packet: bytes, own_address: bytes) -> bytes | None:
+        """A ``Respond`` whose answers are as large as the client allows."""
+        return self._respond(packet, own_address, 0)
+
+    def over_tcp(self, packet: bytes, own_address: bytes) -> bytes | None:
+        """A ``Respond`` whose answers are as large as a message can be."""
+        return self._respond(packet, own_address, MOST_TCP_BYTES)
+
+    def _respond(
+        self, packet: bytes, own_address: bytes, most_bytes: int
+    ) -> bytes | None:
+        question = questions.read(packet)
+        if question is None:
+            self.malformed += 1
+            return None
+        labels = self._zone.relative(question.labels)
+        if question.refusal or labels is None:
+            return self._message(packet, question, question.refusal or _REFUSED)
+        if not self._may_answer():
+            return self._message(packet, question, _SERVFAIL)
+        found = self._zone.find(labels, question.type, own_address)
+        room = (most_bytes or question.udp_bytes) - question.end - len(question.edns)
+        if isinstance(found, RecordSet):
+            return self._with_records(packet, question, found, room, not most_bytes)
+        if found is Lack.UNKNOWN:
+            return self._message(packet, question, _SERVFAIL)
+        rcode = _NXDOMAIN if found is Lack.NO_NAME else _NOERROR
+        if len(self._soa) > room:
+            return self._message(packet, question, rcode, _AUTHORITATIVE)
+        return self._message(
+            packet, question, rcode, _AUTHORITATIVE, self._soa, authority=1
+        )
+
+    def _with_records(
+        self, packet: bytes, question: Question, found: RecordSet, room: int, udp: bool
+    ) -> bytes:
+        first = found.rotate()
+        # A truncated answer is filled, too: HAProxy uses what it gets.
+        answers, records = found.answers.take(first, room)
+        flags, additional = _AUTHORITATIVE, 0
+        if answers < found.answers.count:
+            self.truncated += 1
+            # Over TCP a client has nothing else to try, and some discard it with TC.
+            flags |= _TRUNCATED if udp else 0
+        elif targets := found.additional.count:
+            # Clients ask for those that do not fit (RFC 2181, section 9).
+            additional, more = found.additional.take(
+                first % targets, room - len(records)
+            )
+            records += more
+        return self._message(
+            packet, question, _NOERROR, flags, records, answers, additional=additional
+        )
+
+    def _message(
+        self,
+        packet: bytes,
+        question: Question,
+        rcode: int,
+        flags: int = 0,
+        records: bytes = b"",
+        answers: int = 0,
+        authority: int = 0,
+        additional: int = 0,
+    ) -> bytes:
+        self._by_rcode[rcode] += 1
+        flags |= question.flags | rcode & _RCODE_IN_HEADER
+        additional += bool(question.edns)
+        header = _HEADER.pack(packet, flags, 1, answers, authority, additional)
+        return header + packet[HEADER_BYTES : question.end] + records + question.edns

@@ -1,0 +1,89 @@
+"""Wires the parts of DNS."""
+
+import asyncio
+from collections.abc import Callable
+
+from registry.catalog.machine import Listener
+from registry.catalog.views import Catalog
+from registry.config.settings import Address, Config
+from registry.protocols.dns import sockets
+from registry.protocols.dns.listings import Listings
+from registry.protocols.dns.records import Renderer
+from registry.protocols.dns.responder import Responder
+from registry.protocols.dns.service_names import ServiceNames
+from registry.protocols.dns.tcp import TcpServer
+from registry.protocols.dns.udp import UdpServer
+from registry.protocols.dns.zone import Zone
+from registry.protocols.host_addresses import HostAddresses
+
+
+class DnsServer:
+    """Add its ``listeners`` to the catalog while that is empty."""
+
+    def __init__(
+        self,
+        config: Config,
+        catalog: Catalog,
+        hosts: HostAddresses,
+        is_caught_up: Callable[[], bool],
+    ) -> None:
+        renderer = Renderer(config.dns.zone, config.dns.ttl_seconds)
+        self._hosts = hosts
+        self._services = services = ServiceNames(catalog)
+        self._listings = Listings(catalog, hosts, renderer)
+        zone = Zone(
+            name=config.dns.zone,
+            datacenter=config.consul.datacenter,
+            services=services,
+            listings=self._listings,
+            renderer=renderer,
+        )
+        self.responder = Responder(
+            zone, renderer.soa, lambda: is_caught_up() and services.scan.is_done
+        )
+        self.listeners: tuple[Listener, ...] = (services, hosts)
+        self._udp: UdpServer | None = None
+        self._tcp: TcpServer | None = None
+
+    async def listen(self, where: Address, *, most_connections: int) -> None:
+        """Raises CannotListen."""
+        udp, tcp = await sockets.listen(where)
+        self._udp = UdpServer(udp, self.responder.over_udp)
+        self._tcp = TcpServer(
+            tcp, self.responder.over_tcp, most_connections=most_connections
+        )
+
+    async def run(self) -> None:
+        """Follow the catalog and its host names, until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._services.scan.run())
+            group.create_task(self._hosts.run())
+
+    def restored(self) -> None:
+        self._services.restored()
+        self._hosts.restored()
+        self._listings.restored()
+
+    async def close(self) -> None:
+        udp, tcp, self._udp, self._tcp = self._udp, self._tcp, None, None
+        if udp is not None:
+            udp.close()
+        if tcp is not None:
+            await tcp.close()
+
+    def families(self) -> dict[str, dict[str, int]]:
+        """Return its metrics that have a label."""
+        return {"registry_dns_questions_total": self.responder.answers_by_rcode()}
+
+    def counters(self) -> dict[str, float]:
+        """Return its other metrics."""
+        tcp = self._tcp
+        return {
+            "registry_dns_truncated_total": self.responder.truncated,
+            "registry_dns_malformed_total": self.responder.malformed,
+            "registry_dns_connections": 0 if tcp is None else tcp.connections,
+            "registry_dns_connections_cut_off_total": 0 if tcp is None else tcp.cut_off,
+            "registry_dns_cache_bytes": self._listings.size_bytes,
+            "registry_host_names": len(self._hosts),
+            "registry_host_names_unresolved": self._hosts.failing,
+        }

@@ -1,0 +1,142 @@
+"""DNS over TCP (RFC 7766): messages with their length in front, answered in order.
+
+Each connection is a task on a bare socket. It reads only when its answers are sent, so
+a client that does not read holds one answer and one buffer of questions.
+"""
+
+import asyncio
+import socket
+from collections import OrderedDict
+from contextlib import suppress
+from time import perf_counter
+
+from registry.protocols.dns.questions import MOST_QUESTION_BYTES
+from registry.protocols.dns.responder import Respond
+from registry.protocols.host_addresses import packed_address
+
+# For a whole question to arrive, and its answer to be taken.
+IDLE_S = 10.0
+# Of all connections together.
+TURN_S = 0.001
+
+_READ_BYTES = 4_096
+_LENGTH_BYTES = 2
+# After an error such as a lack of descriptors, which would come again at once.
+_ACCEPT_AGAIN_S = 0.05
+
+
+class TcpServer:
+    """Answers at a listening socket, which it owns from now on.
+
+    Beyond ``most_connections`` the one that is idle for longest is closed, so clients
+    that only hold connections keep nobody out.
+    """
+
+    def __init__(
+        self,
+        listener: socket.socket,
+        respond: Respond,
+        *,
+        most_connections: int,
+        idle_s: float = IDLE_S,
+    ) -> None:
+        self._listener = listener
+        self._respond = respond
+        self._most = most_connections
+        self._idle_s = idle_s
+        self._loop = asyncio.get_running_loop()
+        # The one that is idle for longest comes first.
+        self._open: OrderedDict[socket.socket, asyncio.Task[None]] = OrderedDict()
+        self._turn = asyncio.Lock()
+        self._spent_s = 0.0
+        # Connections that were closed for their deadline, or to make room.
+        self.cut_off = 0
+        self._accepting = asyncio.create_task(self._accept())
+
+    @property
+    def connections(self) -> int:
+        return len(self._open)
+
+    async def close(self) -> None:
+        tasks = [self._accepting, *self._open.values()]
+        for task in tasks:
+            task.cancel()
+        await asyncio.wait(tasks)
+        self._listener.close()
+
+    async def _accept(self) -> None:
+        while True:
+            try:
+                connection, _ = await self._loop.sock_accept(self._listener)
+            except OSError:
+                await asyncio.sleep(_ACCEPT_AGAIN_S)
+                continue
+            self._begin(connection)
+            if len(self._open) > self._most:
+                self.cut_off += 1
+                oldest = next(iter(self._open.values()))
+                oldest.cancel()
+                await asyncio.wait([oldest])
+            await asyncio.sleep(0)
+
+    def _begin(self, connection: socket.socket) -> None:
+        # Not in the task itself, which may be cancelled before it has begun.
+        def end(_: object) -> None:
+            del self._open[connection]
+            connection.close()
+
+        self._open[connection] = task = asyncio.create_task(self._serve(connection))
+        task.add_done_callback(end)
+
+    async def _serve(self, connection: socket.socket) -> None:
+        with suppress(OSError):
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            address = packed_address(connection.getsockname()[0]) or b""
+            received = bytearray()
+            try:
+                while await self._answer_one(connection, received, address):
+                    self._open.move_to_end(connection)
+            except TimeoutError:
+                self.cut_off += 1
+
+    async def _answer_one(
+        self, connection: socket.socket, received: bytearray, address: bytes
+    ) -> bool:
+        """Return False if the connection is over."""
+        async with asyncio.timeout(self._idle_s):
+            packet = await self._next_packet(connection, received)
+            answer = None if packet is None else await self._in_turn(packet, address)
+            if answer is None:
+                return False
+            framed = len(answer).to_bytes(_LENGTH_BYTES) + answer
+            await self._loop.sock_sendall(connection, framed)
+        return True
+
+    async def _next_packet(
+        self, connection: socket.socket, received: bytearray
+    ) -> bytes | None:
+        """Return None at the end; of a packet that is too long, nothing."""
+        while True:
+            if len(received) >= _LENGTH_BYTES:
+                length = int.from_bytes(received[:_LENGTH_BYTES])
+                if length > MOST_QUESTION_BYTES:
+                    return b""
+                if len(received) >= (end := _LENGTH_BYTES + length):
+                    packet = bytes(received[_LENGTH_BYTES:end])
+                    del received[:end]
+                    return packet
+            more = await self._loop.sock_recv(connection, _READ_BYTES)
+            if not more:
+                return None
+            received += more
+
+    async def _in_turn(self, packet: bytes, address: bytes) -> bytes | None:
+        """Answer; all connections wait for the next turn once TURN_S are spent."""
+        async with self._turn:
+            if self._spent_s >= TURN_S:
+                self._spent_s = 0.0
+                await asyncio.sleep(0)
+            began_s = perf_counter()
+            answer = self._respond(packet, address)
+            self._spent_s += perf_counter() - began_s
+            return answer

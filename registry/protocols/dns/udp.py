@@ -1,0 +1,87 @@
+"""DNS over UDP, for a bounded time in each turn of the event loop.
+
+In a flood the kernel drops what the socket cannot hold, and Raft keeps its turns.
+"""
+
+import asyncio
+import socket
+import sys
+from contextlib import suppress
+from time import perf_counter
+
+from registry.protocols.dns.questions import MOST_QUESTION_BYTES
+from registry.protocols.dns.responder import Respond
+from registry.protocols.host_addresses import packed_address
+
+TURN_S = 0.001
+# For bursts, and for long turns of the loop. The system may allow less.
+RECEIVE_BUFFER_BYTES = 1024**2
+
+# Python has its name from 3.12 on.
+_IP_PKTINFO: int = getattr(socket, "IP_PKTINFO", 26 if sys.platform == "darwin" else 8)
+_PKTINFO_BYTES = socket.CMSG_SPACE(20)
+_ANY_INTERFACE = bytes(4)
+_MAPPED = bytes(10) + b"\xff\xff"
+_LINK_LOCAL = b"\xfe\x80"
+
+
+class UdpServer:
+    """Answers at a bound socket, which it owns from now on."""
+
+    def __init__(self, sock: socket.socket, respond: Respond) -> None:
+        self._socket = sock
+        self._respond = respond
+        self._address = packed_address(sock.getsockname()[0]) or b""
+        self._answer = self._answer_one
+        if not any(self._address):
+            self._answer = self._answer_from_asked_address
+            if sock.family == socket.AF_INET:
+                sock.setsockopt(socket.IPPROTO_IP, _IP_PKTINFO, 1)
+            else:
+                sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_RECVPKTINFO, 1)
+        with suppress(OSError):
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BUFFER_BYTES)
+        self._loop = asyncio.get_running_loop()
+        self._loop.add_reader(sock.fileno(), self._answer_some)
+
+    def close(self) -> None:
+        self._loop.remove_reader(self._socket.fileno())
+        self._socket.close()
+
+    def _answer_some(self) -> None:
+        until_s = perf_counter() + TURN_S
+        try:
+            self._answer()
+            while perf_counter() < until_s:
+                self._answer()
+        except OSError:
+            # No packet is left, or an answer cannot be sent: that client asks again.
+            return
+
+    def _answer_one(self) -> None:
+        # One byte more, so that a packet that is too long shows.
+        packet, client = self._socket.recvfrom(MOST_QUESTION_BYTES + 1)
+        answer = self._respond(packet, self._address)
+        if answer is not None:
+            self._socket.sendto(answer, client)
+
+    def _answer_from_asked_address(self) -> None:
+        """For a wildcard. The kernel may choose another one, which clients ignore."""
+        packet, controls, _, client = self._socket.recvmsg(
+            MOST_QUESTION_BYTES + 1, _PKTINFO_BYTES
+        )
+        address, source = b"", []
+        for level, kind, info in controls:
+            if level == socket.IPPROTO_IP:
+                # in_pktinfo: interface, source of what is sent, asked address.
+                address = info[8:12]
+                source.append((level, kind, _ANY_INTERFACE + address + address))
+            else:
+                # in6_pktinfo: address, interface. The way back may be another one.
+                asked = info[:16]
+                address = asked.removeprefix(_MAPPED)
+                interface = info[16:] if asked[:2] == _LINK_LOCAL else _ANY_INTERFACE
+                source.append((level, kind, asked + interface))
+        answer = self._respond(packet, address)
+        if answer is not None:
+            self._socket.sendmsg((answer,), source, 0, client)

@@ -1,0 +1,200 @@
+"""The IP addresses of registered hosts, for protocols that cannot pass a name on.
+
+Readers never wait. A name is looked up when an instance with it is registered or
+changes, and again in rounds, so that it is followed when it moves. ``Resolver`` gives
+each look-up its deadline, and keeps an answer for its TTL, from 5 to 60 s.
+
+There is one entry for each host name in the catalog, whose limits bound them.
+"""
+
+import asyncio
+import socket
+from collections import OrderedDict
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Protocol
+
+import structlog
+
+from registry.addresses import canonical_host
+from registry.catalog.commands import Key
+from registry.catalog.machine import Listener
+from registry.catalog.views import Catalog
+from registry.health.networks import NetworkRules
+from registry.health.probes.causes import NAME_NOT_FOUND, NotReached
+from registry.health.probes.resolver import Resolver
+from registry.protocols.catalog_scan import CatalogScan
+
+# The pause between two rounds.
+REFRESH_S = 1.0
+MOST_REFRESHED_PER_S = 200
+# Look-ups at once: of new names, and as many of the rounds. So names whose server is
+# dead do not hold up new ones.
+MOST_AT_ONCE = 32
+
+log = structlog.get_logger()
+
+# Each has 4 or 16 bytes.
+Addresses = tuple[bytes, ...]
+
+
+class NameResolver(Protocol):
+    """What is needed of ``Resolver``."""
+
+    async def addresses(self, host: str) -> tuple[str, ...]: ...
+    def expire(self, host: str) -> None: ...
+    async def close(self) -> None: ...
+
+
+def system_resolver() -> NameResolver:
+    """Return a resolver that allows all networks, as nothing connects to the result."""
+    return Resolver(NetworkRules(allow=(), deny=()))
+
+
+def packed_address(host: str) -> bytes | None:
+    """Return the bytes of an IP address in any spelling; None for a name."""
+    if ":" in host:
+        host = canonical_host(host).partition("%")[0]
+    elif not host[-1:].isdigit():
+        return None
+    try:
+        return socket.inet_pton(
+            socket.AF_INET6 if ":" in host else socket.AF_INET, host
+        )
+    except OSError:
+        return None
+
+
+@dataclass(slots=True)
+class _Host:
+    instances: set[Key] = field(default_factory=set)
+    addresses: Addresses | None = None
+    # Why the last look-up failed; empty if it did not.
+    failure: str = ""
+
+
+class HostAddresses(Listener):
+    """Add it to the catalog's listeners, tell it of restores, and ``run`` it."""
+
+    def __init__(
+        self,
+        catalog: Catalog,
+        make_resolver: Callable[[], NameResolver] = system_resolver,
+        *,
+        refresh_s: float = REFRESH_S,
+    ) -> None:
+        self._catalog = catalog
+        self._make_resolver = make_resolver
+        self._refresh_s = refresh_s
+        self._hosts: dict[str, _Host] = {}
+        # Names to look up before their next round.
+        self._urgent: OrderedDict[str, None] = OrderedDict()
+        self._has_urgent = asyncio.Event()
+        self._scan = CatalogScan(self._follow)
+        # Rises whenever ``of`` may answer differently for a registered host.
+        self.version = 0
+        # The names whose last look-up failed.
+        self.failing = 0
+
+    def __len__(self) -> int:
+        return len(self._hosts)
+
+    def of(self, host: str) -> Addresses | None:
+        """Return the addresses of a host; none if its name does not exist.
+
+        None means unknown: the name server has not answered yet, or not for minutes.
+        """
+        packed = packed_address(host)
+        if packed is not None:
+            return (packed,)
+        known = self._hosts.get(host)
+        return None if known is None else known.addresses
+
+    def changed(self, keys: list[Key]) -> None:
+        for key in keys:
+            self._follow(key)
+
+    def restored(self) -> None:
+        """Follow a new catalog. Hosts that are still there keep their addresses."""
+        former = [key for host in self._hosts.values() for key in host.instances]
+        # The scan begins at the end.
+        self._scan.begin(former + self._catalog.keys())
+
+    async def run(self) -> None:
+        """Look names up, until cancelled."""
+        resolver = self._make_resolver()
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(self._scan.run())
+                group.create_task(self._look_up_urgent(resolver, group))
+                group.create_task(self._look_up_in_rounds(resolver, group))
+        finally:
+            await resolver.close()
+
+    def _follow(self, key: Key) -> None:
+        name = key[1]
+        if packed_address(name) is not None:
+            return
+        host = self._hosts.get(name)
+        if self._catalog.slot(key) is not None:
+            if host is None:
+                host = self._hosts[name] = _Host()
+            host.instances.add(key)
+            # A container that registers again often has a new address.
+            self._urgent[name] = None
+            self._has_urgent.set()
+        elif host is not None:
+            host.instances.discard(key)
+            if not host.instances:
+                self.failing -= bool(host.failure)
+                del self._hosts[name]
+                self._urgent.pop(name, None)
+
+    async def _look_up_urgent(
+        self, resolver: NameResolver, group: asyncio.TaskGroup
+    ) -> None:
+        places = asyncio.Semaphore(MOST_AT_ONCE)
+        while True:
+            await places.acquire()
+            while not self._urgent:
+                self._has_urgent.clear()
+                await self._has_urgent.wait()
+            name, _ = self._urgent.popitem(last=False)
+            resolver.expire(name)
+            task = group.create_task(self._look_up(resolver, name))
+            task.add_done_callback(lambda _: places.release())
+
+    async def _look_up_in_rounds(
+        self, resolver: NameResolver, group: asyncio.TaskGroup
+    ) -> None:
+        places = asyncio.Semaphore(MOST_AT_ONCE)
+        while True:
+            await asyncio.sleep(self._refresh_s)
+            for name in list(self._hosts):
+                await places.acquire()
+                task = group.create_task(self._look_up(resolver, name))
+                task.add_done_callback(lambda _: places.release())
+                await asyncio.sleep(1 / MOST_REFRESHED_PER_S)
+
+    async def _look_up(self, resolver: NameResolver, name: str) -> None:
+        if name not in self._hosts:
+            return
+        addresses: Addresses | None
+        failure = ""
+        try:
+            found = map(packed_address, await resolver.addresses(name))
+            # Sorted, as name servers rotate them.
+            addresses = tuple(sorted({address for address in found if address}))
+        except NotReached as error:
+            failure = error.cause
+            addresses = () if failure == NAME_NOT_FOUND else None
+        host = self._hosts.get(name)
+        if host is None:
+            return
+        if failure and not host.failure:
+            log.warning("Host of an instance has no address", host=name, reason=failure)
+        self.failing += bool(failure) - bool(host.failure)
+        host.failure = failure
+        if addresses != host.addresses:
+            host.addresses = addresses
+            self.version += 1

@@ -1,0 +1,260 @@
+"""dig, HAProxy and nginx against three replicas, configured as docs/dns.md says.
+
+All three share one cluster and one story, as starting it takes most of the time.
+"""
+
+import os
+import shutil
+import subprocess
+import threading
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+import pytest
+
+from tests.conftest import FIGURE
+from tests.support.pages import block_with, replaced
+from tests.support.processes.cluster import ProcessCluster, process_cluster
+from tests.support.processes.http import ask
+from tests.support.processes.ports import LOOPBACK, ReservedPorts
+from tests.support.processes.replica import END_S, ReplicaProcess
+from tests.support.processes.waiting import LOOK_EVERY_S, at_best_s, wait_until
+
+pytestmark = pytest.mark.clients
+
+PAGE = "docs/dns.md"
+PROMISED_S = 1.0
+# How often each asks, by the configurations of the page.
+POLLING_S = {"dig": 0.0, "haproxy": 0.5, "nginx": 1.0}
+# nginx begins with a random address, so it takes many calls to miss none.
+CALLS = 24
+NGINX = """
+daemon off;
+master_process off;
+pid nginx.pid;
+error_log stderr;
+events {{}}
+http {{
+    access_log off;
+    client_body_temp_path body;
+    proxy_temp_path proxy;
+    fastcgi_temp_path fastcgi;
+    uwsgi_temp_path uwsgi;
+    scgi_temp_path scgi;
+    {server}
+}}
+"""
+
+# Returns the addresses of the instances that a program uses now.
+Uses = Callable[[], set[str]]
+
+
+def installed(name: str) -> str:
+    found = shutil.which(name, path=f"{os.environ['PATH']}{os.pathsep}/usr/sbin")
+    if found is None:
+        assert os.environ.get("CI") != "true", f"{name} is not installed"
+        pytest.skip(f"{name} is not installed")
+    return found
+
+
+class Shop(ThreadingHTTPServer):
+    """Answers with its address, even while its health check fails."""
+
+    is_healthy = True
+
+
+class _Handler(BaseHTTPRequestHandler):
+    server: Shop
+
+    def do_GET(self) -> None:
+        is_failing = self.path == "/health" and not self.server.is_healthy
+        body = str(self.server.server_address[0]).encode()
+        self.send_response(503 if is_failing else 200)
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+    def log_message(self, format: str, *args: object) -> None:
+        pass
+
+
+@dataclass
+class Platform:
+    """Replicas, instances on addresses of loopback with one port, and programs."""
+
+    folder: Path
+    stack: ExitStack
+    ports: ReservedPorts
+    cluster: ProcessCluster
+    # The one that dig and nginx ask.
+    replica: ReplicaProcess
+    shop_port: int
+
+    def register(self, **fields: object) -> None:
+        reply = ask(self.replica.url, "/register", method="POST", body=fields)
+        assert reply.status in (200, 201), reply.body
+
+    def shop(self, host: str, weight: int = 1) -> Shop:
+        shop = self.stack.enter_context(Shop((host, self.shop_port), _Handler))
+        threading.Thread(target=shop.serve_forever, args=(LOOK_EVERY_S,)).start()
+        self.stack.callback(shop.shutdown)
+        check = {"path": "/health", "interval_seconds": 0.5, "failures": 1}
+        self.register(
+            name="shop", host=host, port=self.shop_port, weight=weight, check=check
+        )
+        return shop
+
+    def listed(self) -> set[str]:
+        instances = ask(self.replica.url, "/services/shop")["instances"]
+        assert isinstance(instances, list)
+        return {instance["host"] for instance in instances}
+
+    def dig(self, *arguments: str) -> str:
+        port = dns_address(self.replica).partition(":")[2]
+        command = [installed("dig"), "-r", f"@{LOOPBACK}", "-p", port, *arguments]
+        return subprocess.check_output(command, text=True, timeout=END_S)
+
+    def haproxy(self) -> int:
+        port = self.ports.take()
+        servers = {
+            f"10.0.0.{number}:8600": dns_address(replica)
+            for number, replica in enumerate(self.cluster, start=1)
+        }
+        text = block_with("haproxy", "resolvers", PAGE)
+        file = self.folder / "haproxy.cfg"
+        file.write_text(replaced(text, servers | {":8080": f"{LOOPBACK}:{port}"}))
+        self.stack.enter_context(running(installed("haproxy"), "-db", "-f", file))
+        return port
+
+    def nginx(self) -> int:
+        port = self.ports.take()
+        words = {
+            ":9000": f":{self.shop_port}",
+            "listen 8080": f"listen {LOOPBACK}:{port}",
+            "10.0.0.1:8600": dns_address(self.replica),
+        }
+        server = replaced(block_with("nginx", "resolver", PAGE), words)
+        file = self.folder / "nginx.conf"
+        file.write_text(NGINX.format(server=server))
+        command = (installed("nginx"), "-e", "stderr", "-p", self.folder, "-c", file)
+        self.stack.enter_context(running(*command))
+        return port
+
+
+def dns_address(replica: ReplicaProcess) -> str:
+    return replica.settings["SERVICE_REGISTRY_DNS_BIND"]
+
+
+@contextmanager
+def running(*command: str | Path) -> Iterator[None]:
+    with subprocess.Popen(command, stdin=subprocess.DEVNULL) as process:
+        try:
+            yield
+        finally:
+            process.kill()
+
+
+def calls(port: int, count: int = CALLS) -> Counter[str]:
+    """Return who answered the calls through a proxy."""
+
+    def call() -> str:
+        try:
+            reply = ask(f"http://{LOOPBACK}:{port}", "/")
+        except ConnectionError:
+            return "nobody"
+        return reply.body.decode() if reply.status == 200 else str(reply.status)
+
+    return Counter(call() for _ in range(count))
+
+
+@pytest.fixture
+def platform(tmp_path: Path) -> Iterator[Platform]:
+    ports = ReservedPorts()
+    with ExitStack() as stack:
+        stack.callback(ports.close)
+        cluster = stack.enter_context(
+            process_cluster(
+                tmp_path,
+                settings=lambda _: {
+                    "SERVICE_REGISTRY_DNS_BIND": f"{LOOPBACK}:{ports.take()}"
+                },
+            )
+        )
+        follower = cluster.others(cluster.leader())[0]
+        yield Platform(tmp_path, stack, ports, cluster, follower, ports.take())
+
+
+def test_programs_follow_the_catalog_and_outlast_a_replica(
+    platform: Platform, record_property: Callable[[str, object], None]
+) -> None:
+    light, heavy, failing = "127.0.0.11", "127.0.0.12", "127.0.0.13"
+    platform.shop(light, weight=1)
+    platform.shop(heavy, weight=3)
+    haproxy, nginx = platform.haproxy(), platform.nginx()
+    programs: dict[str, Uses] = {
+        "dig": lambda: set(platform.dig("+short", "shop.service.consul").split()),
+        "haproxy": lambda: set(calls(haproxy)),
+        "nginx": lambda: set(calls(nginx)),
+    }
+
+    def expect(name: str, hosts: set[str]) -> None:
+        wait_until(lambda: programs[name]() == hosts, f"{name} with {hosts}")
+
+    for name in programs:
+        expect(name, {light, heavy})
+    assert 27 <= calls(haproxy, 40)[heavy] <= 33
+
+    third = platform.shop(failing)
+
+    def lateness_s() -> float:
+        """Return how much later than its polling allows the slowest one notices."""
+        third.is_healthy = True
+        for name in programs:
+            expect(name, {light, heavy, failing})
+        third.is_healthy = False
+        wait_until(lambda: failing not in platform.listed(), "the delisting")
+        delisted_s = time.monotonic()
+        took_s = {}
+        for name in programs:
+            expect(name, {light, heavy})
+            took_s[name] = time.monotonic() - delisted_s
+        told = ", ".join(f"{name} {s:.2f} s" for name, s in took_s.items())
+        record_property(FIGURE, f"after the delisting: {told}")
+        return max(took_s[name] - POLLING_S[name] for name in programs)
+
+    assert at_best_s(lateness_s, PROMISED_S) <= PROMISED_S
+
+    leader = platform.cluster.leader()
+    # A busy machine has elections.
+    lost = platform.cluster.others(leader)[0] if leader is platform.replica else leader
+    lost.kill()
+    until_s = time.monotonic() + 2 * max(POLLING_S.values())
+    while time.monotonic() < until_s:
+        for name, uses in programs.items():
+            assert uses() <= {light, heavy}, name
+
+    assert at_best_s(lateness_s, PROMISED_S) <= PROMISED_S
+
+
+def test_dig_reads_every_kind_of_answer(platform: Platform) -> None:
+    platform.register(name="Shop", host="localhost", port=9000, tags=["blue"])
+    platform.register(name="Shop", host="fd00::7", port=9001, weight=2)
+    for number in range(100):
+        platform.register(name="large", host=f"10.1.0.{number}", port=80)
+    dig = platform.dig
+
+    wait_until(lambda: dig("+short", "blue.shop.service.consul") == "127.0.0.1\n", "A")
+    whole = " ".join(dig("_shop._tcp.service.dc1.consul", "SRV").split())
+
+    assert "1 32768 9000 7f000001.addr.consul." in whole
+    assert "addr.consul. 0 IN AAAA fd00::7" in whole
+    assert "Truncated, retrying in TCP" in dig("large.service.consul")
+    assert len(dig("+short", "large.service.consul").split()) == 100
+    assert "status: NXDOMAIN" in dig("other.service.consul")
+    assert "status: REFUSED" in dig("example.com")
+    assert dig("+short", "consul", "NS") == "ns.consul.\n"
