@@ -2,8 +2,10 @@
 
 from dataclasses import replace
 
+import orjson
 from aiohttp import web
 
+from registry.api.messages import render
 from registry.api.mounts import Route
 from registry.errors import (
     InvalidField,
@@ -15,7 +17,7 @@ from registry.errors import (
     UnknownToken,
 )
 from registry.ports import ClusterView
-from registry.replication.readiness import answer_age_ms
+from registry.replication.readiness import is_leader_silent
 from registry.texts.visible import visible
 
 PREFIX = "/v1/"
@@ -77,12 +79,18 @@ def in_datacenter(route: Route, datacenter: str) -> Route:
 
 def query_headers(index: int, view: ClusterView) -> dict[str, str]:
     """Return the headers of a read. Go's client fails if one of them is missing."""
-    has_leader = view.leader is not None and answer_age_ms(view) is None
+    has_leader = not is_leader_silent(view)
     return {
         INDEX_HEADER: str(index),
         "X-Consul-KnownLeader": "true" if has_leader else "false",
         "X-Consul-LastContact": str(int((view.contact_age_s or 0.0) * 1000)),
     }
+
+
+def json_response(request: web.Request, document: object) -> web.Response:
+    """Return a 200 with a small document, indented if the client asks for that."""
+    option = orjson.OPT_INDENT_2 if "pretty" in request.query else 0
+    return render.json_response(orjson.dumps(document, option=option))
 
 
 def error_response(

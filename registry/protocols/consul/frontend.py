@@ -1,18 +1,34 @@
 """Wires the parts of Consul's HTTP API."""
 
-from registry.api.mounts import Hold, Mount, Route
+from random import Random
+
+from registry.api.mounts import Hold, Mount
 from registry.protocols.consul import conventions
+from registry.protocols.consul.reading.agent_paths import AgentPaths
+from registry.protocols.consul.reading.catalog_paths import CatalogPaths
+from registry.protocols.consul.reading.cluster_paths import ClusterPaths
+from registry.protocols.consul.reading.query_cache import Bounds, QueryCache
 from registry.protocols.consul.writing.endpoints import Writes
 from registry.protocols.frontend import Frontend, UseCases
 
 
 class ConsulFrontend(Frontend):
-    def __init__(self, uses: UseCases) -> None:
+    def __init__(self, uses: UseCases, bounds: Bounds | None = None) -> None:
         self._uses = uses
+        self._queries = QueryCache(uses.catalog, uses.watch, uses.clock, bounds)
+        uses.listen(self._queries)
+
+    async def run(self) -> None:
+        await self._queries.run()
+
+    def restored(self) -> None:
+        self._queries.restored()
 
     def mount(self, hold: Hold) -> Mount:
         uses = self._uses
-        routes: list[Route] = [*Writes(uses).routes()]
+        catalog = CatalogPaths(uses, self._queries, hold, Random().random)
+        parts = (catalog, AgentPaths(uses, hold), ClusterPaths(uses), Writes(uses))
+        routes = [route for part in parts for route in part.routes()]
         datacenter = uses.config.consul.datacenter
         return Mount(
             prefix=conventions.PREFIX,
@@ -21,4 +37,5 @@ class ConsulFrontend(Frontend):
             error_response=lambda request, error: conventions.error_response(
                 request, error, uses.view()
             ),
+            end_watches=catalog.end_watches,
         )

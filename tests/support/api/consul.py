@@ -8,12 +8,16 @@ from typing import Any
 from registry.config.settings import Config
 from registry.protocols import frontend
 from registry.protocols.consul.frontend import ConsulFrontend
+from registry.protocols.consul.reading.query_cache import Bounds
 from tests.support.api.harness import Harness, running
 from tests.support.api.use_cases import UseCases
 
 
-def consul_of(cases: UseCases, config: Config | None = None) -> ConsulFrontend:
+def consul_of(
+    cases: UseCases, config: Config | None = None, bounds: Bounds | None = None
+) -> ConsulFrontend:
     """Return the frontend, wired as the product wires it."""
+    cases.consensus.skip()  # The log's first entry is never a command.
     return ConsulFrontend(
         frontend.UseCases(
             config=config or Config(),
@@ -25,17 +29,18 @@ def consul_of(cases: UseCases, config: Config | None = None) -> ConsulFrontend:
             view=cases.consensus.view,
             clock=cases.clock,
             metrics=cases.metrics,
-        )
+        ),
+        bounds,
     )
 
 
 @asynccontextmanager
 async def running_consul(
-    config: Config | None = None, **options: Any
+    config: Config | None = None, bounds: Bounds | None = None, **options: Any
 ) -> AsyncIterator[Harness]:
     """As ``running``, with its options. No leader's duties run: no TTL ever ends."""
     async with running(
-        frontends=lambda cases: [consul_of(cases, config)], **options
+        frontends=lambda cases: [consul_of(cases, config, bounds)], **options
     ) as api:
         background = asyncio.create_task(api.frontends[0].run())
         try:

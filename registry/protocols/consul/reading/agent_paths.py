@@ -1,0 +1,237 @@
+"""`GET /v1/agent/…` about services and checks: all registrations of the cluster, by id.
+
+In Consul an id is unique only on its machine. Where two registrations have the same
+one, a client sees its own.
+"""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from contextlib import asynccontextmanager
+from hashlib import blake2b
+from itertools import islice
+from time import perf_counter
+
+import orjson
+from aiohttp import web
+
+from registry.api.access.grants import Right
+from registry.api.access.guard import may
+from registry.api.access.rules import KNOWN
+from registry.api.connections.request_queue import Priority
+from registry.api.messages.service_lists import pieces_response
+from registry.api.mounts import Hold, Route
+from registry.catalog.records import key_of
+from registry.errors import Overloaded, UnknownService, UnknownServiceId
+from registry.model import Registration
+from registry.protocols.consul.conventions import json_response, shown
+from registry.protocols.consul.reading import documents, options
+from registry.protocols.consul.reading.catalog_paths import NAMED
+from registry.protocols.consul.reading.checks import CRITICAL, PASSING, WARNING, worst
+from registry.protocols.consul.reading.documents import Document
+from registry.protocols.consul.reading.entries import entry_of
+from registry.protocols.consul.reading.filtering import selectors
+from registry.protocols.consul.reading.live_query import PIECE
+from registry.protocols.consul.reading.query_cache import ANSWER_WITHIN_S, SLICE_S
+from registry.protocols.consul.writing.ids import Client, find_service
+from registry.protocols.consul.writing.origin import origin_of
+from registry.protocols.frontend import UseCases
+from registry.services.discovery import PLAIN
+
+# Answers about many registrations that are rendered at the same time.
+AT_ONCE = 2
+# For load balancers, which go by the status code.
+_CODES = {PASSING: 200, WARNING: 429, CRITICAL: 503}
+
+
+class AgentPaths:
+    """Nothing here is cached, and there is no index."""
+
+    def __init__(self, uses: UseCases, hold: Hold) -> None:
+        self._uses = uses
+        self._hold = hold
+        self._catalog = uses.catalog
+        self._datacenter = uses.config.consul.datacenter
+        self._places = asyncio.Semaphore(AT_ONCE)
+
+    def routes(self) -> list[Route]:
+        """Return the paths of these handlers."""
+        health, costly = "/v1/agent/health/service", Priority.COSTLY
+        return [
+            Route("GET", "/v1/agent/services", self._services, KNOWN, costly),
+            Route("GET", "/v1/agent/checks", self._checks, KNOWN, costly),
+            Route("GET", "/v1/agent/service/{id}", self._service, KNOWN),
+            Route("GET", health + "/id/{id}", self._health_by_id, KNOWN),
+            Route("GET", health + "/name/{service_name}", self._health_by_name, NAMED),
+        ]
+
+    async def _services(self, request: web.Request) -> web.Response:
+        def found(registration: Registration) -> list[Document]:
+            return [documents.agent_service(registration, self._datacenter)]
+
+        return await self._by_id(request, found, "ID", selectors.AGENT_SERVICE)
+
+    async def _checks(self, request: web.Request) -> web.Response:
+        def found(registration: Registration) -> list[Document]:
+            return documents.checks(entry_of(self._catalog, registration))
+
+        return await self._by_id(request, found, "CheckID", selectors.CHECK)
+
+    async def _by_id(
+        self,
+        request: web.Request,
+        found: Callable[[Registration], list[Document]],
+        id_field: str,
+        fields: selectors.Fields,
+    ) -> web.Response:
+        wanted = options.filter_of(request, fields)
+        client = Client(origin_of(request))
+        texts: dict[str, bytes] = {}
+        async with self._place():
+            names = self._catalog.names()
+            async for registration in self._registrations(request, names):
+                is_own = client.owns(registration)
+                for document in found(registration):
+                    key = document[id_field]
+                    if key in texts and not is_own:
+                        continue
+                    if wanted is None or wanted.matches(document):
+                        texts[key] = _member(request, key, document)
+                    elif is_own:
+                        texts[key] = b""
+            pieces = await _joined(filter(None, texts.values()), b"{", b"}")
+        return pieces_response(pieces, {})
+
+    async def _service(self, request: web.Request) -> web.Response:
+        """With ``hash`` it waits until the registration has another one."""
+        known, wait_s = request.query.get("hash"), options.blocking(request).wait_s
+        registration = await self._in_path(request)
+        if known == self._hashed(registration)["ContentHash"]:
+            deadline_s = self._uses.clock.now_s() + wait_s
+            waiting = self._until_changed(registration, self._catalog.index, deadline_s)
+            await self._hold(request, asyncio.ensure_future(waiting))
+            registration = await self._in_path(request)
+        document = self._hashed(registration)
+        response = json_response(request, document)
+        response.headers["X-Consul-ContentHash"] = document["ContentHash"]
+        return response
+
+    def _hashed(self, registration: Registration) -> Document:
+        document = documents.agent_service(registration, self._datacenter)
+        digest = blake2b(orjson.dumps(document), digest_size=8).hexdigest()
+        return {**document, "ContentHash": digest}
+
+    async def _until_changed(
+        self, registration: Registration, index: int, deadline_s: float
+    ) -> None:
+        known, watch = self._hashed(registration), self._uses.watch
+        while await watch.wait(registration.name, index, deadline_s=deadline_s):
+            index = self._catalog.index
+            now = self._catalog.registration(registration.service_id)
+            if now is None or self._hashed(now) != known:
+                return
+
+    async def _health_by_id(self, request: web.Request) -> web.Response:
+        document = self._health(await self._in_path(request))
+        status = document["AggregatedStatus"]
+        if _wants_text(request):
+            return web.Response(text=status, status=_CODES[status])
+        response = json_response(request, document)
+        response.set_status(_CODES[status])
+        return response
+
+    async def _health_by_name(self, request: web.Request) -> web.Response:
+        name, status, texts = request.match_info["service_name"], PASSING, []
+        async with self._place():
+            async for registration in self._registrations(request, (name,)):
+                document = self._health(registration)
+                status = worst((status, document["AggregatedStatus"]))
+                texts.append(_text(request, document))
+            if not texts:
+                raise UnknownService(f"ServiceName {shown(name)} Not Found")
+            if _wants_text(request):
+                return web.Response(text=status, status=_CODES[status])
+            response = pieces_response(await _joined(iter(texts), b"[", b"]"), {})
+        response.set_status(_CODES[status])
+        return response
+
+    def _health(self, registration: Registration) -> Document:
+        checks = documents.checks(entry_of(self._catalog, registration))
+        return {
+            "AggregatedStatus": worst(check["Status"] for check in checks),
+            "Service": documents.agent_service(registration, self._datacenter),
+            "Checks": checks,
+        }
+
+    async def _in_path(self, request: web.Request) -> Registration:
+        """Return the registration with the id in the path. A hidden one is unknown."""
+        await self._reach()
+        consul_id = request.match_info["id"]
+        client = Client(origin_of(request))
+        found = find_service(self._catalog, consul_id, client).registration
+        if found is None or not may(request, Right.DISCOVER, found.name):
+            raise UnknownServiceId(f"unknown service ID: {shown(consul_id)}")
+        return found
+
+    async def _registrations(
+        self, request: web.Request, names: Iterable[str]
+    ) -> AsyncIterator[Registration]:
+        """Yield those that the client may see, each while it is there, in slices."""
+        until_s = perf_counter() + SLICE_S
+        for name in names:
+            is_seen = may(request, Right.DISCOVER, name)
+            for service_id in self._ids(name) if is_seen else ("",):
+                registration = self._catalog.registration(service_id)
+                if registration is not None and registration.name == name:
+                    yield registration
+                if perf_counter() >= until_s:
+                    await asyncio.sleep(0)
+                    until_s = perf_counter() + SLICE_S
+
+    def _ids(self, name: str) -> Iterator[str]:
+        view = self._catalog.service(name)
+        for instance in () if view is None else view.instances:
+            slot = self._catalog.slot(key_of(instance.registration))
+            yield from () if slot is None else slot.ids
+
+    @asynccontextmanager
+    async def _place(self) -> AsyncIterator[None]:
+        """Wait until a long answer may be rendered. Raises Overloaded."""
+        await self._reach()
+        try:
+            async with asyncio.timeout(ANSWER_WITHIN_S), self._places:
+                yield
+        except TimeoutError:
+            detail = f"the answer was not ready within {ANSWER_WITHIN_S:g} s"
+            raise Overloaded(detail) from None
+
+    async def _reach(self) -> None:
+        uses = self._uses
+        deadline_s = uses.clock.now_s() + uses.config.request_deadline_seconds
+        await uses.discovery.reach(PLAIN, deadline_s=deadline_s)
+
+
+def _text(request: web.Request, document: Document) -> bytes:
+    option = orjson.OPT_INDENT_2 if "pretty" in request.query else 0
+    # A copy: orjson's own result occupies 4 KiB.
+    return bytes(memoryview(orjson.dumps(document, option=option)))
+
+
+def _member(request: web.Request, key: str, document: Document) -> bytes:
+    return orjson.dumps(key) + b":" + _text(request, document)
+
+
+async def _joined(texts: Iterator[bytes], start: bytes, end: bytes) -> list[bytes]:
+    pieces = [start]
+    while piece := b",".join(islice(texts, PIECE)):
+        if len(pieces) > 1:
+            pieces.append(b",")
+            await asyncio.sleep(0)
+        pieces.append(piece)
+    return [*pieces, end]
+
+
+def _wants_text(request: web.Request) -> bool:
+    """True if the client asks for the status alone."""
+    if "format" in request.query:
+        return request.query["format"] == "text"
+    return request.headers.get("Accept", "").startswith("text/plain")

@@ -1,0 +1,152 @@
+"""The items of one query's answer, rendered and in order, kept up to date instance by
+instance. Pure.
+"""
+
+from bisect import bisect_left, insort
+from collections.abc import Iterator
+from hashlib import blake2b
+
+import msgspec
+import orjson
+
+from registry.catalog.commands import Key
+from registry.catalog.records import POSITION_BITS, is_forced_open
+from registry.model import Instance, Status
+from registry.protocols.consul.reading.checks import PASSING
+from registry.protocols.consul.reading.documents import Document, stamped
+from registry.protocols.consul.reading.entries import Entry
+from registry.protocols.consul.reading.queries import Place, Query
+
+# What an item, or a note about an instance, costs in addition to its text, about.
+OVERHEAD_BYTES = 400
+
+# An item's place, and a digest of all in it whose change wakes a watcher.
+Identity = tuple[Place, bytes]
+
+
+class _Rendered(msgspec.Struct, gc=False):
+    created: int
+    modified: int
+    text: bytes = b""
+    # How many instances add it.
+    count: int = 0
+
+
+class AnswerItems:
+    """Invariant: ``_order`` holds the keys of ``_items``, sorted, and the counts in
+    ``_items`` are those of ``_of_instance``.
+    """
+
+    def __init__(self, query: Query) -> None:
+        self._query = query
+        self._items: dict[Identity, _Rendered] = {}
+        self._order: list[Identity] = []
+        self._of_instance: dict[Key, tuple[Identity, ...]] = {}
+        # Of the shown instances with named checks, as they were rendered.
+        self.outputs: dict[Key, tuple[str, ...]] = {}
+        # Of the instances that the query asks for, if it has a last resort: the healthy
+        # ones that are not cut off, and those that a breaker has ejected.
+        self._callable: set[Key] = set()
+        self._ejected: dict[Key, Entry] = {}
+        self._item_bytes = 0
+        # Rises with each change that must wake a watcher.
+        self.changes = 0
+        # Rises with each change of the body.
+        self.edits = 0
+
+    @property
+    def size_bytes(self) -> int:
+        """The memory that it takes, about, with a body that is made of it."""
+        notes = len(self._of_instance) + len(self._callable) + len(self._ejected)
+        return 2 * self._item_bytes + (len(self._items) + notes) * OVERHEAD_BYTES
+
+    def put(self, key: Key, entry: Entry | None) -> Iterator[None]:
+        """Set an instance, or remove it. Yields after each one that was rendered."""
+        if self._query.has_last_resort:
+            had_choice = bool(self._callable)
+            self._classify(key, entry)
+            if had_choice != bool(self._callable):
+                for other, ejected in list(self._ejected.items()):
+                    self._show(other, ejected)
+                    yield
+        self._show(key, entry)
+        yield
+
+    def texts(self) -> Iterator[tuple[Place, bytes]]:
+        """Yield the items in order. Nothing may be put until the end."""
+        last: Place | None = None
+        for identity in self._order:
+            if identity[0] != last:
+                last = identity[0]
+                yield last, self._items[identity].text
+
+    def _classify(self, key: Key, entry: Entry | None) -> None:
+        self._callable.discard(key)
+        self._ejected.pop(key, None)
+        if entry is None or entry.instance.status is not Status.HEALTHY:
+            return
+        if is_forced_open(entry.instance) or not self._query.is_candidate(entry):
+            return
+        if entry.instance.is_cut_off:
+            self._ejected[key] = entry
+        else:
+            self._callable.add(key)
+
+    def _show(self, key: Key, entry: Entry | None) -> None:
+        former = self._of_instance.pop(key, ())
+        self.outputs.pop(key, None)
+        if entry is not None:
+            if key in self._ejected and not self._callable:
+                entry = msgspec.structs.replace(entry, is_listed=True)
+            # New ones first, so that an item that stays is never counted as gone.
+            items = self._query.items(entry)
+            if added := tuple([self._add(*item, entry) for item in items]):
+                self._of_instance[key] = added
+                if entry.instance.results:
+                    self.outputs[key] = outputs_of(entry.instance)
+        for identity in former:
+            self._remove(identity)
+
+    def _add(self, place: Place, document: Document | None, entry: Entry) -> Identity:
+        text = b"" if document is None else orjson.dumps(document)
+        identity = (place, b"" if document is None else _digest(document))
+        item = self._items.get(identity)
+        if item is None:
+            created = entry.instance.registration.generation >> POSITION_BITS
+            item = self._items[identity] = _Rendered(created, entry.index)
+            insort(self._order, identity)
+            self.changes += 1
+            self.edits += 1
+        item.count += 1
+        text = stamped(text, item.created, item.modified)
+        if text and self._query.is_pretty:
+            text = orjson.dumps(orjson.loads(text), option=orjson.OPT_INDENT_2) + b"\n"
+        if text != item.text:
+            self._item_bytes += len(text) - len(item.text)
+            item.text = text
+            self.edits += 1
+        return identity
+
+    def _remove(self, identity: Identity) -> None:
+        item = self._items[identity]
+        item.count -= 1
+        if not item.count:
+            del self._items[identity]
+            del self._order[bisect_left(self._order, identity)]
+            self._item_bytes -= len(item.text)
+            self.changes += 1
+            self.edits += 1
+
+
+def outputs_of(instance: Instance) -> tuple[str, ...]:
+    """Return the outputs of an instance's named checks."""
+    return tuple([result.output for result in instance.results])
+
+
+def _digest(document: Document) -> bytes:
+    """Return a digest without the outputs of passing checks, which it erases."""
+    for check in document.get("Checks", (document,)):
+        if check.get("Status") == PASSING:
+            check["Output"] = ""
+    text = orjson.dumps(document, option=orjson.OPT_SORT_KEYS)
+    return blake2b(text, digest_size=16).digest()

@@ -1,0 +1,164 @@
+"""`GET /v1/catalog/…` and `GET /v1/health/…`: the reads that can wait for a change."""
+
+import asyncio
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+from functools import partial
+
+from aiohttp import web
+
+from registry.api.access.grants import Right
+from registry.api.access.rules import KNOWN, Rule
+from registry.api.connections.request_queue import Priority
+from registry.api.messages.service_lists import pieces_response
+from registry.api.mounts import Hold, Route
+from registry.errors import IndexUnknownHistory, InvalidField
+from registry.protocols.consul.conventions import query_headers, shown
+from registry.protocols.consul.reading import options, queries
+from registry.protocols.consul.reading.checks import CRITICAL, PASSING, WARNING
+from registry.protocols.consul.reading.live_query import FIRST_INDEX, Answer, LiveQuery
+from registry.protocols.consul.reading.queries import Listing, Query
+from registry.protocols.consul.reading.query_cache import QueryCache
+from registry.protocols.frontend import UseCases
+from registry.services.discovery import Consistency
+from registry.services.watch import LATE_WAIT_S
+
+# Of the wait, so that clients that came together do not return together.
+JITTER = 1 / 16
+
+
+def _named(request: web.Request) -> Iterable[str]:
+    """Any text: for a name that no service can have, the answer is an empty list."""
+    return (request.match_info["service_name"],)
+
+
+NAMED = Rule(Right.DISCOVER, _named)
+
+_PATHS: dict[str, Listing] = {
+    "/v1/health/service/{service_name}": queries.HEALTH_SERVICE,
+    "/v1/health/checks/{service_name}": queries.CHECKS,
+    "/v1/health/state/{state}": queries.CHECKS,
+    "/v1/health/node/{node}": queries.CHECKS,
+    "/v1/catalog/service/{service_name}": queries.CATALOG_SERVICE,
+    "/v1/catalog/services": queries.SERVICES,
+    "/v1/catalog/nodes": queries.NODES,
+    "/v1/catalog/node/{node}": queries.NODE,
+}
+_STATES = {"any": "", PASSING: PASSING, WARNING: WARNING, CRITICAL: CRITICAL}
+
+
+class CatalogPaths:
+    """A token for some services sees only these in lists of several."""
+
+    def __init__(
+        self, uses: UseCases, cache: QueryCache, hold: Hold, random: Callable[[], float]
+    ) -> None:
+        self._uses = uses
+        self._cache = cache
+        self._hold = hold
+        self._random = random
+        self._is_stopping = False
+
+    def routes(self) -> list[Route]:
+        """Return the paths of these handlers."""
+        routes = []
+        for path, listing in _PATHS.items():
+            is_named = "{service_name}" in path
+            # Lists of all services are cached, and gateways need them: none is refused.
+            access = (NAMED, Priority.FIRST) if is_named else (KNOWN, Priority.WATCH)
+            routes.append(Route("GET", path, partial(self._read, listing), *access))
+        return routes
+
+    def end_watches(self) -> None:
+        """Answer all that wait, as this replica stops."""
+        self._is_stopping = True
+        for watcher in self._cache.watchers():
+            _wake(watcher)
+
+    async def _read(self, listing: Listing, request: web.Request) -> web.Response:
+        query, blocking = self._query(listing, request), options.blocking(request)
+        is_consistent = await self._reach(request)
+        known = await self._confirmed(blocking.index)
+        with self._cache.using(query) as live:
+            answer = await self._cache.answer(live)
+            if answer.index <= known <= answer.ceiling:
+                del answer  # It may be large, and is not needed for minutes.
+                await self._wait(request, live, known, blocking.wait_s)
+                await self._reach(request)
+                answer = await self._cache.answer(live)
+                answer = replace(answer, index=max(answer.index, known))
+        return self._response(answer, is_consistent=is_consistent)
+
+    def _query(self, listing: Listing, request: web.Request) -> Query:
+        path = request.match_info
+        state = path.get("state", "any")
+        if state not in _STATES:
+            raise InvalidField(
+                f"Invalid check state {shown(state)}: use {', '.join(_STATES)}",
+                field="state",
+            )
+        is_health = listing is queries.HEALTH_SERVICE
+        has_tags = is_health or listing is queries.CATALOG_SERVICE
+        return Query(
+            listing,
+            self._uses.config.consul.datacenter,
+            service=path.get("service_name", ""),
+            node=path.get("node", "").lower(),
+            tags=options.tags(request) if has_tags else frozenset(),
+            node_meta=options.node_meta(request),
+            status=_STATES[state],
+            only_passing=is_health and options.flag(request, "passing"),
+            filter=options.filter_of(request, listing.fields),
+            is_pretty="pretty" in request.query,
+            readable=options.readable(request),
+        )
+
+    async def _reach(self, request: web.Request) -> bool:
+        """Wait until this replica may answer (I10); True if the read is consistent."""
+        discovery = self._uses.discovery
+        max_stale_s = options.duration_s(request, "max_stale")
+        is_too_old = 0 < max_stale_s < discovery.silent_ms() / 1000
+        wanted = Consistency(consistent=options.is_consistent(request) or is_too_old)
+        await discovery.reach(wanted, deadline_s=self._deadline_s())
+        return wanted.consistent
+
+    async def _confirmed(self, index: int) -> int:
+        """Catch up with a client's index. Return it, or 0 if the log never had it."""
+        if index > FIRST_INDEX:
+            try:
+                await self._uses.watch.confirm(index, deadline_s=self._deadline_s())
+            except IndexUnknownHistory:
+                return 0
+        return index
+
+    async def _wait(
+        self, request: web.Request, live: LiveQuery, index: int, wait_s: float
+    ) -> None:
+        if live.has_passed(index) or not self._cache.has(live):
+            return
+        wait_s += wait_s * JITTER * self._random()
+        if self._is_stopping:
+            wait_s = min(wait_s, LATE_WAIT_S)
+        loop = asyncio.get_running_loop()
+        watcher: asyncio.Future[None] = loop.create_future()
+        live.watchers[watcher] = index
+        timer = loop.call_later(wait_s, _wake, watcher)
+        try:
+            await self._hold(request, watcher)
+        finally:
+            timer.cancel()
+            del live.watchers[watcher]
+
+    def _response(self, answer: Answer, *, is_consistent: bool) -> web.Response:
+        headers = query_headers(answer.index, self._uses.view())
+        level = "consistent" if is_consistent else "stale"
+        headers["X-Consul-Effective-Consistency"] = level
+        return pieces_response(answer.pieces, headers)
+
+    def _deadline_s(self) -> float:
+        return self._uses.clock.now_s() + self._uses.config.request_deadline_seconds
+
+
+def _wake(watcher: asyncio.Future[None]) -> None:
+    if not watcher.done():
+        watcher.set_result(None)

@@ -1,0 +1,116 @@
+"""The checks that Consul's clients see of an instance. Pure.
+
+Invariant: an instance has a critical check if and only if we do not list it. Gateways
+such as Traefik go by nothing else.
+
+    a named check         its result
+    maintenance           `_service_maintenance:ID`
+    no named checks       `service:ID`, which follows our status
+    any other cause       `_registry_status:ID`, while it lasts
+"""
+
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from registry.catalog import cause_texts
+from registry.model import Check, CheckState, Instance, NamedCheck, Status
+from registry.protocols.consul import annotations
+from registry.protocols.consul.reading.entries import Entry
+
+PASSING, WARNING, CRITICAL = "passing", "warning", "critical"
+
+_STATES = {
+    CheckState.PASSING: PASSING,
+    CheckState.WARNING: WARNING,
+    CheckState.FAILING: CRITICAL,
+}
+_OF_CHECKS = (cause_texts.CHECK_FAILED, cause_texts.WAITING)
+
+
+class ShownCheck(NamedTuple):
+    """A check without its node and service. Its headers and body may be secret."""
+
+    id: str
+    name: str
+    status: str
+    output: str
+    kind: str = ""
+    notes: str = ""
+    interval_s: float = 0.0
+    timeout_s: float = 0.0
+
+
+def checks_of(entry: Entry) -> list[ShownCheck]:
+    """Return the checks of an instance; there is at least one."""
+    instance = entry.instance
+    registration = instance.registration
+    own_id = annotations.consul_id(registration)
+    usual_name = f"Service '{registration.name}' check"
+    checks = []
+    for check, result in zip(registration.checks, instance.results, strict=True):
+        status = _STATES[result.state]
+        if entry.is_listed and status == CRITICAL:
+            status = PASSING  # The service's own report outranks its probes.
+        checks.append(_shown(check.id, usual_name, status, result.output, check))
+    status, cause = (PASSING if entry.is_listed else CRITICAL), cause_of(entry)
+    if not checks:
+        probed = registration.probed
+        checks.append(_shown(f"service:{own_id}", usual_name, status, cause, probed))
+    elif not entry.is_listed and not _is_explained(entry, checks):
+        name = "Status in the registry"
+        checks.append(ShownCheck(f"_registry_status:{own_id}", name, status, cause))
+    if (maintenance := entry.maintenance) is not None:
+        checks.append(
+            ShownCheck(
+                f"_service_maintenance:{own_id}",
+                "Service Maintenance Mode",
+                CRITICAL,
+                cause_texts.in_maintenance(maintenance),
+                kind="maintenance",
+                notes=maintenance.reason,
+            )
+        )
+    return checks
+
+
+def cause_of(entry: Entry) -> str:
+    """Return why an instance is listed, or why not."""
+    instance = entry.instance
+    if entry.is_listed or instance.status is not Status.HEALTHY:
+        return instance.cause
+    assert instance.breaker is not None
+    return f"cut off by its circuit breaker: {instance.breaker.cause}"
+
+
+def worst(statuses: Iterable[str]) -> str:
+    """Return the status of several checks together."""
+    return max(statuses, key=(PASSING, WARNING, CRITICAL).index, default=PASSING)
+
+
+def _is_explained(entry: Entry, checks: list[ShownCheck]) -> bool:
+    """True if the instance's own checks say why it is not listed."""
+    instance = entry.instance
+    if entry.maintenance is not None:
+        return instance.cause == cause_texts.in_maintenance(entry.maintenance)
+    return _is_due_to_checks(instance) and any(c.status == CRITICAL for c in checks)
+
+
+def _is_due_to_checks(instance: Instance) -> bool:
+    if instance.status is Status.STARTING:
+        return not instance.cause.startswith(cause_texts.REPORTED)
+    return instance.status is Status.UNHEALTHY and instance.cause.startswith(_OF_CHECKS)
+
+
+def _shown(
+    check_id: str, name: str, status: str, output: str, check: Check | None
+) -> ShownCheck:
+    if check is None:
+        return ShownCheck(check_id, name, status, output, "ttl")
+    kind, notes = check.kind, ""
+    if isinstance(check, NamedCheck):
+        kind = "ttl" if check.is_reported else kind
+        name, notes = check.name or name, check.notes
+    interval_s, timeout_s = check.interval_seconds, check.timeout_seconds
+    return ShownCheck(
+        check_id, name, status, output, kind, notes, interval_s, timeout_s
+    )

@@ -1,0 +1,140 @@
+"""Consul's JSON objects for nodes, services and checks. Pure.
+
+``CreateIndex`` and ``ModifyIndex`` are 0 in them, as on Consul's agent paths. So two
+objects are equal if a client can see no other difference. ``stamped`` fills them in.
+"""
+
+from typing import Any
+
+from registry.model import Registration
+from registry.protocols.consul import annotations
+from registry.protocols.consul.reading.checks import checks_of
+from registry.protocols.consul.reading.entries import Entry
+from registry.services.discovery import as_text
+
+Document = dict[str, Any]
+
+_INDEXES = {"CreateIndex": 0, "ModifyIndex": 0}
+# No text of a client can contain this, as JSON escapes its quotes.
+_STAMP = b'"CreateIndex":%d,"ModifyIndex":%d'
+_NO_STAMP = _STAMP % (0, 0)
+
+
+def stamped(text: bytes, created: int, modified: int) -> bytes:
+    """Return the JSON of a document with its indexes."""
+    return text.replace(_NO_STAMP, _STAMP % (created, modified))
+
+
+def node(registration: Registration, datacenter: str) -> Document:
+    """Return the node of a registration."""
+    address = annotations.text(registration, annotations.NODE_ADDRESS)
+    address = address or registration.host
+    return {
+        "ID": "",
+        "Node": annotations.node_name(registration),
+        "Address": address,
+        "Datacenter": datacenter,
+        "TaggedAddresses": {"lan": address, "wan": address},
+        "Meta": annotations.json_object(registration, annotations.NODE_META),
+        **_INDEXES,
+    }
+
+
+def agent_service(registration: Registration, datacenter: str) -> Document:
+    """Return a registration as the agent's paths show it."""
+    return {**_service(registration), "Datacenter": datacenter}
+
+
+def node_service(registration: Registration) -> Document:
+    """Return a registration as the catalog shows it beside its node."""
+    return {**_service(registration), "Proxy": {}, "Connect": {}, **_INDEXES}
+
+
+def catalog_service(registration: Registration, datacenter: str) -> Document:
+    """Return an element of `catalog/service`: node and service in one flat object."""
+    host, service = node(registration, datacenter), _service(registration)
+    return {
+        "ID": host["ID"],
+        "Node": host["Node"],
+        "Address": host["Address"],
+        "Datacenter": datacenter,
+        "TaggedAddresses": host["TaggedAddresses"],
+        "NodeMeta": host["Meta"],
+        "ServiceKind": "",
+        "ServiceID": service["ID"],
+        "ServiceName": service["Service"],
+        "ServiceTags": service["Tags"],
+        "ServiceAddress": service["Address"],
+        "ServiceTaggedAddresses": service["TaggedAddresses"],
+        "ServiceWeights": service["Weights"],
+        "ServiceMeta": service["Meta"],
+        "ServicePort": service["Port"],
+        "ServiceEnableTagOverride": service["EnableTagOverride"],
+        "ServiceProxy": {},
+        "ServiceConnect": {},
+        **_INDEXES,
+    }
+
+
+def checks(entry: Entry) -> list[Document]:
+    """Return the checks of an instance."""
+    registration = entry.instance.registration
+    node_name = annotations.node_name(registration)
+    service_id = annotations.consul_id(registration)
+    return [
+        {
+            "Node": node_name,
+            "CheckID": check.id,
+            "Name": check.name,
+            "Status": check.status,
+            "Notes": check.notes,
+            "Output": check.output,
+            "ServiceID": service_id,
+            "ServiceName": registration.name,
+            "ServiceTags": registration.tags,
+            "Type": check.kind,
+            "Interval": _duration(check.interval_s),
+            "Timeout": _duration(check.timeout_s),
+            "ExposedPort": 0,
+            "Definition": {},
+            **_INDEXES,
+        }
+        for check in checks_of(entry)
+    ]
+
+
+def service_health(entry: Entry, datacenter: str) -> Document:
+    """Return an element of `health/service`."""
+    registration = entry.instance.registration
+    return {
+        "Node": node(registration, datacenter),
+        "Service": node_service(registration),
+        "Checks": checks(entry),
+    }
+
+
+def _service(registration: Registration) -> Document:
+    meta = {key: as_text(value) for key, value in registration.metadata.items()}
+    if registration.zone:
+        meta.setdefault("zone", registration.zone)
+    if registration.version:
+        meta.setdefault("version", registration.version)
+    warning = annotations.text(registration, annotations.WARNING_WEIGHT)
+    tagged = annotations.json_object(registration, annotations.TAGGED_ADDRESSES)
+    overrides = annotations.text(registration, annotations.TAG_OVERRIDE) == "true"
+    return {
+        "ID": annotations.consul_id(registration),
+        "Service": registration.name,
+        "Tags": registration.tags,
+        "Address": registration.host,
+        "TaggedAddresses": tagged,
+        # Sorted, or the same registration in another order would be a change.
+        "Meta": dict(sorted(meta.items())),
+        "Port": registration.port,
+        "Weights": {"Passing": registration.weight, "Warning": int(warning or 1)},
+        "EnableTagOverride": overrides,
+    }
+
+
+def _duration(seconds: float) -> str:
+    return f"{seconds:.3f}".rstrip("0").rstrip(".") + "s" if seconds else ""

@@ -1,0 +1,56 @@
+"""An instance at one moment, with all that Consul's documents say of it."""
+
+import msgspec
+
+from registry.catalog import cause_texts, named_checks
+from registry.catalog.commands import Key
+from registry.catalog.records import key_of
+from registry.catalog.views import Catalog, is_listed
+from registry.model import Drain, Instance, Registration, Status
+
+
+class Entry(msgspec.Struct, frozen=True, gc=False):
+    """It stays true of its moment, so it may be rendered later."""
+
+    instance: Instance
+    maintenance: Drain | None
+    is_listed: bool
+    # Of its service's last change.
+    index: int
+
+
+def entry_at(catalog: Catalog, key: Key) -> Entry | None:
+    """Return an instance as readers see it now; None if there is none."""
+    instance = catalog.shown(key)
+    return None if instance is None else _entry(catalog, instance)
+
+
+def entry_of(catalog: Catalog, registration: Registration) -> Entry:
+    """Return a present registration as if it were the newest one of its instance."""
+    key, service_id = key_of(registration), registration.service_id
+    instance, slot = catalog.shown(key), catalog.slot(key)
+    assert instance is not None
+    assert slot is not None
+    if instance.registration.service_id == service_id:
+        return _entry(catalog, instance)
+    status, cause = slot.status, slot.cause
+    if results := catalog.results(service_id):
+        status, cause, _ = named_checks.shown_status(slot, registration, results)
+    if (drain := catalog.drain(key)) is not None:
+        status, cause = Status.DRAINING, cause_texts.drained(drain)
+    elif (maintenance := catalog.maintenance(service_id)) is not None:
+        status, cause = Status.DRAINING, cause_texts.in_maintenance(maintenance)
+    own = msgspec.structs.replace(
+        instance, registration=registration, status=status, cause=cause, results=results
+    )
+    return _entry(catalog, own)
+
+
+def _entry(catalog: Catalog, instance: Instance) -> Entry:
+    registration = instance.registration
+    return Entry(
+        instance,
+        catalog.maintenance(registration.service_id),
+        is_listed(instance, is_panic=catalog.is_panic(registration.name)),
+        catalog.service_index(registration.name),
+    )

@@ -1,0 +1,1 @@
+"""The option ``filter``: Consul's expression language."""

@@ -1,0 +1,211 @@
+"""One query whose answer follows the catalog, with its index and its watchers.
+
+The index is a Raft index, so it means the same on every replica.
+
+1. An answer with index i says: the answer was the same at every index from i until now.
+2. A query gets each change with the instance as it was then, and compares. So it knows
+   the last index at which its answer changed, even if a later change undid that.
+3. Of the time before it was loaded, it knows only the last change of any service that
+   it covers: its ``ceiling``. It begins with that index, which may be too high. That
+   costs a client one needless answer, and never a change.
+4. The ceiling at a Raft index is the same on every replica, and no answer has a higher
+   index. A higher one that a client brings is therefore not from this cluster.
+
+A client with index j may wait if ``index <= j <= ceiling``: by 1, its answer and ours
+are both the one at j.
+
+Rejected: to compare answers when a client asks. After A, B, A this replica would see no
+change, and hold a client that got B from another one.
+"""
+
+import asyncio
+from collections import deque
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from itertools import islice
+
+from registry.catalog.commands import Key
+from registry.catalog.records import key_of
+from registry.catalog.views import Catalog
+from registry.ports import Clock
+from registry.protocols.consul.reading.answer_items import AnswerItems, outputs_of
+from registry.protocols.consul.reading.entries import Entry, entry_at
+from registry.protocols.consul.reading.queries import Query
+
+# Consul's clients take 0 for an error. The log's first entry is never a command.
+FIRST_INDEX = 1
+# Changes that wait to be applied. With more, the query is loaded again.
+MOST_PENDING = 50_000
+# Items in one piece of a body.
+PIECE = 250
+# The output of a passing check changes without notice, so it must be looked for. With
+# more instances than these, that is done only once in a while.
+FEW_INSTANCES = 100
+OUTPUTS_EACH_S = 60.0
+# Watchers that are woken in one turn of the loop.
+WOKEN_PER_TURN = 200
+
+Change = tuple[Key, Entry | None]
+# Work in small steps. True: end this turn of the loop.
+Steps = Iterator[bool | None]
+
+
+@dataclass(frozen=True, slots=True)
+class Answer:
+    """A body in pieces, which all readers share."""
+
+    index: int
+    ceiling: int
+    pieces: Sequence[bytes]
+
+
+class LiveQuery:
+    """It does nothing by itself: its owner calls ``step`` while it ``has_work``."""
+
+    def __init__(
+        self, query: Query, names: Sequence[str] | None, catalog: Catalog, clock: Clock
+    ) -> None:
+        """``names``: the services that it covers; None: all."""
+        self.query = query
+        self.names = names
+        self._catalog = catalog
+        self._clock = clock
+        self._items = AnswerItems(query)
+        self._index = self._ceiling = FIRST_INDEX
+        self._pending: deque[tuple[int, Sequence[Change]]] = deque()
+        self._pending_count = 0
+        self._round: Steps | None = None
+        self._pieces: Sequence[bytes] = ()
+        # ``edits`` of the items when the pieces were made.
+        self._pieces_of = -1
+        # The catalog's index and the time at the last look for outputs.
+        self._outputs_at = (0, 0.0)
+        # The index of which the watchers were told.
+        self._woken_at = 0
+        self.is_loaded = False
+        # Each gets an answer that includes all changes before it was added.
+        self.readers: dict[asyncio.Future[Answer], None] = {}
+        # Each is woken when the index is beyond its own.
+        self.watchers: dict[asyncio.Future[None], int] = {}
+
+    @property
+    def size_bytes(self) -> int:
+        """The memory that it takes, about."""
+        return self._items.size_bytes
+
+    @property
+    def has_work(self) -> bool:
+        """True if ``step`` has something to do."""
+        is_behind = self._pending or not self.is_loaded
+        return bool(self._round is not None or is_behind or self.readers)
+
+    def has_passed(self, index: int) -> bool:
+        """Return True if the answer is known to have changed after this index."""
+        return self._index > index
+
+    def note(self, index: int, changes: Sequence[Change]) -> None:
+        """Take the changes of one entry of the log, to apply them later."""
+        self._ceiling = max(self._ceiling, index)
+        self._pending.append((index, changes))
+        self._pending_count += len(changes)
+        if self._pending_count > MOST_PENDING:
+            self.reload(self.names)
+
+    def reload(self, names: Sequence[str] | None) -> None:
+        """Begin again, as changes were lost or other services are meant now."""
+        self.names = names
+        self._pending.clear()
+        self._pending_count = 0
+        self._round = None
+        self.is_loaded = False
+
+    def step(self) -> bool:
+        """Work for some microseconds. Return True if this turn of the loop must end."""
+        if self._round is None:
+            self._round = self._catch_up()
+        try:
+            return bool(next(self._round))
+        except StopIteration:
+            self._round = None
+            return False
+
+    def _catch_up(self) -> Steps:
+        if not self.is_loaded:
+            yield from self._load()
+        readers = list(self.readers)
+        ceiling = self._raise_ceiling()
+        for _ in range(len(self._pending)):
+            index, changes = self._pending.popleft()
+            self._pending_count -= len(changes)
+            before = self._items.changes
+            for key, entry in changes:
+                yield from self._items.put(key, entry)
+            if self._items.changes != before:
+                self._index = max(self._index, index)
+        if readers:
+            yield from self._update_outputs()
+            yield from self._lay_out()
+            answer = Answer(self._index, ceiling, self._pieces)
+            for number, reader in enumerate(readers, 1):
+                self.readers.pop(reader, None)
+                if not reader.done():
+                    reader.set_result(answer)
+                yield number % WOKEN_PER_TURN == 0
+        yield from self._wake()
+
+    def _load(self) -> Steps:
+        """Read the catalog, which may change meanwhile: the pending changes mend it."""
+        catalog = self._catalog
+        self._items, self._pieces_of = AnswerItems(self.query), -1
+        self._outputs_at = (catalog.index, self._clock.now_s())
+        for name in catalog.names() if self.names is None else self.names:
+            self._ceiling = max(self._ceiling, catalog.service_index(name))
+            view = catalog.service(name) if self.query.may_see(name) else None
+            for instance in () if view is None else view.instances:
+                key = key_of(instance.registration)
+                yield from self._items.put(key, entry_at(catalog, key))
+            yield None
+        self._index = self._raise_ceiling()
+        self._woken_at = 0
+        self.is_loaded = True
+
+    def _raise_ceiling(self) -> int:
+        # For a name without instances, such as the empty one, this is the index of the
+        # last removal of any service.
+        own = self._catalog.service_index(self.query.service)
+        self._ceiling = max(self._ceiling, own)
+        return self._ceiling
+
+    def _update_outputs(self) -> Steps:
+        catalog, outputs = self._catalog, self._items.outputs
+        (index, at_s), now_s = self._outputs_at, self._clock.now_s()
+        is_due = len(outputs) <= FEW_INSTANCES or now_s >= at_s + OUTPUTS_EACH_S
+        if index == catalog.index or not is_due:
+            return
+        self._outputs_at = (catalog.index, now_s)
+        for key in list(outputs):
+            if self._pending:  # The catalog is ahead of the items.
+                return
+            instance = catalog.shown(key)
+            if instance is not None and outputs_of(instance) != outputs.get(key):
+                yield from self._items.put(key, entry_at(catalog, key))
+            yield None
+
+    def _lay_out(self) -> Steps:
+        if self._pieces_of == self._items.edits:
+            return
+        parts, pieces = self.query.listing.layout(self._items.texts()), []
+        while piece := b"".join(islice(parts, PIECE)):
+            pieces.append(piece)
+            yield None
+        self._pieces, self._pieces_of = pieces, self._items.edits
+
+    def _wake(self) -> Steps:
+        if self._woken_at == self._index:
+            return
+        self._woken_at = self._index
+        due = [w for w, index in self.watchers.items() if index < self._index]
+        for number, watcher in enumerate(due, 1):
+            if not watcher.done():
+                watcher.set_result(None)
+            yield number % WOKEN_PER_TURN == 0

@@ -1,0 +1,100 @@
+"""Reads the options of Consul's reads. Unknown ones are ignored, as Consul does."""
+
+import re
+from dataclasses import dataclass
+
+from aiohttp import web
+
+from registry.api.access.grants import EVERY, Right
+from registry.api.access.guard import judged_grant
+from registry.errors import InvalidField
+from registry.protocols.consul.conventions import shown
+from registry.protocols.consul.reading.filtering.expressions import Filter, parse_filter
+from registry.protocols.consul.reading.filtering.selectors import Fields
+from registry.protocols.consul.writing.document import go_seconds
+
+DEFAULT_WAIT_S = 300.0
+MAX_WAIT_S = 600.0
+
+_INDEX = re.compile(r"[0-9]{1,20}")
+# As Go's strconv.ParseBool, in any case.
+_FLAGS = {"1": True, "t": True, "true": True, "0": False, "f": False, "false": False}
+
+
+@dataclass(frozen=True, slots=True)
+class Blocking:
+    """How long a read waits for an answer other than the one at ``index``."""
+
+    # 0: it does not wait.
+    index: int
+    wait_s: float
+
+
+def blocking(request: web.Request) -> Blocking:
+    """Read ``index`` and ``wait``. Raises InvalidField."""
+    index = request.query.get("index") or "0"
+    if not _INDEX.fullmatch(index):
+        raise InvalidField(f"Invalid index {shown(index)}: no number", field="index")
+    wait_s = duration_s(request, "wait") or DEFAULT_WAIT_S
+    return Blocking(int(index), min(wait_s, MAX_WAIT_S))
+
+
+def duration_s(request: web.Request, option: str) -> float:
+    """Read one of Go's durations; 0 if it is missing. Raises InvalidField."""
+    text = request.query.get(option, "")
+    found_s = go_seconds(text or "0")
+    if found_s is None:
+        raise InvalidField(
+            f"Invalid {option} time {shown(text)}: write it as 500ms, 30s or 1m30s",
+            field=option,
+        )
+    return max(0.0, found_s)
+
+
+def is_consistent(request: web.Request) -> bool:
+    """Read ``consistent``. ``stale`` and ``cached`` ask for what we do by default."""
+    query = request.query
+    if "consistent" not in query:
+        return False
+    for other in ("stale", "cached"):
+        if other in query:
+            raise InvalidField(
+                f"Cannot specify ?{other} with ?consistent, conflicting semantics.",
+                field=other,
+            )
+    return True
+
+
+def flag(request: web.Request, option: str) -> bool:
+    """Read an option that is true without a value. Raises InvalidField."""
+    text = request.query.get(option, "false") or "true"
+    if text.lower() not in _FLAGS:
+        raise InvalidField(f"Invalid value for ?{option}: true or false", field=option)
+    return _FLAGS[text.lower()]
+
+
+def tags(request: web.Request) -> frozenset[str]:
+    """Read the tags, in lower case. An empty one is a setting that was left empty."""
+    return frozenset(tag.lower() for tag in request.query.getall("tag", ()) if tag)
+
+
+def node_meta(request: web.Request) -> frozenset[tuple[str, str]]:
+    """Read the pairs ``key:value``."""
+    pairs = (p.partition(":") for p in request.query.getall("node-meta", ()) if p)
+    return frozenset((key, value) for key, _, value in pairs)
+
+
+def filter_of(request: web.Request, fields: Fields) -> Filter | None:
+    """Read ``filter``. Raises InvalidField."""
+    texts = [text for text in request.query.getall("filter", ()) if text.strip()]
+    if len(texts) > 1:
+        raise InvalidField("Invalid filter: join several with and", field="filter")
+    return parse_filter(texts[0], fields) if texts else None
+
+
+def readable(request: web.Request) -> tuple[str, ...] | None:
+    """Return the names and prefixes that the client may discover; None: all."""
+    grant = judged_grant(request)
+    if grant is None or grant.allows(Right.DISCOVER, EVERY):
+        return None
+    return grant.services.get(Right.DISCOVER, ())

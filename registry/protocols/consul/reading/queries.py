@@ -1,0 +1,199 @@
+"""What each of the catalog's paths shows of one instance, and how its body is laid out.
+
+An answer is a sorted set of items, and each instance adds some. So a change of an
+instance can be applied to an answer without a look at the others. Pure.
+"""
+
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from functools import cached_property
+
+import orjson
+
+from registry.api.access.grants import Grant, Right
+from registry.model import Registration
+from registry.protocols.consul import annotations
+from registry.protocols.consul.reading import documents
+from registry.protocols.consul.reading.checks import PASSING
+from registry.protocols.consul.reading.documents import Document
+from registry.protocols.consul.reading.entries import Entry
+from registry.protocols.consul.reading.filtering import selectors
+from registry.protocols.consul.reading.filtering.expressions import Filter
+
+# An item's place in the answer. Of several items with one place, one is shown.
+Place = tuple[str, ...]
+# Without a document, the place says all.
+Item = tuple[Place, Document | None]
+Texts = Iterable[tuple[Place, bytes]]
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Listing:
+    """One kind of answer."""
+
+    items: Callable[["Query", Entry], list[Item]]
+    # Yields the parts of the body.
+    layout: Callable[[Texts], Iterator[bytes]]
+    # What ``filter`` can select.
+    fields: selectors.Fields
+
+
+@dataclass(frozen=True)
+class Query:
+    """All that decides the body of an answer. Equal queries share one."""
+
+    listing: Listing
+    datacenter: str
+    # Empty: all services.
+    service: str = ""
+    # These two are in lower case, as Consul ignores the case.
+    node: str = ""
+    tags: frozenset[str] = frozenset()
+    node_meta: frozenset[tuple[str, str]] = frozenset()
+    # Of checks; empty: any.
+    status: str = ""
+    only_passing: bool = False
+    filter: Filter | None = None
+    is_pretty: bool = False
+    # The names and prefixes of the services that the client may see; None: all.
+    readable: tuple[str, ...] | None = None
+
+    def may_see(self, name: str) -> bool:
+        """Return True if the client may discover a service."""
+        return self.readable is None or self._grant.allows(Right.DISCOVER, name)
+
+    @cached_property
+    def _grant(self) -> Grant:
+        return Grant("", {Right.DISCOVER: self.readable or ()})
+
+    def selects(self, registration: Registration) -> bool:
+        """Return True if the rights and all options but ``filter`` allow it."""
+        if self.node and annotations.node_name(registration).lower() != self.node:
+            return False
+        if self.tags and not self.tags <= {tag.lower() for tag in registration.tags}:
+            return False
+        if self.node_meta:
+            meta = annotations.json_object(registration, annotations.NODE_META)
+            if any(meta.get(key) != value for key, value in self.node_meta):
+                return False
+        return self.may_see(registration.name)
+
+    def matches(self, document: Document) -> bool:
+        """Return True if ``filter`` allows it."""
+        return self.filter is None or self.filter.matches(document)
+
+    @cached_property
+    def has_last_resort(self) -> bool:
+        """True if it asks for a part of a service: see ``ServiceView.listed_of``."""
+        is_part = self.tags or self.node_meta or self._filters_instances
+        return self.listing is HEALTH_SERVICE and bool(is_part)
+
+    def is_candidate(self, entry: Entry) -> bool:
+        """Return True if the client would call this instance, were it healthy."""
+        return self.selects(entry.instance.registration) and (
+            not self._filters_instances
+            or self.matches(documents.service_health(entry, self.datacenter))
+        )
+
+    @property
+    def _filters_instances(self) -> bool:
+        return self.filter is not None and "Checks" not in self.filter.fields
+
+    def items(self, entry: Entry) -> list[Item]:
+        """Return what an instance adds to the answer."""
+        is_selected = self.selects(entry.instance.registration)
+        return self.listing.items(self, entry) if is_selected else []
+
+
+def _place(registration: Registration) -> Place:
+    """Consul sorts by node and id. The rest makes the place unique."""
+    return (
+        annotations.node_name(registration),
+        annotations.consul_id(registration),
+        registration.service_id,
+    )
+
+
+def _health(query: Query, entry: Entry) -> list[Item]:
+    document = documents.service_health(entry, query.datacenter)
+    if query.only_passing and any(c["Status"] != PASSING for c in document["Checks"]):
+        return []
+    place = _place(entry.instance.registration)
+    return [(place, document)] if query.matches(document) else []
+
+
+def _checks(query: Query, entry: Entry) -> list[Item]:
+    place = _place(entry.instance.registration)
+    return [
+        ((*place, check["CheckID"], str(number)), check)
+        for number, check in enumerate(documents.checks(entry))
+        if query.status in ("", check["Status"]) and query.matches(check)
+    ]
+
+
+def _instances(query: Query, entry: Entry) -> list[Item]:
+    registration = entry.instance.registration
+    document = documents.catalog_service(registration, query.datacenter)
+    return [(_place(registration), document)] if query.matches(document) else []
+
+
+def _names(query: Query, entry: Entry) -> list[Item]:
+    registration = entry.instance.registration
+    if query.filter is not None and not _instances(query, entry):
+        return []
+    name = registration.name
+    return [((name,), None), *[((name, tag), None) for tag in registration.tags]]
+
+
+def _nodes(query: Query, entry: Entry) -> list[Item]:
+    document = documents.node(entry.instance.registration, query.datacenter)
+    return [((document["Node"],), document)] if query.matches(document) else []
+
+
+def _node_services(query: Query, entry: Entry) -> list[Item]:
+    registration = entry.instance.registration
+    items: list[Item] = [((), documents.node(registration, query.datacenter))]
+    service = documents.node_service(registration)
+    if query.matches(service):
+        items.append(((service["ID"],), service))
+    return items
+
+
+def _array(texts: Texts) -> Iterator[bytes]:
+    yield b"["
+    for number, (_, text) in enumerate(texts):
+        yield b"," + text if number else text
+    yield b"]"
+
+
+def _tags_by_name(texts: Texts) -> Iterator[bytes]:
+    yield b"{"
+    end, comma = b"", b""
+    for place, _ in texts:
+        if len(place) == 1:
+            yield (end and b"],") + orjson.dumps(place[0]) + b":["
+            end, comma = b"]", b""
+        else:
+            yield comma + orjson.dumps(place[1])
+            comma = b","
+    yield end + b"}"
+
+
+def _node_with_services(texts: Texts) -> Iterator[bytes]:
+    rest = iter(texts)
+    first = next(rest, None)
+    if first is None:
+        yield b"null"
+        return
+    yield b'{"Node":' + first[1] + b',"Services":{'
+    for number, (place, text) in enumerate(rest):
+        yield (b"," if number else b"") + orjson.dumps(place[0]) + b":" + text
+    yield b"}}"
+
+
+HEALTH_SERVICE = Listing(_health, _array, selectors.SERVICE_HEALTH)
+CHECKS = Listing(_checks, _array, selectors.CHECK)
+CATALOG_SERVICE = Listing(_instances, _array, selectors.CATALOG_SERVICE)
+SERVICES = Listing(_names, _tags_by_name, selectors.CATALOG_SERVICE)
+NODES = Listing(_nodes, _array, selectors.NODE)
+NODE = Listing(_node_services, _node_with_services, selectors.SERVICE)

@@ -1,0 +1,260 @@
+"""All live queries of a replica: it tells them of changes, gives them time, and bounds
+their number and size.
+
+A change costs nothing while no query covers its service. Otherwise it is noted at once
+and rendered later, in slices between the turns of the loop.
+"""
+
+import asyncio
+from collections import OrderedDict
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from time import perf_counter
+
+from registry.catalog.commands import Key
+from registry.catalog.machine import Listener
+from registry.catalog.views import Catalog
+from registry.errors import Overloaded
+from registry.ports import Clock
+from registry.protocols.consul.reading.entries import entry_at
+from registry.protocols.consul.reading.live_query import Answer, Change, LiveQuery
+from registry.protocols.consul.reading.queries import Query
+from registry.protocols.consul.reading.spellings import Spellings
+from registry.services.watch import Watch
+
+SLICE_S = 0.002
+# What a request does itself before it waits for the slices.
+AT_ONCE_S = 0.0005
+ANSWER_WITHIN_S = 30.0
+# Longer than the longest wait: a client may be at another replica for so long.
+UNUSED_S = 660.0
+SWEEP_EACH_S = 30.0
+# A query up to this size is answered even if the memory for queries is used up.
+SMALL_BYTES = 16 * 1024
+# The scope of queries about all services.
+_ALL = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Bounds:
+    """Queries that no request uses make room; if that is not enough, new ones fail."""
+
+    queries: int = 20_000
+    # With one name, or about all services: each of them hears of the same changes.
+    of_scope: int = 1_000
+    size_bytes: int = 256 * 1024**2
+
+
+class QueryCache(Listener):
+    """It must listen after ``watch``, and be told of each snapshot (``restored``).
+
+    Invariant: a query is in ``_unused`` or in ``_users``, and in ``_scopes`` under its
+    service's name in lower case. ``_bytes`` is the sum of their sizes.
+    """
+
+    def __init__(
+        self, catalog: Catalog, watch: Watch, clock: Clock, bounds: Bounds | None = None
+    ) -> None:
+        self._catalog = catalog
+        self._watch = watch
+        self._clock = clock
+        self._bounds = bounds or Bounds()
+        self._spellings = Spellings(catalog)
+        self._scopes: dict[str, dict[Query, LiveQuery]] = {}
+        # With the time of their last use, the oldest first.
+        self._unused: OrderedDict[LiveQuery, float] = OrderedDict()
+        # How many requests use each of the others.
+        self._users: dict[LiveQuery, int] = {}
+        self._bytes = 0
+        # Those with work, which take turns.
+        self._busy: OrderedDict[LiveQuery, None] = OrderedDict()
+        self._is_scheduled = False
+
+    def __len__(self) -> int:
+        return len(self._unused) + len(self._users)
+
+    @contextmanager
+    def using(self, query: Query) -> Iterator[LiveQuery]:
+        """Keep a query alive while the block lasts. Raises Overloaded."""
+        scope = query.service.lower()
+        live = self._scopes.get(scope, {}).get(query) or self._add(query, scope)
+        self._unused.pop(live, None)
+        self._users[live] = self._users.get(live, 0) + 1
+        try:
+            yield live
+        finally:
+            if live in self._users:
+                self._users[live] -= 1
+                if not self._users[live]:
+                    del self._users[live]
+                    self._unused[live] = self._clock.now_s()
+
+    async def answer(self, live: LiveQuery) -> Answer:
+        """Return an answer with all that is applied by now. Raises Overloaded."""
+        if not self.has(live):
+            raise _too_large()
+        reader: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
+        live.readers[reader] = None
+        if len(live.readers) == 1:
+            self._work_on(live, perf_counter() + AT_ONCE_S)
+        self._schedule(live)
+        if reader.done():
+            return reader.result()
+        try:
+            async with asyncio.timeout(ANSWER_WITHIN_S):
+                return await reader
+        except TimeoutError:
+            detail = f"the answer was not ready within {ANSWER_WITHIN_S:g} s"
+            raise Overloaded(detail) from None
+        finally:
+            live.readers.pop(reader, None)
+
+    def has(self, live: LiveQuery) -> bool:
+        """Return False if a query was given up."""
+        return live in self._users or live in self._unused
+
+    def changed(self, keys: list[Key]) -> None:
+        self._spellings.changed(key[0] for key in keys)
+        scopes, catalog = self._scopes, self._catalog
+        if not scopes:
+            return
+        index = catalog.index
+        # The watch adds the instances that are listed, or no longer, because of panic.
+        since = self._watch.since(index - 1)
+        if since is None:
+            self.restored()
+            return
+        by_scope: dict[str, list[Change]] = {}
+        for key in dict.fromkeys(key for _, key in since):
+            heard = [scope for scope in (key[0].lower(), _ALL) if scope in scopes]
+            # Otherwise it is the drain of an address without an instance.
+            if heard and catalog.service_index(key[0]) == index:
+                change = (key, entry_at(catalog, key))
+                for scope in heard:
+                    by_scope.setdefault(scope, []).append(change)
+        for scope, changes in by_scope.items():
+            for live in scopes[scope].values():
+                self._tell(live, index, changes)
+
+    def restored(self) -> None:
+        """Load all queries again that are in use, and drop the others."""
+        self._spellings.forget()
+        for live in list(self._unused):
+            self._drop(live)
+        for live in self._users:
+            live.reload(self._spellings.meant(live.query))
+            self._schedule(live)
+
+    def watchers(self) -> list[asyncio.Future[None]]:
+        """Return all that wait for a change."""
+        return [watcher for live in self._users for watcher in live.watchers]
+
+    async def run(self) -> None:
+        """Drop the queries that are no longer asked."""
+        while True:
+            await asyncio.sleep(SWEEP_EACH_S)
+            await self.sweep()
+
+    async def sweep(self) -> None:
+        """Drop the queries that were not used for ``UNUSED_S``."""
+        before_s = self._clock.now_s() - UNUSED_S
+        while self._unused and next(iter(self._unused.values())) < before_s:
+            self._drop(next(iter(self._unused)))
+            await asyncio.sleep(0)
+
+    def _tell(self, live: LiveQuery, index: int, changes: list[Change]) -> None:
+        names = self._spellings.meant(live.query)
+        if names != live.names:
+            live.reload(names)
+        elif names is None:
+            live.note(index, changes)
+        elif own := [change for change in changes if change[0][0] in names]:
+            live.note(index, own)
+        self._schedule(live)
+
+    def _add(self, query: Query, scope: str) -> LiveQuery:
+        bounds, others = self._bounds, self._scopes.get(scope, {})
+        if len(others) >= bounds.of_scope:
+            unused = (live for live in others.values() if live in self._unused)
+            self._make_room(unused, f"{bounds.of_scope} different queries like this")
+        if len(self) >= bounds.queries:
+            self._make_room(iter(self._unused), f"{bounds.queries} different queries")
+        names = self._spellings.meant(query)
+        live = LiveQuery(query, names, self._catalog, self._clock)
+        self._scopes.setdefault(scope, {})[query] = live
+        return live
+
+    def _make_room(self, unused: Iterator[LiveQuery], what: str) -> None:
+        live = next(unused, None)
+        if live is None:
+            raise Overloaded(f"this replica follows {what}; ask another one")
+        self._drop(live)
+
+    def _drop(self, live: LiveQuery) -> None:
+        self._unused.pop(live, None)
+        self._users.pop(live, None)
+        self._busy.pop(live, None)
+        self._bytes -= live.size_bytes
+        scope = live.query.service.lower()
+        del self._scopes[scope][live.query]
+        if not self._scopes[scope]:
+            del self._scopes[scope]
+
+    def _fail(self, live: LiveQuery, error: Exception) -> None:
+        self._drop(live)
+        for reader in live.readers:
+            if not reader.done():
+                reader.set_exception(error)
+        for watcher in live.watchers:
+            if not watcher.done():
+                watcher.set_result(None)
+
+    def _schedule(self, live: LiveQuery) -> None:
+        if live.has_work and self.has(live):
+            self._busy[live] = None
+            if not self._is_scheduled:
+                self._is_scheduled = True
+                asyncio.get_running_loop().call_soon(self._work)
+
+    def _work(self) -> None:
+        until_s = perf_counter() + SLICE_S
+        while self._busy:
+            live, _ = self._busy.popitem(last=False)
+            has_time = self._work_on(live, until_s)
+            self._schedule(live)
+            if not has_time:
+                break
+        self._is_scheduled = bool(self._busy)
+        if self._busy:
+            asyncio.get_running_loop().call_soon(self._work)
+
+    def _work_on(self, live: LiveQuery, until_s: float) -> bool:
+        """Return False if this turn of the loop must end."""
+        before, has_time, error = live.size_bytes, True, None
+        try:
+            while has_time and live.has_work:
+                has_time = not live.step() and perf_counter() < until_s
+        except Exception as defect:  # Its readers report it; other queries go on.
+            error = defect
+        grown = live.size_bytes - before
+        self._bytes += grown
+        if error is not None:
+            self._fail(live, error)
+        elif grown > 0:
+            self._trim(live)
+        return has_time
+
+    def _trim(self, grown: LiveQuery) -> None:
+        most = self._bounds.size_bytes
+        while self._bytes > most and self._unused:
+            self._drop(next(iter(self._unused)))
+        if self._bytes > most and grown.size_bytes > SMALL_BYTES and self.has(grown):
+            self._fail(grown, _too_large())
+
+
+def _too_large() -> Overloaded:
+    return Overloaded(
+        "the answers that this replica follows take too much memory; ask for less, or"
+        " ask another one"
+    )
