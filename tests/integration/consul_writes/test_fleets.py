@@ -173,3 +173,17 @@ async def test_clients_are_told_apart_behind_proxies_that_name_them() -> None:
         await consul.ok(PASS, at=B, headers={"Forwarded": 'for="[FD00::2]:4711"'})
 
         assert consul.statuses() == {"10.0.0.1": "starting", "fd00::2": "healthy"}
+
+
+async def test_a_tool_reaches_each_machine_through_the_catalog() -> None:
+    tagged = {"Service": "web", "Port": 80, "Tags": ["primary"]}
+    async with consul_api() as consul:
+        for machine in (A, B):
+            await consul.register(machine, Check=TTL)
+        await consul.ok("catalog/register", {"Node": B, "Service": tagged}, at=C)
+        await consul.ok(PASS, at=B)
+        assert consul.catalog.registrations == 2
+        assert consul.statuses() == {A: "starting", B: "healthy"}
+
+        await consul.ok("catalog/deregister", {"Node": B, "ServiceID": "web"}, at=C)
+        assert consul.statuses() == {A: "starting"}

@@ -18,6 +18,7 @@ from dataclasses import dataclass
 
 from registry.addresses import canonical_host
 from registry.api.messages.fields import SERVICE_ID
+from registry.catalog.commands import Key
 from registry.catalog.records import key_of
 from registry.catalog.views import Catalog
 from registry.model import Registration, ServiceId
@@ -85,11 +86,25 @@ def id_to_register(catalog: Catalog, service: Service, client: Client) -> Servic
     consul_id = service.consul_id
     if own := own_registrations(catalog, consul_id, client):
         return own[0].service_id
+    if client.node and (known := _at_its_address(catalog, service, client)):
+        return known.service_id
     plain = plain_id(consul_id)
     holder = catalog.holder(plain)
     if holder is None or _gives_way(holder, service, client):
         return plain
     return private_id(consul_id, client)
+
+
+def _at_its_address(
+    catalog: Catalog, service: Service, client: Client
+) -> Registration | None:
+    """Find what a tool means on a node, if a service has got a private id for it."""
+    request = service.request
+    for key in catalog.keys_of(request.name, request.host, request.port):
+        for found in registrations_at(catalog, key):
+            if annotations.consul_id(found) == service.consul_id and client.owns(found):
+                return found
+    return None
 
 
 def _gives_way(holder: Registration, service: Service, client: Client) -> bool:
@@ -183,14 +198,14 @@ def _namesakes(catalog: Catalog, consul_id: str) -> Iterator[Registration]:
         first = gone.registration
     view = None if first is None else catalog.service(first.name)
     for instance in () if view is None else view.instances:
-        for found in registrations_behind(catalog, instance.registration):
+        for found in registrations_at(catalog, key_of(instance.registration)):
             if annotations.consul_id(found) == consul_id:
                 yield found
 
 
-def registrations_behind(catalog: Catalog, shown: Registration) -> list[Registration]:
-    """Return all registrations of the instance that shows this one."""
-    slot = catalog.slot(key_of(shown))
+def registrations_at(catalog: Catalog, key: Key) -> list[Registration]:
+    """Return all registrations of an instance."""
+    slot = catalog.slot(key)
     found = map(catalog.registration, () if slot is None else slot.ids)
     return [registration for registration in found if registration is not None]
 

@@ -191,9 +191,7 @@ class Writer:
         catalog = self._catalog
         found: list[Registration] = []
         for count, key in enumerate(catalog.keys(), 1):
-            if (instance := catalog.shown(key)) is not None:
-                behind = ids.registrations_behind(catalog, instance.registration)
-                found += filter(self._client.owns, behind)
+            found += filter(self._client.owns, ids.registrations_at(catalog, key))
             if len(found) > MOST_OF_A_NODE:
                 break
             if count % SEARCHED_AT_ONCE == 0:
