@@ -35,7 +35,7 @@ from registry.errors import RegistryError, Unauthenticated
 from registry.model import ServiceName
 from registry.routing.policies.policies import parsed
 from tests.formats.catalog_samples import FOLDER, HISTORY, SNAPSHOT, path_of
-from tests.fuzz import dns_packets, fast_path, http
+from tests.fuzz import consul, dns_packets, fast_path, http
 from tests.support.simulation.files import SimFiles
 
 FORMATS = FOLDER.parent
@@ -186,6 +186,9 @@ TARGETS: dict[str, Target] = {
         _authorization,
         (Unauthenticated,),
     ),
+    "consul-agent": Target(consul.AGENT, consul.agent, (RegistryError,)),
+    "consul-catalog": Target(consul.CATALOG, consul.catalog, (RegistryError,)),
+    "consul-duration": Target(consul.DURATIONS, consul.duration),
     "offer": Target((_OFFER.encode(),), link_wire.decode_offer, (HandshakeFailed,)),
     "answer": Target((_HEAD.encode() + b"sealed",), _answer),
     "hello": Target((hello.encode(_HELLO),), hello.decode),

@@ -8,6 +8,8 @@ from registry.catalog import limits
 from registry.errors import UpgradePending
 from registry.model import CheckState, NamedCheck
 from registry.protocols.consul import annotations
+from registry.protocols.consul.writing import checks
+from registry.protocols.consul.writing.document import Document
 from registry.services.registration import Settings
 from tests.integration.consul_writes.machines import TTL, A, consul_api
 from tests.support.api.use_cases import DENIED_HOST
@@ -158,6 +160,15 @@ async def test_probes_are_translated_and_localhost_is_the_services_host() -> Non
 
             (check,) = consul.only().checks
             assert {name: getattr(check, name) for name in expected} == expected
+
+
+def test_a_grpc_check_names_its_service_behind_a_slash() -> None:
+    # Not by HTTP: the test's replica has no library for gRPC.
+    sent = {"GRPC": "127.0.0.1:9/shop.V1", "GRPCUseTLS": True, "Interval": "1s"}
+    check = checks.translated(Document(dict(sent)), "id", checks.Address(HOST, 80))
+
+    assert (check.kind, check.host, check.port) == ("grpc", "", 9)
+    assert (check.path, check.uses_tls) == ("shop.V1", True)
 
 
 # What is sent beside a name, and how the answer begins.

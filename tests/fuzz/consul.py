@@ -1,0 +1,75 @@
+"""The bodies of Consul's writes: what is not refused must be fit for the log."""
+
+import math
+
+import msgspec
+
+from registry.api.messages.checks import INTERVAL_S, TIMEOUT_S
+from registry.api.messages.fields import NAME, SERVICE_ID
+from registry.api.messages.hosts import is_endpoint, is_host
+from registry.catalog import limits
+from registry.model import NamedCheck, RegistrationRequest
+from registry.protocols.consul.writing import changes, ids, services
+from registry.protocols.consul.writing.document import Document, go_seconds
+
+AGENT = (
+    b'{"ID":"eu/web@1","Name":"web","Tags":["a",""],"Address":"fd00::a","Port":80,'
+    b'"Meta":{"zone":"z"},"Weights":{"Passing":3,"Warning":0},"Check":null,'
+    b'"TaggedAddresses":{"wan":{"Address":"a","Port":1}},"Checks":[{"TTL":"1m30s"}]}',
+    b'{"name":"web","check":{"http":"https://u:p@localhost:8443/a b?c","method":"POST",'
+    b'"header":{"A":["b"]},"body":"{}","interval":5000000000,"tls_server_name":"x"}}',
+    b'{"Name":"web","Checks":[{"TCP":"[::1]:81","Interval":"1s","Timeout":".5s"},'
+    b'{"GRPC":"db:9/a.B","Interval":"1h","DeregisterCriticalServiceAfter":"90m"}]}',
+)
+CATALOG = (
+    b'{"Node":"n","Address":"10.0.0.1","NodeMeta":{"a":"b"},"Service":{"Service":"db",'
+    b'"Port":5432},"Check":{"Name":"up","ServiceID":"db","Status":"passing",'
+    b'"Output":"fine"}}',
+)
+DURATIONS = (b"1h2m3.5s", b"-500ms", "1.\u00b5s".encode(), b"0")
+
+_CLIENT = ids.Client(origin="10.0.0.1")
+
+
+def agent(body: bytes) -> None:
+    sent = Document.of_body(body)
+    _register(services.of_agent(sent, _CLIENT.origin))
+
+
+def catalog(body: bytes) -> None:
+    entry = services.of_catalog(Document.of_body(body))
+    for sent in entry.checks:
+        msgspec.msgpack.encode((sent.check, sent.finding))
+    if entry.service is not None:
+        _register(entry.service)
+
+
+def duration(text: bytes) -> None:
+    found = go_seconds(text.decode(errors="replace"))
+    assert found is None or math.isfinite(found)
+
+
+def _register(service: services.Service) -> None:
+    assert SERVICE_ID.fullmatch(ids.private_id(service.consul_id, _CLIENT))
+    plain = ids.plain_id(service.consul_id)
+    request = changes.registered(service, plain, _CLIENT, None, keeps_checks=True)
+    logged = msgspec.msgpack.encode(request)
+    assert msgspec.msgpack.decode(logged, type=RegistrationRequest) == request
+    assert SERVICE_ID.fullmatch(plain)
+    assert NAME.fullmatch(request.name)
+    assert is_host(request.host)
+    for check in request.checks:
+        _judge(check, check.host or request.host, check.port or request.port)
+
+
+def _judge(check: NamedCheck, host: str, port: int) -> None:
+    assert 0 < len(check.id) <= limits.MAX_CHECK_ID_LENGTH
+    if check.is_reported:
+        assert limits.MIN_TTL_SECONDS <= check.ttl_seconds <= limits.MAX_TTL_SECONDS
+        return
+    assert is_host(host)
+    assert limits.MIN_PORT <= port <= limits.MAX_PORT
+    assert INTERVAL_S[0] <= check.interval_seconds <= INTERVAL_S[1]
+    assert TIMEOUT_S[0] <= check.timeout_seconds <= TIMEOUT_S[1]
+    assert check.kind != "http" or is_endpoint(check.path, host, port)
+    assert all((name + value).isprintable() for name, value in check.headers)
