@@ -29,6 +29,7 @@ RUN_AS_THEY_ARE = (
     ROUTING,
     "docs/cli.md",
     "docs/configuration.md",
+    "docs/consul.md",
     "docs/health.md",
 )
 WITH_TESTS_OF_THEIR_OWN = {

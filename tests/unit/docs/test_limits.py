@@ -24,6 +24,9 @@ from registry.health import scheduler
 from registry.health.leases import heartbeats
 from registry.health.probes import http
 from registry.protocols import host_addresses
+from registry.protocols.consul.writing.checks import MAX_NOTES_LENGTH
+from registry.protocols.consul.writing.services import MAX_ID_LENGTH
+from registry.protocols.consul.writing.writer import MOST_OF_A_NODE
 from registry.protocols.dns import listings, questions, responder, tcp, udp
 from registry.routing.outcomes import pending
 from registry.routing.picks import leases
@@ -75,6 +78,11 @@ BOUNDS = {
     "name, id, tag": "the error names each",
     "tags; metadata": f"{limits.MAX_TAGS} ({_size(limits.MAX_TAGS_BYTES)}); "
     f"{limits.MAX_METADATA_KEYS} keys ({_size(limits.MAX_METADATA_BYTES)})",
+    "named checks of one": f"{limits.MAX_CHECKS} ({_size(limits.MAX_CHECKS_BYTES)}); "
+    f"{limits.MAX_CHECK_ID_LENGTH} characters",
+    "output of a named": f"{limits.MAX_OUTPUT_LENGTH}; {MAX_NOTES_LENGTH} characters",
+    "Consul's id": f"{MAX_ID_LENGTH} characters; {_size(limits.MAX_ANNOTATIONS_BYTES)}",
+    "Consul's `catalog/deregister`": f"{MOST_OF_A_NODE:,} registrations",
     "registrations": f"{limits.MAX_REGISTRATIONS:,}",
     "services": f"{limits.MAX_SERVICES:,}",
     "bytes of all": _size(limits.MAX_BYTES),
