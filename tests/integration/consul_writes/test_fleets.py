@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Coroutine
 
-from registry.catalog.commands import Register
+from registry.catalog.commands import CheckExpiry, ExpireChecks, Register
 from registry.model import ServiceName
 from registry.protocols.consul import annotations
 from registry.protocols.consul.writing import ids
@@ -69,6 +69,21 @@ async def test_a_machine_whose_registration_ended_is_told_to_register_again() ->
             for path in (f"{PASS}:1", "agent/check/pass/alive", DEREGISTER):
                 assert (await consul.put(path, at=ended)).status == 404
             assert consul.statuses() == {other: "starting"}
+
+
+async def test_a_machine_that_was_away_does_not_pass_the_check_of_a_newcomer() -> None:
+    check = {**TTL, "DeregisterCriticalServiceAfter": "1m"}
+    async with consul_api() as consul:
+        await consul.register(A, Check=check)
+        (result,) = consul.catalog.results("web")
+        too_long = CheckExpiry("web", result.check_id, result.position)
+        await consul.api.cases.propose(ExpireChecks(items=(too_long,), at_ms=1))
+        await consul.register(B, Check=check)
+
+        assert (await consul.put(PASS, at=A)).status == 404
+        await consul.register(A, Check=check)
+        await consul.ok(PASS, at=A)
+        assert consul.statuses() == {A: "healthy", B: "starting"}
 
 
 async def test_a_machine_that_had_a_derived_id_can_use_the_plain_one_later() -> None:

@@ -18,6 +18,7 @@ from dataclasses import dataclass
 
 from registry.addresses import canonical_host
 from registry.api.messages.fields import SERVICE_ID
+from registry.catalog.cause_texts import DEREGISTERED
 from registry.catalog.commands import Key
 from registry.catalog.records import key_of
 from registry.catalog.views import Catalog
@@ -90,6 +91,10 @@ def id_to_register(catalog: Catalog, service: Service, client: Client) -> Servic
         return known.service_id
     plain = plain_id(consul_id)
     holder = catalog.holder(plain)
+    gone = catalog.gone(plain)
+    # A client that did not deregister may be back, and must find that it has ended.
+    if gone is not None and gone.cause != DEREGISTERED:
+        holder = None if client.owns(gone.registration) else gone.registration
     if holder is None or _gives_way(holder, service, client):
         return plain
     return private_id(consul_id, client)
