@@ -36,10 +36,11 @@ MAX_PORT = 65_535
 
 MAX_HEALTH_ENDPOINT_LENGTH = 2_048
 
-MAX_TAGS = 64
-MAX_TAG_LENGTH = 128
+# Gateways such as Traefik read their routing rules from tags.
+MAX_TAGS = 128
+MAX_TAG_LENGTH = 1_024
 # All tags together, as UTF-8 JSON.
-MAX_TAGS_BYTES = 4_096
+MAX_TAGS_BYTES = 16_384
 
 MAX_METADATA_KEYS = 64
 MAX_METADATA_KEY_LENGTH = 128
