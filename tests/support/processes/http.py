@@ -54,10 +54,16 @@ def ask(
         connection.close()
 
 
-def try_ask(url: str, path: str, *, timeout_s: float = 1.0) -> Reply | None:
+def try_ask(
+    url: str,
+    path: str,
+    *,
+    headers: Mapping[str, str] | None = None,
+    timeout_s: float = 1.0,
+) -> Reply | None:
     """Send a GET; None when there is no answer."""
     try:
-        return ask(url, path, timeout_s=timeout_s)
+        return ask(url, path, headers=headers, timeout_s=timeout_s)
     except (OSError, http.client.HTTPException):
         return None
 

@@ -51,6 +51,8 @@ class ReplicaProcess:
         self.command: tuple[str, ...] = COMMAND
         self.arguments: tuple[str, ...] = ()
         self.log = log
+        # Sent with every question to it: a token, if it asks for one.
+        self.headers: dict[str, str] = {}
         self._process: subprocess.Popen[bytes] | ForkedProcess | None = None
         self._lifeline = -1
 
@@ -129,7 +131,9 @@ class ReplicaProcess:
 
     def get(self, path: str, *, timeout_s: float = 1.0) -> Reply | None:
         """Ask it; None when there is no answer."""
-        return try_ask(self.url, path, timeout_s=timeout_s) if self.is_running else None
+        if not self.is_running:
+            return None
+        return try_ask(self.url, path, headers=self.headers, timeout_s=timeout_s)
 
     def state(self) -> dict[str, object]:
         """Return its answer to ``/cluster``; empty when there is none."""
@@ -138,7 +142,7 @@ class ReplicaProcess:
 
     def told(self, field: str) -> object:
         """Return what it says of itself in ``/cluster``, for which it has its time."""
-        return ask(self.url, "/cluster")[field]
+        return ask(self.url, "/cluster", headers=self.headers)[field]
 
     @property
     def is_ready(self) -> bool:
