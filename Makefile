@@ -18,7 +18,7 @@ SOURCES := registry cluster tests bench deploy/install.py
 LOCKS := deploy/locks
 
 .DEFAULT_GOAL := help
-.PHONY: help install run demo hana-demo test test-lowest test-hana test-clients test-browser test-docker test-kubernetes check simulate chaos fuzz soak bench bench-gate wheel image metrics lock audit pictures page-libraries clean
+.PHONY: help install run demo hana-demo test test-lowest test-hana test-clients install-clients test-browser test-docker test-kubernetes check simulate chaos fuzz soak bench bench-gate wheel image metrics lock audit pictures page-libraries clean
 
 help:
 	@echo "make run              run a local cluster of three durable replicas, in a terminal view"
@@ -30,6 +30,7 @@ help:
 	@echo "make test-browser     run the tests of the page at GET / (needs Chromium)"
 	@echo "make test-hana        run the tests of logs in SAP HANA (needs npm)"
 	@echo "make test-clients     run the tests with real clients of Consul and DNS (docs/development.md says what they need)"
+	@echo "make install-clients  only install Consul's clients for these tests (needs micromamba, npm, Go and Maven)"
 	@echo "make test-docker      run the tests of the image and of clusters of containers (needs docker)"
 	@echo "make test-kubernetes  run the steps of docs/kubernetes.md on a real Kubernetes (needs Linux, root, docker and micromamba)"
 	@echo "make check            run ruff, mypy and the rules of the architecture"
@@ -88,8 +89,45 @@ $(VENV)/cap/.installed: tests/support/sinks/cap/package.json | $(VENV)/.created
 	@touch $@
 
 # A test whose program is missing is skipped; with CI=true it fails.
-test-clients: $(VENV)/.installed-dev
+test-clients: $(VENV)/.installed-dev install-clients
 	$(PY) -m pytest tests/clients -m clients --numprocesses $(JOBS) --dist loadgroup $(ARGS)
+
+# Consul's clients, side by side. The files in tests/clients/programs pin the versions.
+CLIENTS := $(VENV)/clients
+PROGRAMS := tests/clients/programs
+install-clients: $(VENV)/.created
+	@$(MAKE) --no-print-directory --silent --jobs $(foreach client,spring go conda node python,$(CLIENTS)/$(client)/.installed)
+
+# Begins a recipe: leaves the client out if its installer is missing, otherwise empties its folder.
+INSTALL_WITH = rm -rf $(@D); command -v $(1) >/dev/null || { echo "make: $(1) is missing, so $(@D) is left out" >&2; exit 0; }; \
+  echo "Installing $(@D)"
+
+# Debian has no Traefik, and its Prometheus lacks consul_sd.
+$(CLIENTS)/conda/.installed: $(PROGRAMS)/conda.txt
+	$(call INSTALL_WITH,micromamba); \
+	  micromamba create --quiet --yes --prefix $(CURDIR)/$(@D) --channel conda-forge --file $< && touch $@
+
+# py-consul needs only requests, which the tests have.
+$(CLIENTS)/python/.installed: $(PROGRAMS)/python/requirements.txt
+	$(call INSTALL_WITH,$(PY)); $(PIP) install --no-deps --target $(@D) --requirement $< && touch $@
+
+$(CLIENTS)/node/.installed: $(PROGRAMS)/node/package.json
+	$(call INSTALL_WITH,npm); mkdir -p $(@D) && cp $< $(@D) && \
+	  (cd $(@D) && npm install --ignore-scripts --no-package-lock --no-audit --no-fund --loglevel=error) && touch $@
+
+# `shop` is the program that the page shows. Without optimisation Go compiles in much less time.
+GO_BUILD := CGO_ENABLED=0 go build -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w'
+$(CLIENTS)/go/.installed: $(wildcard $(PROGRAMS)/go/*) docs/consul-clients.md
+	$(call INSTALL_WITH,go); mkdir -p $(@D) && cp $(PROGRAMS)/go/* $(@D) && \
+	  sed -n '/^```go$$/,/^```$$/p' docs/consul-clients.md | grep -v '^```' > $(@D)/shop.go && \
+	  (cd $(@D) && $(GO_BUILD) manage.go && $(GO_BUILD) shop.go) && touch $@
+
+# Maven only fetches the libraries: its plugins for a build would double the downloads.
+$(CLIENTS)/spring/.installed: $(PROGRAMS)/spring/pom.xml $(PROGRAMS)/spring/Shop.java
+	$(call INSTALL_WITH,mvn); mkdir -p $(@D) && cp $^ $(@D) && (cd $(@D) && \
+	  MAVEN_OPTS="-XX:TieredStopAtLevel=1 -XX:+UseSerialGC $$MAVEN_OPTS" \
+	  mvn --batch-mode --quiet dependency:copy-dependencies -DoutputDirectory=lib && \
+	  javac -proc:none -classpath 'lib/*' -d classes Shop.java) && touch $@
 
 # Without a docker engine these tests are skipped; with CI=true they fail.
 test-docker: $(VENV)/.installed-dev

@@ -1,0 +1,60 @@
+"""The programs that `make install-clients` has installed, as processes."""
+
+import os
+import subprocess
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+import pytest
+
+from tests.support.pages import TOP
+
+INSTALLED = TOP / ".venv" / "clients"
+SOURCES = Path(__file__).parent / "programs"
+END_S = 60.0
+SHOWN_CHARACTERS = 4000
+
+
+def installed(name: str) -> Path:
+    """Return the folder of a client. Without it the test is skipped, or fails in CI."""
+    folder = INSTALLED / name
+    if not (folder / ".installed").exists():
+        reason = f"`make install-clients` has not installed {folder.relative_to(TOP)}"
+        if os.environ.get("CI") == "true":
+            pytest.fail(reason)
+        pytest.skip(reason)
+    return folder
+
+
+class Program:
+    """A running client, with its output in a file."""
+
+    def __init__(
+        self, command: Sequence[str | Path], settings: Mapping[str, str], log: Path
+    ) -> None:
+        self.log = log
+        # No proxy or address of Consul that the developer has set may reach it.
+        environment = {"PATH": os.environ["PATH"], **settings}
+        with log.open("wb") as output:
+            self.process = subprocess.Popen(
+                command,
+                cwd=log.parent,
+                env=environment,
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=subprocess.STDOUT,
+            )
+
+    @property
+    def output(self) -> str:
+        return self.log.read_text(errors="replace")[-SHOWN_CHARACTERS:]
+
+    def assert_running(self) -> None:
+        assert self.process.poll() is None, self.output
+
+    def assert_succeeds(self) -> None:
+        assert self.process.wait(END_S) == 0, self.output
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait(END_S)

@@ -1,0 +1,234 @@
+"""What surrounds a client of Consul in a test, and the steps that all clients pass.
+
+A site has three replicas, instances of the service `shop`, and the client's processes.
+The client knows one follower only. Instances are told apart by their ports.
+"""
+
+import signal
+import threading
+import time
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from typing import Self
+
+from registry.api.access import token_file
+from registry.api.access.grants import Right
+from tests.clients.running import Program
+from tests.support.processes.cluster import ProcessCluster, process_cluster
+from tests.support.processes.http import Reply, ask
+from tests.support.processes.ports import LOOPBACK, ReservedPorts
+from tests.support.processes.replica import ReplicaProcess
+from tests.support.processes.waiting import (
+    LOOK_EVERY_S,
+    PATIENCE_S,
+    at_best_s,
+    wait_until,
+)
+
+PAGE = "docs/consul-clients.md"
+# Of the TTL checks on that page.
+TTL_S = 5.0
+# From the delisting until a client uses an instance no more, without its own polling.
+PROMISED_S = 1.0
+# So many calls in turn reach every instance that a test has at a time.
+CALLS = 8
+
+# Returns the ports of the instances that a client uses now.
+Uses = Callable[[], set[int]]
+
+
+class Shop(ThreadingHTTPServer):
+    """An instance that answers with its port, even while its health check fails.
+
+    So a client can learn of the failure from the registry only.
+    """
+
+    def __init__(self) -> None:
+        super().__init__((LOOPBACK, 0), _ShopHandler)
+        self.port = self.server_address[1]
+        self.is_healthy = True
+
+    def fail(self) -> None:
+        self.is_healthy = False
+
+
+class _ShopHandler(BaseHTTPRequestHandler):
+    server: Shop
+
+    def do_GET(self) -> None:
+        is_failing = self.path == "/health" and not self.server.is_healthy
+        body = str(self.server.port).encode()
+        self.send_response(503 if is_failing else 200)
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+    def log_message(self, format: str, *args: object) -> None:
+        pass
+
+
+def answering(port: int, path: str, headers: Mapping[str, str] | None = None) -> Uses:
+    """Return which instances answer calls through a client; 0 for a failed call."""
+
+    def call() -> int:
+        try:
+            reply = ask(f"http://{LOOPBACK}:{port}", path, headers=headers)
+        except ConnectionError:
+            return 0
+        return int(reply.body) if reply.status == 200 else 0
+
+    return lambda: {call() for _ in range(CALLS)}
+
+
+class Site:
+    """Ends all that it has started, and shows the output of programs after a test."""
+
+    cluster: ProcessCluster
+    # The one that the client knows.
+    replica: ReplicaProcess
+
+    def __init__(self, folder: Path, tell: Callable[[str], None]) -> None:
+        self.folder = folder
+        self.ports = ReservedPorts()
+        self._tell = tell
+        self._programs: list[Program] = []
+        self._stack = ExitStack()
+
+    def __enter__(self) -> Self:
+        self._stack.callback(self.ports.close)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._stack.close()
+        for program in self._programs:
+            print(f"-- {program.log.name}\n{program.output}")  # noqa: T201
+
+    # -- the registry
+
+    def start(self, *rights: Right) -> str:
+        """Start the replicas. With rights they ask for tokens: return one with those.
+
+        It may register `shop` only, and discover all, as the page advises.
+        """
+        token, settings, headers = "", {}, {}
+        if rights:
+            token, digest = token_file.mint()
+            own, own_digest = token_file.mint()
+            scopes = {r: ["shop" if r is Right.REGISTER else "*"] for r in rights}
+            file = self.folder / "tokens.toml"
+            file.write_text(
+                token_file.entry("client", scopes, admin=False) % digest
+                + token_file.entry("test", {}, admin=True) % own_digest
+            )
+            settings = {"SERVICE_REGISTRY_TOKENS_FILE": str(file)}
+            headers = {"Authorization": f"Bearer {own}"}
+        self.cluster = self._stack.enter_context(
+            process_cluster(self.folder, settings=lambda _: settings, start=False)
+        )
+        for replica in self.cluster:
+            replica.headers = headers
+        self.cluster.start()
+        self.replica = self.cluster.others(self.cluster.leader())[0]
+        return token
+
+    @property
+    def address(self) -> str:
+        return self.replica.url.removeprefix("http://")
+
+    def ask(self, method: str, path: str, body: object = None) -> Reply:
+        url, headers = self.replica.url, self.replica.headers
+        reply = ask(url, path, method=method, body=body, headers=headers)
+        assert reply.status in (200, 201), reply.body
+        return reply
+
+    def listed(self, query: str = "") -> set[int]:
+        """Return what our own API lists."""
+        instances = self.ask("GET", f"/services/shop{query}")["instances"]
+        assert isinstance(instances, list)
+        return {instance["port"] for instance in instances}
+
+    def kill_leader(self) -> None:
+        """Kill the leader, which is not the client's replica, and wait for the next."""
+        if self.cluster.leader() is self.replica:  # A busy machine has elections.
+            others = ProcessCluster(
+                {other.node_id: other for other in self.cluster.others(self.replica)}
+            )
+            self.replica.send(signal.SIGSTOP)
+            others.leader()
+            self.replica.send(signal.SIGCONT)
+        leader = self.cluster.leader()
+        assert leader is not self.replica
+        leader.kill()
+        self.cluster.leader()
+
+    # -- instances and programs
+
+    def shop(self) -> Shop:
+        """Start an instance that is not registered yet."""
+        shop = self._stack.enter_context(Shop())
+        threading.Thread(target=shop.serve_forever, args=(LOOK_EVERY_S,)).start()
+        self._stack.callback(shop.shutdown)
+        return shop
+
+    def registered_shop(self, tags: Sequence[str] = ()) -> Shop:
+        """Start an instance, and register it by our own API."""
+        shop = self.shop()
+        check = {"path": "/health", "interval_seconds": 1, "failures": 1}
+        address = {"host": LOOPBACK, "port": shop.port}
+        body = {"name": "shop", "tags": list(tags), "check": check}
+        self.ask("POST", "/register", body | address)
+        return shop
+
+    def run(self, *command: str | Path, **settings: str) -> Program:
+        log = self.folder / f"{Path(command[0]).name}-{len(self._programs)}.log"
+        program = Program(command, settings, log)
+        self._programs.append(program)
+        self._stack.callback(program.kill)
+        return program
+
+    # -- what is expected of a client
+
+    def expect(self, uses: Uses, ports: set[int]) -> None:
+        """Wait until both the registry and the client have exactly these instances."""
+        end_s = time.monotonic() + PATIENCE_S
+        for name, look in (("the registry lists", self.listed), ("it uses", uses)):
+            while (found := look()) != ports:
+                assert time.monotonic() < end_s, f"{name} {found}, not {ports}"
+                time.sleep(LOOK_EVERY_S)
+
+    def expect_deregistered(self, port: int) -> None:
+        wait_until(lambda: port not in self.listed("?status=all"), "the deregistration")
+
+    def expect_no_change(self, uses: Uses, ports: set[int], seconds: float) -> None:
+        end_s = time.monotonic() + seconds
+        while time.monotonic() < end_s:
+            assert self.listed() == ports
+            assert uses() == ports
+            time.sleep(5 * LOOK_EVERY_S)
+
+    def expect_failure_is_noticed(
+        self,
+        uses: Uses,
+        others: set[int],
+        *,
+        polling_s: float = 0.0,
+        tags: Sequence[str] = (),
+    ) -> None:
+        """Add an instance by our own API, and let it fail once the client uses it."""
+
+        def measure_s() -> float:
+            shop = self.registered_shop(tags)
+            self.expect(uses, others | {shop.port})
+            shop.fail()
+            wait_until(lambda: shop.port not in self.listed(), "the delisting")
+            delisted_s = time.monotonic()
+            self.expect(uses, others)
+            return time.monotonic() - delisted_s
+
+        bound_s = PROMISED_S + polling_s
+        took_s = at_best_s(measure_s, bound_s)
+        running = len(self.cluster.urls)
+        self._tell(f"{took_s:.2f} s after the delisting, with {running} replicas")
+        assert took_s <= bound_s

@@ -1,0 +1,109 @@
+"""Consul's libraries for Python, Node.js and Go, in the programs of the docs.
+
+Each language has a second program, in `programs/`, for what the docs do not show.
+"""
+
+import re
+import sys
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from registry.api.access.grants import Right
+from tests.clients.running import SOURCES, Program, installed
+from tests.clients.site import PAGE, TTL_S, Site
+from tests.support.pages import block_with
+
+pytestmark = pytest.mark.clients
+
+# A program prints a line for each answer, and the test changes the list 12 times or so.
+MOST_ANSWERS = 50
+RIGHTS = (Right.REGISTER, Right.DISCOVER)
+
+
+@dataclass(frozen=True)
+class Library:
+    shop: tuple[str | Path, ...]
+    manage: tuple[str | Path, ...]
+    settings: dict[str, str]
+    # Of its token; without any the registry asks for none.
+    rights: tuple[Right, ...] = ()
+
+
+def python() -> Library:
+    return Library(
+        (sys.executable, "-c", block_with("python", "import consul", PAGE)),
+        (sys.executable, SOURCES / "python" / "manage.py"),
+        {"PYTHONPATH": str(installed("python"))},
+    )
+
+
+def node() -> Library:
+    return Library(
+        # With --eval there is no name of a script before the arguments.
+        ("node", "--eval", block_with("js", "require(", PAGE), "shop.js"),
+        ("node", SOURCES / "node" / "manage.js"),
+        {"NODE_PATH": str(installed("node") / "node_modules")},
+        RIGHTS,
+    )
+
+
+def go() -> Library:
+    folder = installed("go")
+    return Library((folder / "shop",), (folder / "manage",), {}, RIGHTS)
+
+
+def printed(program: Program) -> list[set[int]]:
+    """Return the lists of ports that it has printed; it may print nothing else."""
+    program.assert_running()
+    *lines, _ = program.log.read_text().split("\n")
+    assert all(re.fullmatch(r"\[[\d, ]*\]", line) for line in lines), program.output
+    return [set(map(int, re.findall(r"\d+", line))) for line in lines]
+
+
+@pytest.mark.parametrize("language", [python, node, go])
+def test_a_library_registers_and_follows_the_instances(
+    site: Site, language: Callable[[], Library]
+) -> None:
+    library = language()
+    token = site.start(*library.rights)
+    settings = library.settings | {"CONSUL_HTTP_ADDR": site.address}
+    if token:
+        settings["CONSUL_HTTP_TOKEN"] = token
+
+    def manage(action: str, *more: str) -> None:
+        site.run(*library.manage, action, "other", *more, **settings).assert_succeeds()
+
+    def uses() -> set[int]:
+        return [set(), *printed(watcher)][-1]
+
+    # It registers with a TTL check, and with an HTTP check.
+    own, other = site.ports.take(), site.shop()
+    watcher = site.run(*library.shop, str(own), **settings)
+    manage("register", str(other.port))
+    both = {own, other.port}
+    site.expect(uses, both)
+    site.expect_failure_is_noticed(uses, both)
+
+    manage("begin-maintenance")
+    site.expect(uses, {own})
+    manage("end-maintenance")
+    site.expect(uses, both)
+
+    # Both checks survive a change of the leader.
+    before = len(printed(watcher))
+    site.kill_leader()
+    site.expect_no_change(uses, both, TTL_S + 1)
+    assert all(ports == both for ports in printed(watcher)[before:])
+    site.expect_failure_is_noticed(uses, both)
+
+    # Both can still fail.
+    other.fail()
+    site.expect(uses, {own})
+    manage("deregister")
+    site.expect_deregistered(other.port)
+    assert len(printed(watcher)) <= MOST_ANSWERS, "its queries do not block"
+    watcher.kill()
+    site.expect(site.listed, set())

@@ -1,0 +1,74 @@
+"""An application with Spring Cloud Consul, configured as in the docs."""
+
+import pytest
+
+from registry.api.access.grants import Right
+from tests.clients.running import Program, installed
+from tests.clients.site import PAGE, TTL_S, Site, answering
+from tests.support.pages import block_with, replaced
+from tests.support.processes.http import ask
+from tests.support.processes.ports import LOOPBACK
+
+pytestmark = pytest.mark.clients
+
+# The ttl of the load balancer's cache.
+POLLING_S = 1.0
+QUICK_START = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xms128m")
+DISCOVERY = "--spring.cloud.consul.discovery"
+
+
+def test_spring_registers_and_calls_the_listed_instances(site: Site) -> None:
+    folder = installed("spring")
+    token = site.start(Right.REGISTER, Right.DISCOVER)
+    host, _, port = site.address.partition(":")
+    ours = {"localhost": host, "8100": port, "TOKEN": token}
+    shown = block_with("yaml", "spring:", PAGE)
+    (site.folder / "application.yaml").write_text(replaced(shown, ours))
+    # Spring looks up the name of its machine: Java answers from this file, not by DNS.
+    (site.folder / "hosts").write_text(f"{LOOPBACK} localhost\n")
+
+    def start(port: int, *options: str) -> Program:
+        return site.run(
+            *("java", *QUICK_START, "-Djdk.net.hosts.file=hosts"),
+            *("-classpath", f"{folder}/classes:{folder}/lib/*", "example.Shop"),
+            f"--server.address={LOOPBACK}",
+            f"--server.port={port}",
+            f"{DISCOVERY}.ip-address={LOOPBACK}",
+            *options,
+        )
+
+    def set_status(status: str) -> None:
+        reply = ask(
+            f"http://{LOOPBACK}:{checked}",
+            "/actuator/serviceregistry",
+            method="POST",
+            body={"status": status},
+            headers={"Content-Type": "application/json"},
+        )
+        assert reply.status < 300, reply.body
+
+    # One passes a TTL check; the other has Spring's default, an HTTP check.
+    beating, checked = site.ports.take(), site.ports.take()
+    start(beating)
+    second = start(
+        checked,
+        f"{DISCOVERY}.heartbeat.enabled=false",
+        f"{DISCOVERY}.health-check-interval=1s",
+        "--management.endpoints.web.exposure.include=health,serviceregistry",
+    )
+    uses, both = answering(beating, "/call"), {beating, checked}
+    site.expect(uses, both)
+    site.expect_failure_is_noticed(uses, both, polling_s=POLLING_S)
+
+    set_status("OUT_OF_SERVICE")  # Consul's maintenance
+    site.expect(uses, {beating})
+    set_status("UP")
+    site.expect(uses, both)
+
+    site.kill_leader()
+    site.expect_no_change(uses, both, TTL_S + 1)
+    site.expect_failure_is_noticed(uses, both, polling_s=POLLING_S)
+
+    second.process.terminate()
+    site.expect(uses, {beating})
+    site.expect_deregistered(checked)
