@@ -35,7 +35,7 @@ from registry.errors import RegistryError, Unauthenticated
 from registry.model import ServiceName
 from registry.routing.policies.policies import parsed
 from tests.formats.catalog_samples import FOLDER, HISTORY, SNAPSHOT, path_of
-from tests.fuzz import consul, dns_packets, fast_path, http
+from tests.fuzz import consul, consul_filters, dns_packets, fast_path, http
 from tests.support.simulation.files import SimFiles
 
 FORMATS = FOLDER.parent
@@ -146,6 +146,9 @@ _ODD_REGISTRATIONS = (
 TARGETS: dict[str, Target] = {
     "registration": Target(
         (_REGISTRATION, *_ODD_REGISTRATIONS), registration.parse, (RegistryError,)
+    ),
+    "consul-filter": Target(
+        consul_filters.SAMPLES, consul_filters.read, (RegistryError,)
     ),
     "heartbeat": Target(
         (b'{"status":"unhealthy","note":"full"}',),

@@ -17,6 +17,7 @@ from tests.support.processes.cluster import process_cluster
 from tests.support.processes.http import ask
 from tests.surface.client_names import client_names
 from tests.surface.command_names import command_names, setting_names
+from tests.surface.consul_names import consul_names
 from tests.surface.http_names import error_names, http_names, metric_names
 from tests.surface.names import ONE_OF, REQUIRED, Names
 
@@ -39,6 +40,7 @@ def current(url: str) -> Surface:
     return {
         "client": client_names(),
         "commands": command_names(),
+        "consul": consul_names(),
         "errors": error_names(document),
         "http": http_names(document),
         "metrics": metric_names(),

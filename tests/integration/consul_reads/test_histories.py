@@ -1,0 +1,223 @@
+"""Random histories of the catalog, as several replicas answer the same queries."""
+
+import asyncio
+import re
+from functools import partial
+from random import Random
+from typing import Any
+
+import orjson
+import pytest
+from msgspec.structs import replace
+
+from registry.catalog.commands import Register, ReportCheck, SetMaintenance, needing
+from registry.catalog.records import key_of
+from registry.model import (
+    BreakerState,
+    CheckState,
+    Finding,
+    NamedCheck,
+    ServiceId,
+    ServiceName,
+    Status,
+)
+from registry.protocols.consul.reading import queries
+from registry.protocols.consul.reading.checks import cause_of
+from registry.protocols.consul.reading.entries import entry_at
+from registry.protocols.consul.reading.filtering.expressions import parse_filter
+from registry.protocols.consul.reading.live_query import Answer
+from registry.protocols.consul.reading.queries import Query
+from registry.protocols.consul.reading.query_cache import UNUSED_S, QueryCache
+from registry.services.discovery import Discovery, InstanceFilter
+from registry.services.watch import Watch
+from tests.support.catalog_driver import CatalogDriver
+from tests.support.fakes.clock import FakeClock
+from tests.support.fakes.consensus import FakeConsensus
+
+STEPS = 120
+# Causes for which the failing checks speak with their own outputs.
+OF_CHECKS = ("check_failed", "waiting", "registered", "revived")
+REPORTED = NamedCheck(kind="reported", id="ttl", initial_state=CheckState.PASSING)
+PROBED = NamedCheck(kind="tcp", id="tcp")
+
+health = partial(Query, queries.HEALTH_SERVICE, "dc1", service="web")
+WHOLE, TAGGED = health(), health(tags=frozenset("a"))
+FILTERED = health(
+    filter=parse_filter("a in Service.Tags", queries.HEALTH_SERVICE.fields)
+)
+QUERIES = (
+    WHOLE,
+    TAGGED,
+    FILTERED,
+    health(tags=frozenset("b"), only_passing=True),
+    Query(queries.CATALOG_SERVICE, "dc1", service="db"),
+    Query(queries.CHECKS, "dc1", status="critical"),
+    Query(queries.CHECKS, "dc1", readable=("d*",)),
+    Query(queries.SERVICES, "dc1"),
+    Query(queries.NODES, "dc1"),
+    Query(queries.NODE, "dc1", node="h1"),
+)
+
+
+class History:
+    """One catalog. Its caches stand for replicas that are asked at other times."""
+
+    def __init__(self, seed: int) -> None:
+        self.random = Random(seed)
+        self.driver = CatalogDriver()
+        self.driver.index = 1
+        self.catalog, self.clock = self.driver.catalog, FakeClock()
+        machine = self.driver.machine
+        consensus = FakeConsensus(machine, self.clock)
+        self.watch = Watch(machine, consensus, self.clock)
+        self.discovery = Discovery(consensus=consensus, machine=machine)
+
+    def cache(self, *, listens: bool = True) -> QueryCache:
+        cache = QueryCache(self.catalog, self.watch, self.clock)
+        if listens:
+            self.driver.machine.listeners.append(cache)
+        return cache
+
+    def step(self) -> None:
+        choice, driver = self.random.choice, self.driver
+        name = choice(("web", "web", "web", "db"))
+        number = choice((1, 2, 3, 4)) if name == "web" else 1
+        own = ServiceId(f"{name}-{number}")
+        registration = self.catalog.registration(own)
+        if registration is None or self.random.random() < 0.1:
+            self._register(own, name, choice((number, number, 1)))
+            return
+        key, state = key_of(registration), choice(list(CheckState))
+        report = ReportCheck(
+            service_id=own, finding=Finding("ttl", state, choice("xy")), at_ms=0
+        )
+        is_on = self.random.random() < 0.2
+        breaker = choice((*list(BreakerState), *[BreakerState.HALF_OPEN] * 4))
+        status = choice((Status.HEALTHY, Status.HEALTHY, Status.UNHEALTHY))
+        choice(
+            (
+                lambda: choice((driver.deregister, driver.expire, driver.renew))(own),
+                lambda: choice((driver.drain, driver.undrain, driver.undrain))(key),
+                lambda: driver.set_status(own, status, "reported", by_service=True),
+                lambda: driver.checked(own, status, "check_failed: refused"),
+                lambda: driver.apply(report),
+                lambda: driver.apply(
+                    SetMaintenance(service_id=own, is_on=is_on, at_ms=0)
+                ),
+                lambda: driver.set_breaker(key, breaker),
+                lambda: driver.set_breaker(key, breaker),
+            )
+        )()
+
+    def _register(self, own: ServiceId, name: str, host: int) -> None:
+        choice = self.random.choice
+        command = Register(
+            service_id=own,
+            name=ServiceName(name),
+            host=f"h{host}",
+            port=80,
+            at_ms=0,
+            ttl_seconds=300.0,
+            tags=choice(((), ("a",), ("b",), ("a", "b"))),
+            checks=choice(((), (), (REPORTED,), (REPORTED, PROBED))),
+            initial_status=choice((Status.HEALTHY,) * 4 + (Status.STARTING,)),
+        )
+        self.driver.apply(replace(command, schema=needing(command)))
+
+
+async def ask(cache: QueryCache, query: Query) -> Answer:
+    with cache.using(query) as live:
+        return await cache.answer(live)
+
+
+def content(answer: Answer) -> bytes:
+    """The body without what may change under the same index."""
+    body = re.sub(rb'Index":\d+', b"", b"".join(answer.pieces))
+    return re.sub(rb'("passing","Notes":"","Output":)"[^"]*"', rb"\1", body)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(6))
+async def test_the_index_misses_no_change_and_invents_none(seed: int) -> None:
+    history = History(seed)
+    always, rarely, restored = history.cache(), history.cache(), history.cache()
+    known = {query: await ask(always, query) for query in QUERIES}
+    for _ in range(STEPS):
+        history.step()
+        if history.random.random() < 0.1:
+            restored.restored()
+        others = [history.cache(listens=False)]
+        others += [c for c in (rarely, restored) if history.random.random() < 0.2]
+        for query, former in known.items():
+            now = known[query] = await ask(always, query)
+            has_changed = content(now) != content(former)
+            assert now.index == (history.catalog.index if has_changed else former.index)
+            for cache in others:
+                other = await ask(cache, query)
+                assert content(other) == content(now)
+                assert now.index <= other.index <= other.ceiling == now.ceiling
+
+
+@pytest.mark.parametrize("seed", range(10))
+async def test_an_instance_has_a_critical_check_unless_it_is_listed(seed: int) -> None:
+    history = History(seed)
+    cache, part = history.cache(), InstanceFilter(tags=("a",))
+    for _ in range(2 * STEPS):
+        history.step()
+        for query, wanted in (
+            (WHOLE, InstanceFilter()),
+            (TAGGED, part),
+            (FILTERED, part),
+        ):
+            instances = history.discovery.service("web", wanted).instances
+            listed = {instance.registration.service_id for instance in instances}
+            for entry in orjson.loads(b"".join((await ask(cache, query)).pieces)):
+                outputs = critical_outputs(entry)
+                assert bool(outputs) != (entry["Service"]["ID"] in listed)
+                if outputs:
+                    key = (ServiceName("web"), entry["Service"]["Address"], 80)
+                    shown = entry_at(history.catalog, key)
+                    assert shown is not None
+                    cause, is_named = cause_of(shown), bool(shown.instance.results)
+                    assert cause in outputs or (
+                        is_named and cause.startswith(OF_CHECKS)
+                    )
+
+
+def critical_outputs(entry: dict[str, Any]) -> list[str]:
+    return [c["Output"] for c in entry["Checks"] if c["Status"] == "critical"]
+
+
+async def test_a_snapshot_wakes_only_the_watchers_of_what_it_changes() -> None:
+    history, ahead = History(0), CatalogDriver()
+    for driver in (history.driver, ahead):
+        driver.index = 1
+        driver.register("web-1")
+        driver.register("db-1", "db")
+    ahead.register("web-2", port=2)
+    cache, loop = history.cache(), asyncio.get_running_loop()
+    with cache.using(WHOLE) as web, cache.using(health(service="db")) as db:
+        watchers = {live: loop.create_future() for live in (web, db)}
+        for live, watcher in watchers.items():
+            live.watchers[watcher] = (await cache.answer(live)).index
+        list(history.driver.machine.restore(iter(ahead.snapshot())))
+        history.watch.restored()
+        cache.restored()
+
+        await asyncio.wait_for(watchers[web], 10.0)
+        assert b"web-2" in content(await cache.answer(web))
+        await cache.answer(db)
+        assert not watchers[db].done()
+
+
+async def test_a_query_that_is_no_longer_asked_is_dropped() -> None:
+    history = History(0)
+    cache = history.cache()
+    await ask(cache, WHOLE)
+    history.clock.advance(UNUSED_S)
+    await ask(cache, TAGGED)
+    history.clock.advance(1.0)
+
+    await cache.sweep()
+
+    assert len(cache) == 1
