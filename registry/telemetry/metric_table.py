@@ -55,6 +55,9 @@ GROUPS: dict[str, dict[str, Row]] = {
             " waiting too long in the queue", "kind"),
         "registry_watchers": (GAUGE, "Clients that wait for changes, by streams or"
             " blocking queries"),
+        "registry_consul_queries": (GAUGE, "Queries of Consul's clients whose answers"
+            " are kept up to date"),
+        "registry_consul_query_bytes": (GAUGE, "Memory of these answers"),
         "registry_watch_streams": (GAUGE, "Open streams of events"),
         "registry_watch_events_total": (COUNTER, "Events sent to all streams together"),
         "registry_watch_resets_total": (COUNTER, "Streams that had to send the whole"

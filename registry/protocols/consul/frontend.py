@@ -17,6 +17,7 @@ class ConsulFrontend(Frontend):
         self._uses = uses
         self._queries = QueryCache(uses.catalog, uses.watch, uses.clock, bounds)
         uses.listen(self._queries)
+        uses.metrics.register_source(self._queries.counters)
 
     async def run(self) -> None:
         await self._queries.run()

@@ -24,6 +24,8 @@ from registry.health import scheduler
 from registry.health.leases import heartbeats
 from registry.health.probes import http
 from registry.protocols import host_addresses
+from registry.protocols.consul.reading import live_query, query_cache
+from registry.protocols.consul.reading.filtering import expressions
 from registry.protocols.consul.writing.checks import MAX_NOTES_LENGTH
 from registry.protocols.consul.writing.services import MAX_ID_LENGTH
 from registry.protocols.consul.writing.writer import MOST_OF_A_NODE
@@ -52,6 +54,7 @@ def _default(name: str) -> float:
 
 
 WAIT_S = {urgency: f"{share.max_wait_s:g} s" for urgency, share in SHARES.items()}
+QUERIES = query_cache.Bounds()
 # By how a row begins: the bound, as the code has it.
 BOUNDS = {
     "request body": _size(MAX_BODY_BYTES),
@@ -107,6 +110,13 @@ BOUNDS = {
     "lists of `GET /sd/prometheus`": f"{prometheus.MOST_AT_ONCE}",
     "refused writes": f"{refusals.KEPT:,}",
     "refusals of one code": f"{audit.MOST_REFUSALS} in a second",
+    "queries that a replica": f"{QUERIES.queries:,}; {QUERIES.of_scope:,}",
+    "memory for their answers": _size(QUERIES.size_bytes),
+    "changes that wait for one": f"{live_query.MOST_PENDING:,}",
+    "rendering in one turn": f"{query_cache.SLICE_S * 1000:g} ms; "
+    f"{query_cache.ANSWER_WITHIN_S:g} s",
+    "a filter": f"{expressions.MAX_CHARS:,}; {expressions.MAX_COMPARISONS}; "
+    f"{expressions.MAX_DEPTH}; {expressions.MAX_PATTERN_CHARS}",
     "packet with a question": f"{questions.MOST_QUESTION_BYTES:,} bytes",
     "answer over UDP": f"{_size(questions.LEAST_UDP_BYTES)}; "
     f"{_size(questions.MOST_UDP_BYTES)}",

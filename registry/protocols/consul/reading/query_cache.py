@@ -146,6 +146,13 @@ class QueryCache(Listener):
             live.reload(self._spellings.meant(live.query))
             self._schedule(live)
 
+    def counters(self) -> dict[str, float]:
+        """Return the numbers that a scrape shows."""
+        return {
+            "registry_consul_queries": len(self),
+            "registry_consul_query_bytes": self._bytes,
+        }
+
     def watchers(self) -> list[asyncio.Future[None]]:
         """Return all that wait for a change."""
         return [watcher for live in self._users for watcher in live.watchers]
