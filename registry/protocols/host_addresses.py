@@ -2,7 +2,7 @@
 
 Readers never wait. A name is looked up when an instance with it is registered or
 changes, and again in rounds, so that it is followed when it moves. ``Resolver`` gives
-each look-up its deadline, and keeps an answer for its TTL, from 5 to 60 s.
+each look-up its deadline, and keeps an answer for its TTL, at least 5 s.
 
 There is one entry for each host name in the catalog, whose limits bound them.
 """

@@ -13,14 +13,16 @@ passed them. There is no second look-up that could return another one.
 
 import asyncio
 import ipaddress
+import math
 import socket
 import time
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import TypeVar
 
 import aiodns
+import pycares
 from aiohttp.abc import AbstractResolver, ResolveResult
 
 from registry.health.networks import NetworkRules
@@ -50,6 +52,8 @@ STALE_KEPT_S = 300.0
 # How long a check waits for a new answer before it uses an old one.
 STALE_AFTER_S = 0.3
 LOOKUP_LIMIT_S = 4.5
+# How often ``expire`` may cost a new channel, which has a thread.
+RENEW_EVERY_S = 2.0
 # Added to a name of digits alone (the id of a container), which aiohttp would take for
 # an old form of address. No host name can contain it, and it is removed before the
 # look-up.
@@ -75,6 +79,8 @@ class _Answer:
     addresses: tuple[str, ...]
     cause: str
     until_s: float
+    # False if it came from the hosts file.
+    is_in_channel: bool = False
 
 
 class Resolver(AbstractResolver):
@@ -97,9 +103,13 @@ class Resolver(AbstractResolver):
         self._max_names = max_names
         # Reads only the hosts file, so it answers at once.
         self._hosts = aiodns.DNSResolver(lookups="f")
-        self._dns = aiodns.DNSResolver(
-            nameservers=list(nameservers) or None, timeout=_TRY_S, tries=_TRIES
-        )
+        self._nameservers = list(nameservers) or None
+        self._dns = self._new_channel()
+        # c-ares keeps answers for their TTL, too, and only a new channel has none.
+        self._needs_new_channel = False
+        self._renewed_s = -math.inf
+        # Look-ups may still be under way there.
+        self._former_channels: deque[aiodns.DNSResolver] = deque()
         self._answers: OrderedDict[str, _Answer] = OrderedDict()
         self._lookups: dict[str, asyncio.Task[_Answer]] = {}
         self._turns = asyncio.Semaphore(MAX_LOOKUPS)
@@ -128,6 +138,7 @@ class Resolver(AbstractResolver):
         if (known := self._answers.get(name)) is not None:
             until_s = min(known.until_s, self._now_s())
             self._answers[name] = replace(known, until_s=until_s)
+            self._needs_new_channel |= known.is_in_channel
 
     def holds_up(self, host: str) -> bool:
         """Tell if checks of this host must wait for a look-up."""
@@ -156,7 +167,26 @@ class Resolver(AbstractResolver):
             lookup.cancel()
         await asyncio.gather(*under_way, return_exceptions=True)
         await self._hosts.close()
-        await self._dns.close()
+        for channel in (*self._former_channels, self._dns):
+            await channel.close()
+
+    def _new_channel(self) -> aiodns.DNSResolver:
+        return aiodns.DNSResolver(
+            nameservers=self._nameservers, timeout=_TRY_S, tries=_TRIES
+        )
+
+    async def _renew_channel(self) -> None:
+        await asyncio.sleep(max(0.0, self._renewed_s + RENEW_EVERY_S - self._now_s()))
+        if not self._needs_new_channel:
+            return  # Another look-up has done it.
+        self._needs_new_channel, self._renewed_s = False, self._now_s()
+        try:
+            former, self._dns = self._dns, self._new_channel()
+        except pycares.AresError:
+            return  # No descriptor is left, for example: the TTL counts then.
+        self._former_channels.append(former)
+        if len(self._former_channels) > math.ceil(LOOKUP_LIMIT_S / RENEW_EVERY_S):
+            await self._former_channels.popleft().close()
 
     async def _find(self, name: str) -> tuple[str, ...]:
         known = self._answers.get(name)
@@ -193,8 +223,11 @@ class Resolver(AbstractResolver):
             answer = await self._ask(self._hosts, name)
             if not answer.addresses:
                 turns = self._slow_turns if name in self._silent else self._turns
+                if self._needs_new_channel and name in self._answers:
+                    await self._renew_channel()
                 async with turns:
                     answer = await self._ask(self._dns, name)
+                answer = replace(answer, is_in_channel=True)
         finally:
             del self._lookups[name]
         # While the name server is silent, its last answer stays.

@@ -6,7 +6,12 @@ import pytest
 
 from registry.health.networks import NetworkRules
 from registry.health.probes.causes import NotReached
-from registry.health.probes.resolver import LEAST_KEPT_S, STALE_KEPT_S, Resolver
+from registry.health.probes.resolver import (
+    LEAST_KEPT_S,
+    RENEW_EVERY_S,
+    STALE_KEPT_S,
+    Resolver,
+)
 from tests.integration.probes import servers
 from tests.integration.probes.names import NameServer
 from tests.support.fakes.clock import FakeClock
@@ -26,6 +31,21 @@ async def test_concurrent_checks_share_one_look_up() -> None:
 
         assert set(answers) == {("127.0.0.1",)}
         assert names.asked_for("web.example") == 1
+        await found.close()
+
+
+async def test_an_expired_name_is_looked_up_whatever_its_ttl() -> None:
+    clock = FakeClock()
+    async with NameServer() as names:
+        names.ttl_s = 600
+        found = Resolver(OPEN, nameservers=names.at, now_s=clock.now_s)
+        for number in range(1, 7):
+            names.table["web.example"] = address = f"127.0.0.{number}"
+            found.expire("Web.example")
+            # A slow answer comes with the next use.
+            while await found.addresses("web.example") != (address,):
+                await asyncio.sleep(0.01)
+            clock.advance(RENEW_EVERY_S)
         await found.close()
 
 
