@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import lru_cache
-from random import sample
+from random import randrange
 from sys import getsizeof
 
 from registry.catalog.views import Catalog
@@ -62,7 +62,7 @@ class Listings:
         stamp = [*map(self._catalog.service_index, names)]
         found = self._listings.get(key, stamp)
         if found is None or found.hosts_version not in (None, self._hosts.version):
-            found = self._render(self._listed(names, tag), kind)
+            found = self._render(self._chosen(names, tag, kind), kind)
             size_bytes = 0 if found.records is None else found.records.size_bytes
             self._listings.put(key, stamp, found, size_bytes)
         return found
@@ -79,23 +79,35 @@ class Listings:
             self._tags.put(names, stamp, found, size_bytes)
         return found
 
-    def _listed(self, names: tuple[str, ...], tag: str) -> list[Registration]:
-        def has_tag(instance: Instance) -> bool:
-            return tag in _in_lower_case(instance.registration.tags)
+    def _chosen(
+        self, names: tuple[str, ...], tag: str, kind: int
+    ) -> list[Registration]:
+        """Return the instances to answer with; of too many, those from any one on."""
+
+        def is_wanted(instance: Instance) -> bool:
+            registration = instance.registration
+            if kind == SRV and not registration.port:
+                return False
+            return not tag or tag in _in_lower_case(registration.tags)
 
         listed: list[Instance] = []
         for view in filter(None, map(self._catalog.service, names)):
-            listed += filter(has_tag, view.listed_of(has_tag)) if tag else view.listed
-        return [instance.registration for instance in listed]
-
-    def _render(self, listed: list[Registration], kind: int) -> Listing:
-        if kind == SRV:
-            listed = [each for each in listed if each.port]
+            listed += view.listed_of(is_wanted)
+        if len(listed) > MOST_INSTANCES:
+            first = randrange(len(listed))
+            listed = listed[first:] + listed[:first]
         # Weight 0 is the reserve, as for picks. Clients would not leave it alone: A
         # records have no weight, and RFC 2782 gives a small share to 0.
-        listed = [each for each in listed if each.weight] or listed
-        if len(listed) > MOST_INSTANCES:
-            listed = sample(listed, MOST_INSTANCES)
+        weighted: list[Registration] = []
+        reserve: list[Registration] = []
+        for instance in filter(is_wanted, listed):
+            registration = instance.registration
+            (weighted if registration.weight else reserve).append(registration)
+            if len(weighted) == MOST_INSTANCES:
+                break
+        return weighted or reserve[:MOST_INSTANCES]
+
+    def _render(self, listed: list[Registration], kind: int) -> Listing:
         found: list[tuple[Registration, Addresses]] = []
         version = None
         for each in listed:

@@ -24,9 +24,11 @@ MOST_QUESTION_BYTES = 1_232
 LEAST_UDP_BYTES = 512
 # HAProxy asks for this much, and does not turn to TCP.
 MOST_UDP_BYTES = 8_192
-MOST_REMEMBERED = 16_384
+MOST_REMEMBERED = 32_768
 
 _MOST_LABEL_BYTES = 63
+# A name with more is not remembered: each label takes memory, and there can be 127.
+_MOST_LABELS_REMEMBERED = 12
 _TYPE_AND_CLASS_BYTES = 4
 # The four counts of a header.
 _PLAIN = b"\0\1\0\0\0\0\0\0"
@@ -63,26 +65,27 @@ def read(packet: bytes) -> Question | None:
     size = len(packet)
     if not HEADER_BYTES < size <= MOST_QUESTION_BYTES or packet[2] & 0x80:
         return None
-    at = HEADER_BYTES
+    at, labels = HEADER_BYTES, 0
     while length := packet[at]:
         at += 1 + length
+        labels += 1
         if length > _MOST_LABEL_BYTES or at >= size:
             return None
     end = at + 1 + _TYPE_AND_CLASS_BYTES
     counts = packet[4:HEADER_BYTES]
     # No length of a label is the code of a capital letter.
     name = packet[HEADER_BYTES:at].lower()
+    parse = _remembered if labels <= _MOST_LABELS_REMEMBERED else _parse
     if counts == _PLAIN and end == size:
-        return _parse(packet[2:HEADER_BYTES] + name + packet[at:])
+        return parse(packet[2:HEADER_BYTES] + name + packet[at:])
     if counts != _WITH_EDNS or not packet.startswith(_EDNS_BEGINS, end):
         return None
     fixed = end + _EDNS_FIXED_BYTES
     if fixed + 2 + int.from_bytes(packet[fixed : fixed + 2]) != size:
         return None
-    return _parse(packet[2:HEADER_BYTES] + name + packet[at:fixed] + _NO_OPTIONS)
+    return parse(packet[2:HEADER_BYTES] + name + packet[at:fixed] + _NO_OPTIONS)
 
 
-@lru_cache(MOST_REMEMBERED)
 def _parse(without_id: bytes) -> Question | None:
     try:
         message = dns.message.from_wire(b"\0\0" + without_id)
@@ -102,6 +105,9 @@ def _parse(without_id: bytes) -> Question | None:
         udp_bytes=min(MOST_UDP_BYTES, max(LEAST_UDP_BYTES, message.payload)),
         refusal=int(refusal),
     )
+
+
+_remembered = lru_cache(MOST_REMEMBERED)(_parse)
 
 
 def _refusal(message: dns.message.Message) -> dns.rcode.Rcode:

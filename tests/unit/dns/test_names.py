@@ -64,6 +64,7 @@ def filled() -> DnsBed:
         ("_web._green.service.consul", "NXDOMAIN"),
         ("_other._tcp.service.consul", "NXDOMAIN"),
         ("web.service.dc2.consul", "NXDOMAIN"),
+        ("a." * 100 + WEB, "NXDOMAIN"),
         ("web.consul", "NXDOMAIN"),
         ("0a0000.addr.consul", "NXDOMAIN"),
         (r"\255\000.service.consul", "NXDOMAIN"),
