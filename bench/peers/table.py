@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 
 from bench.peers.consul import consul
+from bench.peers.coredns import coredns
 from bench.peers.etcd import etcd, etcd_fast
 from bench.peers.idle import idle
 from bench.peers.nginx import nginx
@@ -23,6 +24,7 @@ PEERS: Mapping[str, Opening] = {
     "etcd fast": etcd_fast,
     "seed": seed,
     "consul": consul,
+    "coredns": coredns,
 }
 
 

@@ -10,7 +10,7 @@ from bench.runs.results import Made
 
 TOP = Path(__file__).parents[2]
 # How each is asked for its version.
-VERSIONS = {"wrk": "-v", "nginx": "-v", "etcd": "--version"}
+VERSIONS = {"wrk": "-v", "nginx": "-v", "etcd": "--version", "coredns": "-version"}
 ANSWER_S = 5.0
 
 

@@ -30,6 +30,7 @@ SCENARIOS: dict[str, str] = {
     "reports": "bench.scenarios.reports",
     "routing": "bench.scenarios.routing",
     "watch": "bench.scenarios.watch",
+    "dns": "bench.scenarios.dns",
 }
 # What runs when nothing is named: about five minutes in all.
 USUAL = ("discovery", "traceparent", "latency", "heartbeats", "registrations")
