@@ -15,8 +15,8 @@ from tests.support.pages import TOP
 # Labels with few values. Only the first 1,000 services are counted by name.
 BOUNDED = {
     "cause", "code", "from", "kind", "method", "outcome", "peer", "policy",
-    "purpose", "python", "reason", "result", "route", "schema", "service", "state",
-    "status", "task", "to", "version",
+    "purpose", "python", "rcode", "reason", "result", "route", "schema", "service",
+    "state", "status", "task", "to", "version",
 }  # fmt: skip
 
 
