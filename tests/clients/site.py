@@ -231,4 +231,4 @@ class Site:
         took_s = at_best_s(measure_s, bound_s)
         running = len(self.cluster.urls)
         self._tell(f"{took_s:.2f} s after the delisting, with {running} replicas")
-        assert took_s <= bound_s
+        assert took_s <= bound_s, f"it took {took_s:.2f} s"

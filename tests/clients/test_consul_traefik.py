@@ -1,11 +1,15 @@
 """Traefik with its provider consulCatalog, configured as in the docs."""
 
+from pathlib import Path
+
 import orjson
 import pytest
+import yaml
 
 from registry.api.access.grants import Right
 from tests.clients.running import installed
 from tests.clients.site import PAGE, Site, answering
+from tests.integration.links.certificates import Authority
 from tests.support.pages import block_with, replaced
 from tests.support.processes.ports import LOOPBACK
 
@@ -13,7 +17,20 @@ pytestmark = pytest.mark.clients
 
 # providersThrottleDuration
 POLLING_S = 0.1
-OFFLINE = "global: {checkNewVersion: false, sendAnonymousUsage: false}\n"
+OFFLINE = {"global": {"checkNewVersion": False, "sendAnonymousUsage": False}}
+
+
+def default_certificate(folder: Path) -> dict[str, str]:
+    """Return the settings of a file provider that gives Traefik a certificate.
+
+    Without one it generates an RSA key at each change, even if it serves no TLS. On a
+    busy machine that takes more than the second that is measured here.
+    """
+    authority = Authority(folder)
+    files = {"certFile": str(authority.ca_file), "keyFile": str(authority.write_key())}
+    stores = {"default": {"defaultCertificate": files}}
+    (folder / "tls.yaml").write_text(yaml.safe_dump({"tls": {"stores": stores}}))
+    return {"filename": str(folder / "tls.yaml")}
 
 
 def test_traefik_routes_to_the_listed_instances(site: Site) -> None:
@@ -21,8 +38,10 @@ def test_traefik_routes_to_the_listed_instances(site: Site) -> None:
     token, port = site.start(Right.DISCOVER), site.ports.take()
     ours = {":8080": f"{LOOPBACK}:{port}", "localhost:8100": site.address}
     shown = block_with("yaml", "consulCatalog", PAGE)
+    settings = yaml.safe_load(replaced(shown, ours | {"TOKEN": token})) | OFFLINE
+    settings["providers"]["file"] = default_certificate(site.folder)
     file = site.folder / "traefik.yaml"
-    file.write_text(replaced(shown, ours | {"TOKEN": token}) + OFFLINE)
+    file.write_text(yaml.safe_dump(settings))
     tags = orjson.loads(block_with("bash", "traefik.", PAGE).split("'")[1])["tags"]
     uses = answering(port, "/", {"Host": "shop.example.com"})
     site.run(traefik, f"--configFile={file}")
