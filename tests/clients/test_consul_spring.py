@@ -8,6 +8,7 @@ from tests.clients.site import PAGE, TTL_S, Site, answering
 from tests.support.pages import block_with, replaced
 from tests.support.processes.http import ask
 from tests.support.processes.ports import LOOPBACK
+from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.clients
 
@@ -15,6 +16,13 @@ pytestmark = pytest.mark.clients
 POLLING_S = 1.0
 QUICK_START = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xms128m")
 DISCOVERY = "--spring.cloud.consul.discovery"
+# A start takes about 7 s of a processor, and a busy machine gives it a small share.
+START_S = 180.0
+
+
+def has_started(program: Program) -> bool:
+    program.assert_running()
+    return b"Started Shop" in program.log.read_bytes()
 
 
 def test_spring_registers_and_calls_the_listed_instances(site: Site) -> None:
@@ -49,12 +57,15 @@ def test_spring_registers_and_calls_the_listed_instances(site: Site) -> None:
 
     # One passes a TTL check; the other has Spring's default, an HTTP check.
     beating, checked = site.ports.take(), site.ports.take()
-    start(beating)
+    first = start(beating)
     second = start(
         checked,
         f"{DISCOVERY}.heartbeat.enabled=false",
         f"{DISCOVERY}.health-check-interval=1s",
         "--management.endpoints.web.exposure.include=health,serviceregistry",
+    )
+    wait_until(
+        lambda: has_started(first) and has_started(second), "Spring", deadline_s=START_S
     )
     uses, both = answering(beating, "/call"), {beating, checked}
     site.expect(uses, both)
