@@ -9,10 +9,13 @@ import dns.rcode
 
 from registry.protocols.dns import questions
 from registry.protocols.dns.questions import HEADER_BYTES, Question
-from registry.protocols.dns.records import RecordSet
+from registry.protocols.dns.records import SRV, RecordSet
 from registry.protocols.dns.zone import Lack, Zone
 
 MOST_TCP_BYTES = 65_535
+# A truncated SRV answer of this size always has the same instances. HAProxy keeps them
+# as its servers, and would change these with every answer.
+STEADY_BYTES = 4_096
 
 # The packet, and the address at which it arrived -> the answer; None: none is sent.
 Respond = Callable[[bytes, bytes], bytes | None]
@@ -85,6 +88,8 @@ class Responder:
         answers, records = found.answers.take(first, room)
         flags, additional = _AUTHORITATIVE, 0
         if answers < found.answers.count:
+            if udp and question.type == SRV and question.udp_bytes >= STEADY_BYTES:
+                answers, records = found.answers.take(0, room)
             self.truncated += 1
             # Over TCP a client has nothing else to try, and some discard it with TC.
             flags |= _TRUNCATED if udp else 0

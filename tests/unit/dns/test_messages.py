@@ -114,6 +114,15 @@ def test_an_answer_has_what_fits(
     assert bool(answer.flags & dns.flags.TC) == is_truncated
 
 
+def test_a_truncated_srv_answer_always_has_the_same_instances() -> None:
+    bed = DnsBed()
+    bed.add_many(400)
+
+    answers = [bed.ask(WEB, "SRV", payload=8_192).answer for _ in range(3)]
+
+    assert len({frozenset(map(str, answer)) for answer in answers}) == 1
+
+
 def test_addresses_of_targets_that_do_not_fit_are_no_truncation() -> None:
     bed = DnsBed()
     bed.add_many(10)
