@@ -54,6 +54,15 @@ def test_traefik_routes_to_the_listed_instances(site: Site) -> None:
     site.expect(uses, {shop.port})
     site.expect_failure_is_noticed(uses, {shop.port}, polling_s=POLLING_S, tags=tags)
 
+    # Two machines use one id. Traefik must not take the health of one for both.
+    other = site.shop()
+    namesake = {"Service": "shop", "Tags": tags, "Port": other.port}
+    for status, ports in (("passing", {other.port}), ("critical", set())):
+        node = {"Node": "m2", "Address": LOOPBACK, "Service": namesake}
+        reported = {"CheckID": "up", "ServiceID": "shop", "Status": status}
+        site.ask("PUT", "/v1/catalog/register", node | {"Check": reported})
+        site.expect(uses, {shop.port} | ports)
+
     site.kill_leader()
     site.expect_no_change(uses, {shop.port}, 1.0)
     site.expect_failure_is_noticed(uses, {shop.port}, polling_s=POLLING_S, tags=tags)

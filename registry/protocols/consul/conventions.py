@@ -130,6 +130,8 @@ def shown(text: str) -> str:
 
 def _not_offered(path: str) -> str:
     missing = _NOT_OFFERED.get(path.removeprefix(PREFIX).partition("/")[0])
+    if missing is None and path.endswith("/") and path != PREFIX:
+        return "This path ends with a slash: leave it out, or add the name or id."
     return (
         f"This registry has no {missing or 'such path'}. Of Consul's API it offers the"
         " registration, health checks and discovery of services."

@@ -149,3 +149,14 @@ async def test_the_headers_tell_of_a_silent_leader() -> None:
         assert headers["X-Consul-LastContact"] == "2500"
         assert (await consul.get("catalog/services?consistent")).status == 503
         assert (await consul.get("catalog/services?max_stale=1s")).status == 503
+
+
+async def test_each_node_has_an_id_of_its_own_on_all_paths() -> None:
+    async with reader() as consul:
+        for service_id in ("web-1", "web-2"):
+            await consul.register(service_id)
+
+        ids = [e["Node"]["ID"] for e in await consul.json("health/service/web")]
+        assert ids == [e["ID"] for e in await consul.json("catalog/service/web")]
+        assert len(set(filter(None, ids))) == 2
+        assert b"slash" in (await consul.get("catalog/services/")).body

@@ -3,6 +3,8 @@
 import asyncio
 from collections.abc import Coroutine
 
+import orjson
+
 from registry.catalog.commands import CheckExpiry, ExpireChecks, Register
 from registry.model import ServiceName
 from registry.protocols.consul import annotations
@@ -202,3 +204,13 @@ async def test_a_tool_reaches_each_machine_through_the_catalog() -> None:
 
         await consul.ok("catalog/deregister", {"Node": B, "ServiceID": "web"}, at=C)
         assert consul.statuses() == {A: "starting"}
+
+
+async def test_a_machine_does_not_take_the_maintenance_of_another_for_its_own() -> None:
+    async with consul_api() as consul:
+        for machine in (A, B):
+            await consul.register(machine, Check=TTL)
+        await consul.ok("agent/service/maintenance/web?enable=true", at=B)
+
+        answer = await consul.api.get("/v1/agent/checks")  # It comes from A.
+        assert list(orjson.loads(answer.body)) == ["service:web"]

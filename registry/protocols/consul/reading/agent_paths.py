@@ -23,6 +23,7 @@ from registry.api.mounts import Hold, Route
 from registry.catalog.records import key_of
 from registry.errors import Overloaded, UnknownService, UnknownServiceId
 from registry.model import Registration
+from registry.protocols.consul import annotations
 from registry.protocols.consul.conventions import json_response, shown
 from registry.protocols.consul.reading import documents, options
 from registry.protocols.consul.reading.catalog_paths import NAMED
@@ -32,7 +33,11 @@ from registry.protocols.consul.reading.entries import entry_of
 from registry.protocols.consul.reading.filtering import selectors
 from registry.protocols.consul.reading.live_query import PIECE
 from registry.protocols.consul.reading.query_cache import ANSWER_WITHIN_S, SLICE_S
-from registry.protocols.consul.writing.ids import Client, find_service
+from registry.protocols.consul.writing.ids import (
+    Client,
+    find_service,
+    own_registrations,
+)
 from registry.protocols.consul.writing.origin import origin_of
 from registry.protocols.frontend import UseCases
 from registry.services.discovery import PLAIN
@@ -90,6 +95,9 @@ class AgentPaths:
             names = self._catalog.names()
             async for registration in self._registrations(request, names):
                 is_own = client.owns(registration)
+                consul_id = annotations.consul_id(registration)
+                if not is_own and own_registrations(self._catalog, consul_id, client):
+                    continue
                 for document in found(registration):
                     key = document[id_field]
                     if key in texts and not is_own:

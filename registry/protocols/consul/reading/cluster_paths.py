@@ -11,7 +11,7 @@ from registry.api.access.rules import KNOWN, OPEN
 from registry.api.mounts import Route
 from registry.ports import ClusterView, MemberView
 from registry.protocols.consul.conventions import json_response
-from registry.protocols.consul.reading.documents import Document
+from registry.protocols.consul.reading.documents import Document, node_id
 from registry.protocols.frontend import UseCases
 from registry.replication.readiness import is_leader_silent
 from registry.version import VERSION
@@ -68,7 +68,7 @@ class ClusterPaths:
                 "Datacenter": self._datacenter,
                 "PrimaryDatacenter": self._datacenter,
                 "NodeName": view.node_id,
-                "NodeID": "",
+                "NodeID": node_id(view.node_id),
                 "Revision": "",
                 "Server": True,
                 "Version": CONSUL_VERSION,
@@ -85,7 +85,7 @@ class ClusterPaths:
             "Name": member.node_id,
             "Addr": host,
             "Port": port,
-            "Tags": {"role": "consul", "dc": self._datacenter},
+            "Tags": {"role": "consul", "dc": self._datacenter, "build": CONSUL_VERSION},
             "Status": _ALIVE if member.connected else _FAILED,
             "ProtocolMin": 1,
             "ProtocolMax": 5,

@@ -4,7 +4,9 @@
 objects are equal if a client can see no other difference. ``stamped`` fills them in.
 """
 
+from functools import lru_cache
 from typing import Any
+from uuid import NAMESPACE_DNS, uuid5
 
 from registry.model import Registration
 from registry.protocols.consul import annotations
@@ -25,13 +27,20 @@ def stamped(text: bytes, created: int, modified: int) -> bytes:
     return text.replace(_NO_STAMP, _STAMP % (created, modified))
 
 
+@lru_cache(4_096)
+def node_id(name: str) -> str:
+    """Return the id of a node. Traefik tells services with one id apart by it."""
+    return str(uuid5(NAMESPACE_DNS, name))
+
+
 def node(registration: Registration, datacenter: str) -> Document:
     """Return the node of a registration."""
     address = annotations.text(registration, annotations.NODE_ADDRESS)
     address = address or registration.host
+    name = annotations.node_name(registration)
     return {
-        "ID": "",
-        "Node": annotations.node_name(registration),
+        "ID": node_id(name),
+        "Node": name,
         "Address": address,
         "Datacenter": datacenter,
         "TaggedAddresses": {"lan": address, "wan": address},
