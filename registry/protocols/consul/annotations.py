@@ -23,6 +23,9 @@ WARNING_WEIGHT = "consul.warning_weight"
 TAG_OVERRIDE = "consul.tag_override"
 # The address of the client that registered. It is never shown.
 ORIGIN = "consul.origin"
+# The addresses of the last few clients that had the id before, newest first, with
+# spaces between them. They are never shown.
+FORMER_ORIGINS = "consul.former_origins"
 
 
 def text(described: InstanceDescription, key: str) -> str:

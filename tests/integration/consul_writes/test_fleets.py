@@ -8,7 +8,7 @@ import orjson
 from registry.catalog.commands import CheckExpiry, ExpireChecks, Register
 from registry.model import ServiceName
 from registry.protocols.consul import annotations
-from registry.protocols.consul.writing import ids
+from registry.protocols.consul.writing import changes, ids
 from tests.integration.consul_writes.machines import (
     TTL,
     A,
@@ -214,3 +214,60 @@ async def test_a_machine_does_not_take_the_maintenance_of_another_for_its_own() 
 
         answer = await consul.api.get("/v1/agent/checks")  # It comes from A.
         assert list(orjson.loads(answer.body)) == ["service:web"]
+
+
+async def test_a_replaced_machine_cannot_end_its_successor() -> None:
+    async with consul_api() as consul:
+        for machine in (A, B, C, C):
+            await consul.register(machine)
+        for machine in (A, B):
+            answer = await consul.put(DEREGISTER, at=machine)
+            assert (answer.status, b"Another client" in answer.body) == (404, True)
+        assert consul.statuses() == {C: "healthy"}
+
+        await consul.register(A)
+        assert (await consul.put(DEREGISTER, at=C)).status == 404
+        await consul.ok(DEREGISTER, at=A)
+        await consul.register(B)
+        assert (await consul.put(DEREGISTER, at=C)).status == 404
+
+
+async def test_a_replaced_machine_can_only_pass_the_check_of_its_successor() -> None:
+    host = "10.0.0.1"
+    tagged = {"Service": "web", "Port": 80, "Tags": ["primary"]}
+    async with consul_api() as consul:
+        for machine in (A, B):
+            await consul.register(machine, Address=host, Check=TTL)
+        await consul.ok("catalog/register", {"Node": host, "Service": tagged}, at=C)
+        await consul.ok(PASS, at=A)
+        for path, body in (
+            (DEREGISTER, None),
+            ("agent/service/maintenance/web?enable=true", None),
+            ("agent/check/fail/service:web", None),
+            ("agent/check/warn/service:web", None),
+            ("agent/check/update/service:web", {"Status": "critical"}),
+            ("agent/check/deregister/service:web", None),
+        ):
+            assert (path, (await consul.put(path, body, at=A)).status) == (path, 404)
+
+        assert consul.statuses() == {host: "healthy"}
+
+
+async def test_a_replica_catches_up_before_it_ends_a_clients_registration() -> None:
+    async with consul_api() as consul:
+        await consul.register(A)
+        barriers = consul.api.consensus.barriers
+        await consul.ok(DEREGISTER, at=A)
+
+        assert consul.api.consensus.barriers == barriers + 1
+
+
+async def test_only_the_last_machines_that_had_an_id_are_remembered() -> None:
+    count = changes.MOST_FORMER_ORIGINS + 2
+    machines = [{"X-Real-IP": f"10.0.1.{number}"} for number in range(count)]
+    async with consul_api() as consul:
+        for machine in machines:
+            await consul.register(headers=machine)
+
+        assert (await consul.put(DEREGISTER, headers=machines[1])).status == 404
+        await consul.ok(DEREGISTER, headers=machines[0])

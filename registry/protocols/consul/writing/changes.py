@@ -28,7 +28,11 @@ from registry.protocols.consul.writing.checks import is_made_up
 from registry.protocols.consul.writing.ids import Client
 from registry.protocols.consul.writing.services import Service
 
+# Enough for the machines of a rolling move that have not stopped yet.
+MOST_FORMER_ORIGINS = 8
+
 _OF_NODE = (annotations.NODE, annotations.NODE_ADDRESS, annotations.NODE_META)
+_OF_CLIENTS = (annotations.ORIGIN, annotations.FORMER_ORIGINS)
 
 
 class Former(msgspec.Struct, frozen=True):
@@ -45,14 +49,21 @@ def registered(
     former: Former | None,
     *,
     keeps_checks: bool,
+    last_holder: Registration | None = None,
 ) -> RegistrationRequest:
-    """Return the request that registers a service. Raises InvalidField."""
+    """Return the request that registers a service. Raises InvalidField.
+
+    ``last_holder`` had the id last. Unlike ``former``, it may have ended or be of
+    another service.
+    """
     request = service.request
     pairs = dict(request.annotations)
     if service_id != service.consul_id:
         pairs[annotations.ID] = service.consul_id
     if client.origin:
         pairs[annotations.ORIGIN] = client.origin
+        if last_holder is not None and (others := _other_origins(last_holder, client)):
+            pairs[annotations.FORMER_ORIGINS] = others
     request = replace(
         request, service_id=service_id, annotations=tuple(pairs.items()), expected=0
     )
@@ -112,6 +123,12 @@ def is_same(request: RegistrationRequest, before: Registration) -> bool:
     return bool(described == description_of(before))
 
 
+def _other_origins(holder: Registration, client: Client) -> str:
+    origins = [o for key in _OF_CLIENTS for o in annotations.text(holder, key).split()]
+    others = [origin for origin in origins if origin != client.origin]
+    return " ".join(others[:MOST_FORMER_ORIGINS])
+
+
 def _kept_checks(
     before: Registration, request: RegistrationRequest
 ) -> list[NamedCheck]:
@@ -137,7 +154,7 @@ def _written_back(
 ) -> RegistrationRequest:
     """Keep what a service lives by, when a tool changes it through the catalog."""
     pairs = [pair for pair in request.annotations if pair[0] not in _OF_NODE]
-    pairs += [pair for pair in before.annotations if pair[0] == annotations.ORIGIN]
+    pairs += [pair for pair in before.annotations if pair[0] in _OF_CLIENTS]
     request = replace(request, annotations=tuple(pairs), ttl_seconds=before.ttl_seconds)
     if not _is_at(before, request):
         return request

@@ -8,7 +8,8 @@ machine. Here ids are unique in the cluster. So each of Consul's ids has two of 
 
 A client looks for its own registration first. One that has none may be an operator, or
 come through another proxy: it gets another client's registration if only one can be
-meant.
+meant. A client whose registration was replaced by another's is no operator: when it
+stops, it must not take its successor along.
 """
 
 import hashlib
@@ -177,6 +178,25 @@ def find_check(catalog: Catalog, check_id: str, client: Client) -> Found:
     return found
 
 
+def last_holder(catalog: Catalog, service_id: ServiceId) -> Registration | None:
+    """Return the registration that has an id, or that had it until recently."""
+    if (present := catalog.registration(service_id)) is not None:
+        return present
+    gone = catalog.gone(service_id)
+    return None if gone is None else gone.registration
+
+
+def was_replaced(catalog: Catalog, consul_id: str, client: Client) -> bool:
+    """True if another client has taken an id, and this one has not registered since."""
+    holder = last_holder(catalog, plain_id(consul_id))
+    former = (
+        "" if holder is None else annotations.text(holder, annotations.FORMER_ORIGINS)
+    )
+    if client.origin not in former.split():
+        return False
+    return not own_registrations(catalog, consul_id, client)
+
+
 def _services_named_in(check_id: str) -> Iterator[str]:
     """Yield what ID may be in ``service:ID`` and ``service:ID:n``."""
     if check_id.startswith(ID_PREFIX):
@@ -197,10 +217,7 @@ def _has_ended(catalog: Catalog, consul_id: str, client: Client) -> bool:
 
 def _namesakes(catalog: Catalog, consul_id: str) -> Iterator[Registration]:
     """Yield all registrations with this id in the service that has the plain one."""
-    plain = plain_id(consul_id)
-    first = catalog.registration(plain)
-    if first is None and (gone := catalog.gone(plain)) is not None:
-        first = gone.registration
+    first = last_holder(catalog, plain_id(consul_id))
     view = None if first is None else catalog.service(first.name)
     for instance in () if view is None else view.instances:
         for found in registrations_at(catalog, key_of(instance.registration)):

@@ -21,7 +21,14 @@ from registry.errors import (
     UnknownCheck,
     UnknownServiceId,
 )
-from registry.model import Finding, NamedCheck, Registration, RegistrationRequest
+from registry.model import (
+    CheckState,
+    Finding,
+    NamedCheck,
+    Registration,
+    RegistrationRequest,
+)
+from registry.protocols.consul import annotations
 from registry.protocols.consul.conventions import shown
 from registry.protocols.consul.writing import changes, ids
 from registry.protocols.consul.writing.changes import Former
@@ -41,6 +48,7 @@ _CERTAIN = Consistency(consistent=True)
 _AMBIGUOUS = (
     " Several machines have registered it: send the request from the one that is meant."
 )
+_REPLACED = " Another client has registered the service's ID since this one did."
 
 # Returns the checks that a registration is to have.
 ChangeChecks = Callable[[Registration], Sequence[NamedCheck]]
@@ -85,7 +93,12 @@ class Writer:
         is_renamed = before is not None and before.name != service.request.name
         former = None if before is None or is_renamed else self._former(before)
         request = changes.registered(
-            service, service_id, self._client, former, keeps_checks=keeps_checks
+            service,
+            service_id,
+            self._client,
+            former,
+            keeps_checks=keeps_checks,
+            last_holder=ids.last_holder(self._catalog, service_id),
         )
         if before is not None and is_renamed:  # The log gives no id to another name.
             self._rights.permit(before.name)
@@ -96,7 +109,7 @@ class Writer:
 
     async def deregister(self, consul_id: str) -> None:
         """End a registration."""
-        found = await self._service(consul_id)
+        found = await self._service(consul_id, must_be_recent=True)
         try:
             await self._end(found)
         except UnknownServiceId as error:
@@ -104,7 +117,7 @@ class Writer:
 
     async def set_maintenance(self, consul_id: str, is_on: bool, reason: str) -> None:
         """Begin or end the maintenance of a registration."""
-        found = await self._service(consul_id)
+        found = await self._service(consul_id, must_be_recent=True)
         try:
             await self._registrar.set_maintenance(
                 found.service_id,
@@ -140,7 +153,9 @@ class Writer:
     async def report(self, finding: Finding) -> None:
         """Store the result of a TTL check."""
         check_id = finding.check_id
-        owner = await self._owner(check_id)
+        # After a 404 to its heartbeat, a replaced client would take the id back.
+        is_pass = finding.state is CheckState.PASSING
+        owner = await self._owner(check_id, allows_replaced=is_pass)
         if _is_probed(owner, check_id):
             raise invalid("CheckID", f"{shown(check_id)} does not have associated TTL")
         await self._report(owner, finding)
@@ -205,26 +220,41 @@ class Writer:
 
     # Look-ups
 
-    async def _service(self, consul_id: str) -> Registration:
+    async def _service(
+        self, consul_id: str, *, must_be_recent: bool = False
+    ) -> Registration:
+        """``must_be_recent``: a replica that is behind may not know of a successor."""
         found = await self._look_up(
-            lambda: ids.find_service(self._catalog, consul_id, self._client)
+            lambda: ids.find_service(self._catalog, consul_id, self._client),
+            must_be_recent=must_be_recent,
         )
         if found.registration is None:
             raise _unknown_service(consul_id, _AMBIGUOUS if found.is_ambiguous else "")
+        if ids.was_replaced(self._catalog, consul_id, self._client):
+            raise _unknown_service(consul_id, _REPLACED)
         return found.registration
 
-    async def _owner(self, check_id: str) -> Registration:
+    async def _owner(
+        self, check_id: str, *, allows_replaced: bool = False
+    ) -> Registration:
         found = await self._look_up(
             lambda: ids.find_check(self._catalog, check_id, self._client)
         )
         if found.registration is None:
             raise _unknown_check(check_id, _AMBIGUOUS if found.is_ambiguous else "")
+        consul_id = annotations.consul_id(found.registration)
+        if not allows_replaced and ids.was_replaced(
+            self._catalog, consul_id, self._client
+        ):
+            raise _unknown_check(check_id, _REPLACED)
         return found.registration
 
-    async def _look_up(self, find: Callable[[], Found]) -> Found:
+    async def _look_up(
+        self, find: Callable[[], Found], *, must_be_recent: bool = False
+    ) -> Found:
         """Find a registration that the client may change."""
         found = find()
-        if not found.is_certain:
+        if must_be_recent or not found.is_certain:
             await self._catch_up()
             found = find()
         if found.registration is not None:
