@@ -2,7 +2,8 @@
 
 A protocol owns all paths under its prefix. Its requests pass the same queues, guard,
 audit log and metrics as ours. It decides where tokens are and how errors look. Nothing
-in its requests is corrected, warned of, or answered by the fast path.
+in its requests is corrected or answered by the fast path. Only its own handlers warn;
+they must not if they answer with a JSON object, which would get the field ``warnings``.
 """
 
 import asyncio

@@ -67,6 +67,12 @@ class Consul:
         body = {"Name": "web", "Port": 80, **fields}
         await self.ok("agent/service/register", body, at=at, headers=headers)
 
+    async def warnings(self, name: str = "web") -> list[str]:
+        """Return the warnings that ``registry why`` shows."""
+        answer = await self.api.get(f"/why/{name}")
+        findings = orjson.loads(answer.body)["findings"]
+        return [found["text"] for found in findings if found["code"] == "warned"]
+
     def instances(self, name: str = "web") -> tuple[Instance, ...]:
         view = self.catalog.service(name)
         return () if view is None else view.instances

@@ -271,3 +271,19 @@ async def test_only_the_last_machines_that_had_an_id_are_remembered() -> None:
 
         assert (await consul.put(DEREGISTER, headers=machines[1])).status == 404
         await consul.ok(DEREGISTER, headers=machines[0])
+
+
+async def test_why_tells_that_a_registration_at_another_host_was_replaced() -> None:
+    async with consul_api() as consul:
+        await consul.register(A, Address="10.0.0.1")
+        await consul.register(A, Address="10.0.0.2")
+        await consul.register(B, Address="10.0.0.2")
+        assert await consul.warnings() == []
+
+        answer = await consul.ok("agent/service/register", {"Name": "web"}, at=C)
+        warning = answer.headers["X-Registry-Warning"]
+        assert answer.body == b""
+        assert "at 10.0.0.2" in warning
+        assert warning.endswith("an ID of its own, or a check")
+        (shown,) = await consul.warnings()
+        assert shown.endswith(warning)

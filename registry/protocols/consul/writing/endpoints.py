@@ -13,6 +13,7 @@ from registry.api.access.rules import Rule
 from registry.api.connections.request_queue import Priority
 from registry.api.messages import parse
 from registry.api.messages.fields import invalid, remark
+from registry.api.messages.warnings import warn
 from registry.api.mounts import Route
 from registry.catalog import limits
 from registry.errors import UnknownCheck, UnknownServiceId
@@ -154,7 +155,7 @@ class Writes:
     def _writer(self, request: web.Request, node: str = "") -> Writer:
         """Call it once the body has arrived: the deadline begins now."""
         client = Client(node=node) if node else Client(origin=origin_of(request))
-        return Writer(self._uses, client, _Rights(request))
+        return Writer(self._uses, client, _Rights(request), partial(warn, request))
 
 
 class _Rights:

@@ -12,7 +12,9 @@ from typing import Protocol
 
 from msgspec.structs import replace
 
+from registry.addresses import canonical_host
 from registry.api.messages.fields import invalid
+from registry.api.messages.warnings import Warn
 from registry.catalog.records import key_of
 from registry.errors import (
     Overloaded,
@@ -67,12 +69,15 @@ class Rights(Protocol):
 class Writer:
     """For one request. Its methods raise like those of ``Registrar``."""
 
-    def __init__(self, uses: UseCases, client: Client, rights: Rights) -> None:
+    def __init__(
+        self, uses: UseCases, client: Client, rights: Rights, warn: Warn
+    ) -> None:
         self._uses = uses
         self._catalog = uses.catalog
         self._registrar = uses.registrar
         self._client = client
         self._rights = rights
+        self._warn = warn
         self._deadline_s = uses.clock.now_s() + uses.config.request_deadline_seconds
 
     # Services
@@ -106,6 +111,21 @@ class Writer:
         elif before and self._client.node and changes.is_same(request, before):
             return  # Registrators repeat everything at intervals.
         await self._write(request, may_replace=True)
+        if before is not None and not self._client.owns(before):
+            self._warn_if_elsewhere(before, request)
+
+    def _warn_if_elsewhere(
+        self, replaced: Registration, new: RegistrationRequest
+    ) -> None:
+        """The service has moved, or two machines take the id from each other."""
+        if canonical_host(replaced.host) != canonical_host(new.host):
+            # A registration of our own API gives way even if it has a check.
+            is_consuls = annotations.text(replaced, annotations.ORIGIN)
+            remedy = "an ID of its own" + (", or a check" if is_consuls else "")
+            self._warn(
+                "this replaced another client's registration with the same ID, at"
+                f" {replaced.host}: if both still run, give each {remedy}"
+            )
 
     async def deregister(self, consul_id: str) -> None:
         """End a registration."""
