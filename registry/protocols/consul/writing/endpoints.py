@@ -22,7 +22,7 @@ from registry.protocols.consul.conventions import PREFIX, shown
 from registry.protocols.consul.writing import changes, checks, services
 from registry.protocols.consul.writing.document import Document
 from registry.protocols.consul.writing.ids import Client
-from registry.protocols.consul.writing.origin import origin_of, peer_of
+from registry.protocols.consul.writing.origin import default_host, origin_of
 from registry.protocols.consul.writing.writer import Writer
 from registry.protocols.frontend import UseCases
 from registry.texts import scalars
@@ -66,7 +66,8 @@ class Writes:
         ]
 
     async def _register(self, request: web.Request) -> web.Response:
-        service = services.of_agent(await _body(request), peer_of(request))
+        body = await _body(request)
+        service = services.of_agent(body, default_host(request, self._uses.config))
         _describe(request, service)
         option = request.query.get("replace-existing-checks")
         replaces = option is not None and (not option or scalars.flag(option))

@@ -1,16 +1,20 @@
-"""Tells clients apart by their address, also behind a proxy that names it.
+"""The address of a client, also behind a proxy that names it. It tells clients apart,
+and is the host of a service that is registered without one.
 
 A client can claim any address in these headers. That only chooses among registrations
-that it may change anyway.
+that it may change anyway, or a host that it could send as ``Address``.
 """
 
 import ipaddress
 import re
+from urllib.parse import urlsplit
 
 from aiohttp import web
 
-from registry.addresses import canonical_host, split_host_port
+from registry.addresses import canonical_host, is_loopback, is_wildcard, split_host_port
+from registry.api.messages.hosts import is_host
 from registry.catalog.limits import MAX_HOST_LENGTH
+from registry.config.settings import Config
 
 # Of a client of `admin.sock`.
 SOCKET = "socket"
@@ -29,10 +33,39 @@ def origin_of(request: web.Request) -> str:
     ):
         if named and (address := _address(named.strip())):
             return address
-    return peer_of(request) or SOCKET
+    return _peer_of(request) or SOCKET
 
 
-def peer_of(request: web.Request) -> str:
+def default_host(request: web.Request, config: Config) -> str:
+    """Return the host of a service without ``Address``: the machine of the client."""
+    origin, peer = origin_of(request), _peer_of(request)
+    # If a proxy names a loopback address, the client is on the proxy's machine.
+    for host in ("" if origin == SOCKET else origin, peer):
+        if _is_for_others(host):
+            return host
+    if own := next(filter(_is_for_others, _own_hosts(config)), ""):
+        return own
+    # Few services listen at ::1, although their client has resolved localhost to it.
+    return peer if peer.startswith("127.") else "127.0.0.1"
+
+
+def _own_hosts(config: Config) -> list[str]:
+    """Return what this replica knows of its machine, the best first."""
+    cluster = config.cluster
+    addresses = (
+        cluster.peers.get(cluster.node_id),
+        cluster.raft_bind,
+        config.bind_address,
+    )
+    advertised = urlsplit(cluster.advertise).hostname or ""
+    return [advertised, *(address.host for address in addresses if address is not None)]
+
+
+def _is_for_others(host: str) -> bool:
+    return is_host(host) and not is_loopback(host) and not is_wildcard(host)
+
+
+def _peer_of(request: web.Request) -> str:
     """Return the address of the connection; empty for a socket in a folder."""
     return canonical_host(request.remote or "")
 

@@ -57,9 +57,9 @@ class CatalogEntry:
     checks: tuple[CatalogCheck, ...]
 
 
-def of_agent(body: Document, peer: str) -> Service:
-    """Read ``agent/service/register``; ``peer`` is the address of the connection."""
-    service = _service(body, "Name", peer)
+def of_agent(body: Document, default_host: str) -> Service:
+    """Read ``agent/service/register``; ``default_host`` stands in for ``Address``."""
+    service = _service(body, "Name", default_host)
     request = service.request
     address = checks.Address(request.host, request.port)
     named = checks.of_service(body, service.consul_id, address)
