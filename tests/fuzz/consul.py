@@ -7,9 +7,10 @@ import msgspec
 from registry.api.messages.checks import INTERVAL_S, TIMEOUT_S
 from registry.api.messages.fields import NAME, SERVICE_ID
 from registry.api.messages.hosts import is_endpoint, is_host
+from registry.api.messages.warnings import ignore
 from registry.catalog import limits
 from registry.model import NamedCheck, RegistrationRequest
-from registry.protocols.consul.writing import changes, ids, services
+from registry.protocols.consul.writing import changes, ids, services, spelling
 from registry.protocols.consul.writing.document import Document, go_seconds
 
 AGENT = (
@@ -33,11 +34,14 @@ _CLIENT = ids.Client(origin="10.0.0.1")
 
 def agent(body: bytes) -> None:
     sent = Document.of_body(body)
+    spelling.judge_service(sent, ignore)
     _register(services.of_agent(sent, _CLIENT.origin))
 
 
 def catalog(body: bytes) -> None:
-    entry = services.of_catalog(Document.of_body(body))
+    document = Document.of_body(body)
+    spelling.judge_entry(document, ignore)
+    entry = services.of_catalog(document)
     for sent in entry.checks:
         msgspec.msgpack.encode((sent.check, sent.finding))
     if entry.service is not None:

@@ -3,4 +3,6 @@
 endpoints -> services, checks (bodies, read with document) -> writer -> Registrar
                                                                 |
                             ids (which registration is meant), changes (the result)
+
+Before a body is read, spelling looks for mistyped keys in it.
 """

@@ -6,6 +6,7 @@ mean absent, since Go's clients send all fields. Errors name a field as it was s
 
 import math
 import re
+from collections.abc import Iterable
 from typing import Self
 
 from registry.api.messages import fields
@@ -80,6 +81,13 @@ class Document:
         """Return a value as it was sent; None if it is absent or empty."""
         _, value = self._sent.get(_folded(key), (key, None))
         return value or None
+
+    def keys_beside(self, known: Iterable[str]) -> list[str]:
+        """Return the other keys that have a value, as they were sent."""
+        others = self._sent.keys() - set(map(_folded, known))
+        return [
+            key for at, (key, value) in self._sent.items() if value and at in others
+        ]
 
     def is_empty(self) -> bool:
         """True if no field has a value."""

@@ -1,6 +1,6 @@
 """The handlers of Consul's writes: each parses, calls the writer and answers."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 
@@ -13,13 +13,13 @@ from registry.api.access.rules import Rule
 from registry.api.connections.request_queue import Priority
 from registry.api.messages import parse
 from registry.api.messages.fields import invalid, remark
-from registry.api.messages.warnings import warn
+from registry.api.messages.warnings import Warn, warn
 from registry.api.mounts import Route
 from registry.catalog import limits
-from registry.errors import UnknownCheck, UnknownServiceId
+from registry.errors import NotFound, UnknownCheck, UnknownServiceId
 from registry.model import CheckState, Finding, NamedCheck, Registration
 from registry.protocols.consul.conventions import PREFIX, shown
-from registry.protocols.consul.writing import changes, checks, services
+from registry.protocols.consul.writing import changes, checks, services, spelling
 from registry.protocols.consul.writing.document import Document
 from registry.protocols.consul.writing.ids import Client
 from registry.protocols.consul.writing.origin import default_host, origin_of
@@ -40,6 +40,8 @@ _STATE_OF_VERB = {
     "fail": CheckState.FAILING,
 }
 
+_Judge = Callable[[Document, Warn], None]
+
 
 class Writes:
     """The PUT paths of one replica."""
@@ -54,6 +56,7 @@ class Writes:
             _put("agent/service/register", self._register, priority=queued),
             _put(f"agent/service/deregister/{_SERVICE}", self._deregister),
             _put(f"agent/service/maintenance/{_SERVICE}", self._set_maintenance),
+            _put("agent/maintenance", _refuse_node_maintenance),
             _put("agent/check/register", self._add_check, priority=queued),
             _put(f"agent/check/deregister/{_CHECK}", self._remove_check),
             *[
@@ -66,7 +69,7 @@ class Writes:
         ]
 
     async def _register(self, request: web.Request) -> web.Response:
-        body = await _body(request)
+        body = await _body(request, spelling.judge_service)
         service = services.of_agent(body, default_host(request, self._uses.config))
         _describe(request, service)
         option = request.query.get("replace-existing-checks")
@@ -88,7 +91,7 @@ class Writes:
         return web.Response()
 
     async def _add_check(self, request: web.Request) -> web.Response:
-        definition = await _body(request)
+        definition = await _body(request, spelling.judge_check)
         check_id = checks.own_id(definition)
         consul_id = services.checked_service(definition)
         request[parse.SUBJECT] = {"service_id": consul_id, "check_id": check_id}
@@ -113,7 +116,7 @@ class Writes:
         return web.Response()
 
     async def _update(self, request: web.Request) -> web.Response:
-        body = await _body(request)
+        body = await _body(request, spelling.judge_check)
         if not body.get("Status"):
             raise body.invalid("Status", "is missing")
         finding = checks.finding(body, request.match_info["check_id"])
@@ -121,14 +124,15 @@ class Writes:
         return web.Response()
 
     async def _register_in_catalog(self, request: web.Request) -> web.Response:
-        entry = services.of_catalog(await self._catalog_body(request))
+        body = await self._catalog_body(request, spelling.judge_entry)
+        entry = services.of_catalog(body)
         if entry.service is not None:
             _describe(request, entry.service)
         await self._writer(request, entry.node).register_entry(entry)
         return web.json_response(True)
 
     async def _deregister_in_catalog(self, request: web.Request) -> web.Response:
-        body = await self._catalog_body(request)
+        body = await self._catalog_body(request, spelling.judge_removal)
         node = services.node_of(body)
         # Never take a wrong id, such as 0, for none: that means the whole node.
         consul_id = body.strict_text("ServiceID", services.MAX_ID_LENGTH)
@@ -146,8 +150,8 @@ class Writes:
                 await writer.deregister_node()
         return web.json_response(True)
 
-    async def _catalog_body(self, request: web.Request) -> Document:
-        body, own = await _body(request), self._uses.config.consul.datacenter
+    async def _catalog_body(self, request: web.Request, judge: _Judge) -> Document:
+        body, own = await _body(request, judge), self._uses.config.consul.datacenter
         if (asked := body.free_text("Datacenter")).lower() not in ("", own):
             rule = f"is {shown(asked)}, but this registry is {own}"
             raise body.invalid("Datacenter", rule)
@@ -179,8 +183,17 @@ def _put(
     return Route("PUT", PREFIX + path, handler, rule, priority)
 
 
-async def _body(request: web.Request) -> Document:
-    return Document.of_body(await parse.read_body(request, within_s=BODY_WITHIN_S))
+async def _refuse_node_maintenance(_request: web.Request) -> web.Response:
+    raise NotFound(
+        "This registry has no maintenance of nodes. To take all services of a machine"
+        " off the list, use `registry drain --host HOST`."
+    )
+
+
+async def _body(request: web.Request, judge: _Judge) -> Document:
+    body = Document.of_body(await parse.read_body(request, within_s=BODY_WITHIN_S))
+    judge(body, partial(warn, request))
+    return body
 
 
 def _describe(request: web.Request, service: services.Service) -> None:
