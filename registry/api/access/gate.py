@@ -98,6 +98,21 @@ def demand(
         raise NotPermitted(f"the client {grant.name!r} {detail}")
 
 
+def demand_for_found(grant: Grant | None, right: Right, *services: str) -> None:
+    """As ``demand``, for services that the client has not named itself.
+
+    The refusal names only those that the client may discover.
+    """
+    if grant is None:
+        return
+    demand(grant, right, *(s for s in services if grant.allows(Right.DISCOVER, s)))
+    if not all(grant.allows(right, name) for name in services):
+        raise NotPermitted(
+            f"the client {grant.name!r} may not do this for a service that it may not"
+            f" discover: it needs that service in {right} in the tokens file"
+        )
+
+
 def _missing(grant: Grant, right: Right, services: list[str]) -> str:
     """Return what the client's entry lacks, as the line that the entry needs."""
     if right is Right.ADMIN:

@@ -2,9 +2,12 @@
 
 from structlog.testing import capture_logs
 
+from registry.api.access import token_file
+from registry.api.access.gate import Gate
+from registry.api.access.grants import Right
 from registry.services.registration import Settings
 from tests.integration.consul_writes.machines import TTL, A, consul_api
-from tests.support.api.tokens import by, gate_of
+from tests.support.api.tokens import ENTRIES, TOKENS, by, gate_of
 
 SHOP, OPS = by("shop"), by("ops")
 
@@ -66,3 +69,32 @@ async def test_registrations_are_audited_and_reports_are_not() -> None:
         (line,) = (line for line in lines if line["event"] == "Audit")
         assert (line["who"], line["of_name"]) == ("shop", "shop")
         assert line["of_service_id"] == "s/1"
+
+
+async def test_a_refusal_names_no_service_that_the_token_may_not_discover() -> None:
+    rights = {Right.REGISTER: ["shop"], Right.DISCOVER: ["cafe"]}
+    narrow = token_file.entry("shop", rights, admin=False) % TOKENS["shop"][1]
+    gate = Gate(token_file.read(narrow + ENTRIES["ops"] % TOKENS["ops"][1]))
+    check = {"Name": "more", "ServiceID": "b", **TTL}
+    async with consul_api(gate=gate) as consul:
+        await consul.register(headers=OPS, Name="billing", ID="b", Check=TTL)
+        await consul.register(headers=OPS, Name="cafe")
+        for path, body in (
+            ("agent/service/register", {"ID": "b", "Name": "shop"}),
+            ("agent/service/deregister/b", None),
+            ("agent/service/maintenance/b?enable=true", None),
+            ("agent/check/register", check),
+            ("agent/check/pass/service:b", None),
+            ("agent/check/deregister/service:b", None),
+            ("catalog/register", {"Node": A, "Check": check}),
+            ("catalog/deregister", {"Node": A, "ServiceID": "b"}),
+            ("catalog/deregister", {"Node": A}),
+        ):
+            answer = await consul.put(path, body, headers=SHOP)
+            assert (path, answer.status, b"billing" in answer.body) == (
+                path,
+                403,
+                False,
+            )
+
+        assert b"cafe" in answer.body

@@ -7,8 +7,9 @@ from functools import partial
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
+from registry.api.access.gate import demand_for_found
 from registry.api.access.grants import EVERY, Right
-from registry.api.access.guard import may, permit
+from registry.api.access.guard import judged_grant, may, permit
 from registry.api.access.rules import Rule
 from registry.api.connections.request_queue import Priority
 from registry.api.messages import parse
@@ -167,8 +168,11 @@ class _Rights:
     def __init__(self, request: web.Request) -> None:
         self._request = request
 
-    def permit(self, *names: str) -> None:
-        permit(self._request, Right.REGISTER, *names)
+    def permit(self, name: str) -> None:
+        permit(self._request, Right.REGISTER, name)
+
+    def permit_found(self, *names: str) -> None:
+        demand_for_found(judged_grant(self._request), Right.REGISTER, *names)
 
     def covers_all(self) -> bool:
         return may(self._request, Right.REGISTER, EVERY)

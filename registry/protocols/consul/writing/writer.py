@@ -59,8 +59,11 @@ ChangeChecks = Callable[[Registration], Sequence[NamedCheck]]
 class Rights(Protocol):
     """What the client of a request may do."""
 
-    def permit(self, *names: str) -> None:
-        """Raise NotPermitted unless it may register these services."""
+    def permit(self, name: str) -> None:
+        """Raise NotPermitted unless it may register the service that it has named."""
+
+    def permit_found(self, *names: str) -> None:
+        """The same for names from the catalog, which a refusal must not give away."""
 
     def covers_all(self) -> bool:
         """True if it may register every service."""
@@ -89,7 +92,7 @@ class Writer:
         # This replica has caught up by now, and may see one that it did not know of.
         own = ids.own_registrations(self._catalog, service.consul_id, self._client)
         for older in own[1:]:
-            self._rights.permit(older.name)
+            self._rights.permit_found(older.name)
             await self._end_if_there(older)
 
     async def _try_to_register(self, service: Service, keeps_checks: bool) -> None:
@@ -106,7 +109,7 @@ class Writer:
             last_holder=ids.last_holder(self._catalog, service_id),
         )
         if before is not None and is_renamed:  # The log gives no id to another name.
-            self._rights.permit(before.name)
+            self._rights.permit_found(before.name)
             await self._end_if_there(before)
         elif before and self._client.node and changes.is_same(request, before):
             return  # Registrators repeat everything at intervals.
@@ -210,7 +213,7 @@ class Writer:
         """End all registrations of the client's node."""
         await self._catch_up()
         found = await self._on_node()
-        self._rights.permit(*{registration.name for registration in found})
+        self._rights.permit_found(*{registration.name for registration in found})
         ends = [self._end_if_there(one) for one in found[:MOST_OF_A_NODE]]
         for result in await asyncio.gather(*ends, return_exceptions=True):
             if result is not None:
@@ -278,7 +281,7 @@ class Writer:
             await self._catch_up()
             found = find()
         if found.registration is not None:
-            self._rights.permit(found.registration.name)
+            self._rights.permit_found(found.registration.name)
         return found
 
     async def _catch_up(self) -> None:
