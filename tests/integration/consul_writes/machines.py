@@ -69,7 +69,7 @@ class Consul:
 
     async def warnings(self, name: str = "web") -> list[str]:
         """Return the warnings that ``registry why`` shows."""
-        answer = await self.api.get(f"/why/{name}")
+        answer = await self.api.get(f"/why?q={name}")
         findings = orjson.loads(answer.body)["findings"]
         return [found["text"] for found in findings if found["code"] == "warned"]
 
