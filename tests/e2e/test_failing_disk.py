@@ -45,6 +45,10 @@ def test_a_disk_that_fails_ends_its_replica_alone(
     leader = cluster.leader()
     broken = leader if role == "leader" else cluster.others(leader)[0]
     survivors = cluster.others(broken)
+    # The limit also holds for the file of its output, so its log must be the larger.
+    large = {**INSTANCE, "metadata": {str(n): "x" * 1_000 for n in range(7)}}
+    for _ in range(60):
+        assert ask(leader.url, "/register", method="POST", body=large).status == 200
     with Load([replica.url for replica in survivors]) as load:
         load.wait_acknowledged(100)
         fail_writes(broken)

@@ -27,7 +27,7 @@ from tests.support.processes.waiting import wait_until
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 _FAMILY = re.compile(r"^# HELP (\S+) (.*)\n# TYPE \S+ (\S+)$", re.MULTILINE)
-HANA = GROUPS["Logs in SAP HANA"]
+SWITCHED_OFF = {*GROUPS["Logs in SAP HANA"], *GROUPS["DNS, where it is served"]}
 
 
 @pytest.fixture(scope="module")
@@ -47,7 +47,7 @@ def test_metrics_are_those_of_the_table(
     text = ask(cluster["a"].url, "/metrics").body.decode()
     told = {name: (kind, meaning) for name, meaning, kind in _FAMILY.findall(text)}
 
-    expected = {n: row[:2] for n, row in METRICS.items() if n not in HANA}
+    expected = {n: row[:2] for n, row in METRICS.items() if n not in SWITCHED_OFF}
     assert told == expected
     assert {COUNTER, GAUGE} < {kind for kind, _ in told.values()}
 

@@ -11,11 +11,12 @@ SEEDS = 60
 DEADLINE_S = 300
 # Mistakes that need a rare seed begin with one that shows them today.
 FIRST = {
-    "hands-out-late": 7,
+    "merges-nothing": 3,
+    "hands-out-late": 9,
     "forgets-what-it-lost": 1,
-    "follows-at-once": 26,
+    "follows-at-once": 31,
     "merges-histories": 4,
-    "forgets-former-terms": 36,
+    "forgets-former-terms": 54,
 }
 
 EXPECTED = {

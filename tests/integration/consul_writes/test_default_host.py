@@ -4,7 +4,7 @@ import pytest
 from aiohttp.test_utils import make_mocked_request
 
 from registry.config.settings import Address, ClusterSettings, Config
-from registry.protocols.consul.writing.origin import default_host
+from registry.protocols.consul.writing.origin import default_host, origin_of
 from tests.integration.consul_writes.machines import A, consul_api
 
 OWN = "10.0.0.5"
@@ -53,3 +53,12 @@ def test_the_host_is_the_clients_machine(
     request = make_mocked_request("PUT", "/", headers={"X-Forwarded-For": named})
 
     assert default_host(request.clone(remote=peer), config) == host
+
+
+def test_machines_that_each_call_their_own_replica_are_different_clients() -> None:
+    request = make_mocked_request("PUT", "/")
+    local, remote = request.clone(remote="::1"), request.clone(remote=OWN)
+    other = Config(bind_address=Address("10.0.0.6", 8100))
+
+    assert origin_of(local, ADVERTISED) == origin_of(remote, other) == OWN
+    assert origin_of(local, other) == "10.0.0.6"

@@ -89,7 +89,7 @@ class AgentPaths:
         fields: selectors.Fields,
     ) -> web.Response:
         wanted = options.filter_of(request, fields)
-        client = Client(origin_of(request))
+        client = Client(origin_of(request, self._uses.config))
         texts: dict[str, bytes] = {}
         async with self._place():
             names = self._catalog.names()
@@ -174,7 +174,7 @@ class AgentPaths:
         """Return the registration with the id in the path. A hidden one is unknown."""
         await self._reach()
         consul_id = request.match_info["id"]
-        client = Client(origin_of(request))
+        client = Client(origin_of(request, self._uses.config))
         found = find_service(self._catalog, consul_id, client).registration
         if found is None or not may(request, Right.DISCOVER, found.name):
             raise UnknownServiceId(f"unknown service ID: {shown(consul_id)}")

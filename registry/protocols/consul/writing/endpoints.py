@@ -160,7 +160,8 @@ class Writes:
 
     def _writer(self, request: web.Request, node: str = "") -> Writer:
         """Call it once the body has arrived: the deadline begins now."""
-        client = Client(node=node) if node else Client(origin=origin_of(request))
+        origin = "" if node else origin_of(request, self._uses.config)
+        client = Client(origin=origin, node=node)
         return Writer(self._uses, client, _Rights(request), partial(warn, request))
 
 

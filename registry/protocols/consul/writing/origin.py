@@ -22,7 +22,19 @@ SOCKET = "socket"
 _FOR = re.compile(r'\bfor="?([^",;]+)', re.IGNORECASE)
 
 
-def origin_of(request: web.Request) -> str:
+def origin_of(request: web.Request, config: Config) -> str:
+    """Return what tells a client from others: its address.
+
+    Each machine may call a replica of its own, so loopback stands for that machine.
+    """
+    address = _address_of(request)
+    if address != SOCKET and not is_loopback(address):
+        return address
+    own = next(filter(_is_for_others, _own_hosts(config)), "")
+    return canonical_host(own) if own else address
+
+
+def _address_of(request: web.Request) -> str:
     """Return the address of the client: the first that a proxy names, or its own."""
     headers = request.headers
     forwarded = _FOR.search(headers.get("Forwarded", ""))
@@ -38,7 +50,7 @@ def origin_of(request: web.Request) -> str:
 
 def default_host(request: web.Request, config: Config) -> str:
     """Return the host of a service without ``Address``: the machine of the client."""
-    origin, peer = origin_of(request), _peer_of(request)
+    origin, peer = _address_of(request), _peer_of(request)
     # If a proxy names a loopback address, the client is on the proxy's machine.
     for host in ("" if origin == SOCKET else origin, peer):
         if _is_for_others(host):
