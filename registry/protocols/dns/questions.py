@@ -42,9 +42,9 @@ _TRANSFERS = (dns.rdatatype.AXFR, dns.rdatatype.IXFR)
 _CLASSES = (dns.rdataclass.IN, dns.rdataclass.ANY)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, eq=False)
 class Question:
-    """What is asked, and how the client wants its answer."""
+    """What is asked, and how the client wants its answer. Compared by identity."""
 
     # In lower case, without the root.
     labels: tuple[str, ...]

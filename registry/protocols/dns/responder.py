@@ -1,7 +1,7 @@
 """Turns a packet into its answer, without waiting for anything."""
 
 import struct
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Callable
 
 import dns.flags
@@ -10,12 +10,15 @@ import dns.rcode
 from registry.protocols.dns import questions
 from registry.protocols.dns.questions import HEADER_BYTES, Question
 from registry.protocols.dns.records import SRV, RecordSet
-from registry.protocols.dns.zone import Lack, Zone
+from registry.protocols.dns.zone import Found, Lack, Zone
 
 MOST_TCP_BYTES = 65_535
 # A truncated SRV answer of this size always has the same instances. HAProxy keeps them
 # as its servers, and would change these with every answer.
 STEADY_BYTES = 4_096
+# The questions whose records are at hand without a look at the zone, and their size.
+MOST_RECENT = 1_024
+MOST_RECENT_BYTES = 4_096
 
 # The packet, and the address at which it arrived -> the answer; None: none is sent.
 Respond = Callable[[bytes, bytes], bytes | None]
@@ -34,13 +37,17 @@ _HEADER = struct.Struct("!2sHHHHH")
 
 
 class Responder:
-    """``may_answer`` tells if this replica knows the catalog (I10)."""
+    """``version`` returns None while this replica does not know the catalog (I10), and
+    otherwise something that changes whenever the zone may have changed.
+    """
 
-    def __init__(self, zone: Zone, soa: bytes, may_answer: Callable[[], bool]) -> None:
+    def __init__(self, zone: Zone, soa: bytes, version: Callable[[], object]) -> None:
         self._zone = zone
         self._soa = soa
-        self._may_answer = may_answer
-        self._by_rcode: Counter[int] = Counter()
+        self._version = version
+        self._recent: dict[tuple[Question, bytes], Found] = {}
+        self._recent_of: object = None
+        self._by_rcode: defaultdict[int, int] = defaultdict(int)
         self.truncated = 0
         self.malformed = 0
 
@@ -62,12 +69,18 @@ class Responder:
         if question is None:
             self.malformed += 1
             return None
-        labels = self._zone.relative(question.labels)
-        if question.refusal or labels is None:
-            return self._message(packet, question, question.refusal or _REFUSED)
-        if not self._may_answer():
-            return self._message(packet, question, _SERVFAIL)
-        found = self._zone.find(labels, question.type, own_address)
+        if (version := self._version()) != self._recent_of:
+            self._recent.clear()
+            self._recent_of = version
+        found = self._recent.get((question, own_address))
+        if found is None:
+            labels = self._zone.relative(question.labels)
+            if question.refusal or labels is None:
+                return self._message(packet, question, question.refusal or _REFUSED)
+            if version is None:
+                return self._message(packet, question, _SERVFAIL)
+            found = self._zone.find(labels, question.type, own_address)
+            self._remember(question, own_address, found)
         room = (most_bytes or question.udp_bytes) - question.end - len(question.edns)
         if isinstance(found, RecordSet):
             return self._with_records(packet, question, found, room, not most_bytes)
@@ -79,6 +92,12 @@ class Responder:
         return self._message(
             packet, question, rcode, _AUTHORITATIVE, self._soa, authority=1
         )
+
+    def _remember(self, question: Question, own_address: bytes, found: Found) -> None:
+        if isinstance(found, RecordSet) and found.size_bytes <= MOST_RECENT_BYTES:
+            if len(self._recent) >= MOST_RECENT:
+                self._recent.clear()
+            self._recent[question, own_address] = found
 
     def _with_records(
         self, packet: bytes, question: Question, found: RecordSet, room: int, udp: bool

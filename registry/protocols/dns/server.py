@@ -38,9 +38,14 @@ class DnsServer:
             listings=self._listings,
             renderer=renderer,
         )
-        self.responder = Responder(
-            zone, renderer.soa, lambda: is_caught_up() and services.scan.is_done
-        )
+
+        def version() -> tuple[int, int, int] | None:
+            if is_caught_up() and services.scan.is_done:
+                return self._restores, catalog.index, hosts.version
+            return None
+
+        self._restores = 0
+        self.responder = Responder(zone, renderer.soa, version)
         self.listeners: tuple[Listener, ...] = (services, hosts)
         self._udp: UdpServer | None = None
         self._tcp: TcpServer | None = None
@@ -60,6 +65,7 @@ class DnsServer:
             group.create_task(self._hosts.run())
 
     def restored(self) -> None:
+        self._restores += 1
         self._services.restored()
         self._hosts.restored()
         self._listings.restored()
