@@ -18,7 +18,7 @@ SOURCES := registry cluster tests bench deploy/install.py
 LOCKS := deploy/locks
 
 .DEFAULT_GOAL := help
-.PHONY: help install run demo hana-demo test test-lowest test-hana test-clients install-clients test-browser test-docker test-kubernetes check simulate chaos fuzz soak bench bench-gate wheel image metrics lock audit pictures page-libraries clean
+.PHONY: help install run demo hana-demo test test-lowest test-hana test-clients install-clients install-lowest test-browser test-docker test-kubernetes check simulate chaos fuzz soak bench bench-gate wheel image metrics lock audit pictures page-libraries clean
 
 help:
 	@echo "make run              run a local cluster of three durable replicas, in a terminal view"
@@ -27,6 +27,7 @@ help:
 	@echo "make install          install the command registry in .venv/bin"
 	@echo "make test             run the tests that need no docker, browser or npm (JOBS=$(JOBS) at a time, ARGS=\"-k name\")"
 	@echo "make test-lowest      test the client and a cluster with the oldest versions that pyproject.toml allows"
+	@echo "make install-lowest   only install these versions"
 	@echo "make test-browser     run the tests of the page at GET / (needs Chromium)"
 	@echo "make test-hana        run the tests of logs in SAP HANA (needs npm)"
 	@echo "make test-clients     run the tests with real clients of Consul and DNS (docs/development.md says what they need)"
@@ -62,7 +63,8 @@ test: $(VENV)/.installed-dev
 	$(PY) -m pytest tests -m "not docker and not kubernetes and not browser and not hana and not clients and not soak" --numprocesses $(JOBS) --dist loadgroup $(ARGS)
 
 # The client needs less than a replica, so each has an environment of its own.
-test-lowest: $(VENV)/lowest-client/.installed $(VENV)/lowest-server/.installed
+install-lowest: $(VENV)/lowest-client/.installed $(VENV)/lowest-server/.installed
+test-lowest: install-lowest
 	$(VENV)/lowest-client/bin/python -m pytest -q tests/unit/client --ignore tests/unit/client/test_cost.py $(ARGS)
 	$(VENV)/lowest-server/bin/python -m pytest -q tests/unit/api/test_aiohttp_private.py \
 	  tests/integration/api/test_fast_path.py tests/integration/probes/test_resolver.py tests/e2e/test_client_examples.py $(ARGS)
