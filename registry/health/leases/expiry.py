@@ -208,8 +208,10 @@ class LeaseExpiry(Listener):
             elif term.check_id:
                 checks.append(CheckExpiry(service_id, term.check_id, term.position))
             else:
-                now = lease.registration.generation
-                leases.append(Expiry(service_id, now, term.position, term.lasts_s))
+                generation = lease.registration.generation
+                leases.append(
+                    Expiry(service_id, generation, term.position, term.lasts_s)
+                )
         at_ms = self._clock.wall_ms()
         deadline_s = self._clock.now_s() + DEADLINE_S
         if leases:

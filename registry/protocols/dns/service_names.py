@@ -1,7 +1,4 @@
-"""Finds services by a name of DNS, which has no letter case, and whose dots part it.
-
-Only names with a capital letter or a dot are kept here. The catalog finds the others.
-"""
+"""Finds services by a name of DNS, which has no letter case, and whose dots part it."""
 
 from bisect import bisect_left
 
@@ -9,6 +6,7 @@ from registry.catalog.commands import Key
 from registry.catalog.machine import Listener
 from registry.catalog.views import Catalog
 from registry.protocols.catalog_scan import CatalogScan
+from registry.protocols.spellings import Spellings
 
 
 class ServiceNames(Listener):
@@ -16,16 +14,14 @@ class ServiceNames(Listener):
 
     def __init__(self, catalog: Catalog) -> None:
         self._catalog = catalog
-        # By the name in lower case.
-        self._capitalized: dict[str, tuple[str, ...]] = {}
+        self._spellings = Spellings(catalog)
         # Names with dots: in lower case, written backwards, and sorted.
         self._dotted: list[str] = []
         self.scan = CatalogScan(self._follow)
 
     def spellings(self, name: str) -> tuple[str, ...]:
         """Return the services that have this name in lower case."""
-        others = self._capitalized.get(name, ())
-        return (name, *others) if self._catalog.counts(name)[0] else others
+        return self._spellings.of(name)
 
     def is_parent(self, name: str) -> bool:
         """True if the name of a service ends in a dot and this name."""
@@ -39,19 +35,14 @@ class ServiceNames(Listener):
 
     def restored(self) -> None:
         """Begin again with a new catalog."""
-        self._capitalized.clear()
+        self._spellings = Spellings(self._catalog)
         self._dotted.clear()
         self.scan.begin(self._catalog.names())
 
     def _follow(self, name: str) -> None:
-        lower = name.lower()
-        if name != lower:
-            known = set(self._capitalized.pop(lower, ())) - {name}
-            if self._catalog.counts(name)[0]:
-                known.add(name)
-            if known:
-                self._capitalized[lower] = tuple(sorted(known))
+        self._spellings.follow(name)
         if "." in name:
+            lower = name.lower()
             backwards = lower[::-1]
             at = bisect_left(self._dotted, backwards)
             was_there = self._dotted[at : at + 1] == [backwards]

@@ -17,10 +17,10 @@ from registry.catalog.machine import Listener
 from registry.catalog.views import Catalog
 from registry.errors import Overloaded
 from registry.ports import Clock
+from registry.protocols.consul.reading.covered import CoveredServices
 from registry.protocols.consul.reading.entries import entry_at
 from registry.protocols.consul.reading.live_query import Answer, Change, LiveQuery
 from registry.protocols.consul.reading.queries import Query
-from registry.protocols.consul.reading.spellings import Spellings
 from registry.services.watch import Watch
 
 SLICE_S = 0.002
@@ -60,7 +60,7 @@ class QueryCache(Listener):
         self._watch = watch
         self._clock = clock
         self._bounds = bounds or Bounds()
-        self._spellings = Spellings(catalog)
+        self._covered = CoveredServices(catalog)
         self._scopes: dict[str, dict[Query, LiveQuery]] = {}
         # With the time of their last use, the oldest first.
         self._unused: OrderedDict[LiveQuery, float] = OrderedDict()
@@ -115,7 +115,7 @@ class QueryCache(Listener):
         return live in self._users or live in self._unused
 
     def changed(self, keys: list[Key]) -> None:
-        self._spellings.changed(key[0] for key in keys)
+        self._covered.changed(key[0] for key in keys)
         scopes, catalog = self._scopes, self._catalog
         if not scopes:
             return
@@ -139,11 +139,11 @@ class QueryCache(Listener):
 
     def restored(self) -> None:
         """Load all queries again that are in use, and drop the others."""
-        self._spellings.forget()
+        self._covered.forget()
         for live in list(self._unused):
             self._drop(live)
         for live in self._users:
-            live.reload(self._spellings.meant(live.query))
+            live.reload(self._covered.of(live.query))
             self._schedule(live)
 
     def counters(self) -> dict[str, float]:
@@ -171,7 +171,7 @@ class QueryCache(Listener):
             await asyncio.sleep(0)
 
     def _tell(self, live: LiveQuery, index: int, changes: list[Change]) -> None:
-        names = self._spellings.meant(live.query)
+        names = self._covered.of(live.query)
         if names != live.names:
             live.reload(names)
         elif names is None:
@@ -187,7 +187,7 @@ class QueryCache(Listener):
             self._make_room(unused, f"{bounds.of_scope} different queries like this")
         if len(self) >= bounds.queries:
             self._make_room(iter(self._unused), f"{bounds.queries} different queries")
-        names = self._spellings.meant(query)
+        names = self._covered.of(query)
         live = LiveQuery(query, names, self._catalog, self._clock)
         self._scopes.setdefault(scope, {})[query] = live
         return live

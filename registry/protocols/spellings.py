@@ -1,0 +1,28 @@
+"""Finds services by a name in any letter case, as other protocols do."""
+
+from registry.catalog.views import Catalog
+
+
+class Spellings:
+    """Only names with a capital letter are kept here. The catalog finds the others."""
+
+    def __init__(self, catalog: Catalog) -> None:
+        self._catalog = catalog
+        # By the name in lower case.
+        self._capitalized: dict[str, tuple[str, ...]] = {}
+
+    def of(self, lower: str) -> tuple[str, ...]:
+        """Return the services that have this name in lower case."""
+        others = self._capitalized.get(lower, ())
+        return (lower, *others) if self._catalog.counts(lower)[0] else others
+
+    def follow(self, name: str) -> None:
+        """This service may have come or gone."""
+        lower = name.lower()
+        if name == lower:
+            return
+        known = set(self._capitalized.pop(lower, ())) - {name}
+        if self._catalog.counts(name)[0]:
+            known.add(name)
+        if known:
+            self._capitalized[lower] = tuple(sorted(known))
