@@ -40,14 +40,15 @@ Uses = Callable[[], set[int]]
 
 
 class Shop(ThreadingHTTPServer):
-    """An instance that answers with its port, even while its health check fails.
+    """An instance that answers with its name or port, even while its check fails.
 
     So a client can learn of the failure from the registry only.
     """
 
-    def __init__(self) -> None:
-        super().__init__((LOOPBACK, 0), _ShopHandler)
+    def __init__(self, host: str = LOOPBACK, port: int = 0, name: str = "") -> None:
+        super().__init__((host, port), _ShopHandler)
         self.port = self.server_address[1]
+        self.name = name or str(self.port)
         self.is_healthy = True
 
     def fail(self) -> None:
@@ -59,7 +60,7 @@ class _ShopHandler(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         is_failing = self.path == "/health" and not self.server.is_healthy
-        body = str(self.server.port).encode()
+        body = self.server.name.encode()
         self.send_response(503 if is_failing else 200)
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()

@@ -12,11 +12,11 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
 
+from tests.clients.site import Shop
 from tests.conftest import FIGURE
 from tests.support.pages import block_with, replaced
 from tests.support.processes.cluster import ProcessCluster, process_cluster
@@ -62,27 +62,6 @@ def installed(name: str) -> str:
     return found
 
 
-class Shop(ThreadingHTTPServer):
-    """Answers with its address, even while its health check fails."""
-
-    is_healthy = True
-
-
-class _Handler(BaseHTTPRequestHandler):
-    server: Shop
-
-    def do_GET(self) -> None:
-        is_failing = self.path == "/health" and not self.server.is_healthy
-        body = str(self.server.server_address[0]).encode()
-        self.send_response(503 if is_failing else 200)
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-
-    def log_message(self, format: str, *args: object) -> None:
-        pass
-
-
 @dataclass
 class Platform:
     """Replicas, instances on addresses of loopback with one port, and programs."""
@@ -100,7 +79,7 @@ class Platform:
         assert reply.status in (200, 201), reply.body
 
     def shop(self, host: str, weight: int = 1) -> Shop:
-        shop = self.stack.enter_context(Shop((host, self.shop_port), _Handler))
+        shop = self.stack.enter_context(Shop(host, self.shop_port, name=host))
         threading.Thread(target=shop.serve_forever, args=(LOOK_EVERY_S,)).start()
         self.stack.callback(shop.shutdown)
         check = {"path": "/health", "interval_seconds": 0.5, "failures": 1}

@@ -220,7 +220,7 @@ async def test_cluster_shows_the_members_as_this_replica_sees_them() -> None:
     assert isinstance(members, list)
     assert members[1] == {
         "node_id": "b",
-        "http": "http://b:8100",
+        "http": "http://b.invalid:8100",
         "connected": True,
         "index": 0,
         "lag": 1,

@@ -141,7 +141,7 @@ async def test_a_replica_that_has_not_caught_up_never_answers_an_empty_list() ->
 
 async def test_the_headers_tell_of_a_silent_leader() -> None:
     async with reader(config=QUICK) as consul:
-        assert await consul.json("status/leader") == "a:8100"
+        assert await consul.json("status/leader") == "a.invalid:8100"
         consul.api.consensus.silent_leader(2.5)
         headers = (await consul.get("catalog/services")).headers
 

@@ -198,10 +198,15 @@ async def test_a_replica_has_a_view_of_its_own() -> None:
         assert await page.tell("document.documentElement.scrollWidth") <= 390
         await page.click("[data-replica] a", "b")
         await page.until(_has("Replica b"))
-        for told in ("unreachable", "http://b:8100", "10.0.0.2", "b does not answer a"):
+        for told in (
+            "unreachable",
+            "http://b.invalid:8100",
+            "10.0.0.2",
+            "b does not answer a",
+        ):
             assert await page.tell(_has(told)), told
         own = "document.querySelector('#main > p a').href"
-        assert await page.tell(own) == "http://b:8100/#/replicas/b"
+        assert await page.tell(own) == "http://b.invalid:8100/#/replicas/b"
 
         await page.tell("location.hash = '#/replicas/a'")
         await page.until(_has("1.0 GiB"))

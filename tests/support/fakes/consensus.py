@@ -43,8 +43,8 @@ LEADING = ClusterView(
     waiting_for="",
     degraded=(),
     members=(
-        MemberView("a", "http://a:8100", True, 0, 0.0),
-        MemberView("b", "http://b:8100", True, 0, 0.2, condition=SLOW),
+        MemberView("a", "http://a.invalid:8100", True, 0, 0.0),
+        MemberView("b", "http://b.invalid:8100", True, 0, 0.2, condition=SLOW),
         MemberView("c", "", False, None, None),
     ),
 )
