@@ -25,7 +25,7 @@ help:
 	@echo "make demo             kill a service, the leader and then all replicas within half a minute; writes $(PAGE)"
 	@echo "make hana-demo        run a local cluster that sends its logs to SAP's own framework (needs npm)"
 	@echo "make install          install the command registry in .venv/bin"
-	@echo "make test             run the tests that need no docker, browser or npm (JOBS=$(JOBS) at a time, ARGS=\"-k name\")"
+	@echo "make test             run the tests that need no docker, browser, npm or real clients (JOBS=$(JOBS) at a time, ARGS=\"-k name\")"
 	@echo "make test-lowest      test the client and a cluster with the oldest versions that pyproject.toml allows"
 	@echo "make install-lowest   only install these versions"
 	@echo "make test-browser     run the tests of the page at GET / (needs Chromium)"
