@@ -1,0 +1,1 @@
+"""Eureka's HTTP API."""
