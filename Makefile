@@ -94,11 +94,12 @@ $(VENV)/cap/.installed: tests/support/sinks/cap/package.json | $(VENV)/.created
 test-clients: $(VENV)/.installed-dev install-clients
 	$(PY) -m pytest tests/clients -m clients --numprocesses $(JOBS) --dist loadgroup $(ARGS)
 
-# Consul's clients, side by side. The files in tests/clients/programs pin the versions.
+# Other registries' clients, side by side. The files in tests/clients/programs pin the versions.
 CLIENTS := $(VENV)/clients
 PROGRAMS := tests/clients/programs
+CLIENT_NAMES := spring go conda node python
 install-clients: $(VENV)/.created
-	@$(MAKE) --no-print-directory --silent --jobs $(foreach client,spring go conda node python,$(CLIENTS)/$(client)/.installed)
+	@$(MAKE) --no-print-directory --silent --jobs $(CLIENT_NAMES:%=$(CLIENTS)/%/.installed)
 
 # Begins a recipe: leaves the client out if its installer is missing, otherwise empties its folder.
 INSTALL_WITH = rm -rf $(@D); command -v $(1) >/dev/null || { echo "make: $(1) is missing, so $(@D) is left out" >&2; exit 0; }; \
@@ -130,6 +131,9 @@ $(CLIENTS)/spring/.installed: $(PROGRAMS)/spring/pom.xml $(PROGRAMS)/spring/Shop
 	  MAVEN_OPTS="-XX:TieredStopAtLevel=1 -XX:+UseSerialGC $$MAVEN_OPTS" \
 	  mvn --batch-mode --quiet dependency:copy-dependencies -DoutputDirectory=lib && \
 	  javac -proc:none -classpath 'lib/*' -d classes Shop.java) && touch $@
+
+# The programs of Eureka and xDS. Each file adds to CLIENT_NAMES.
+include $(wildcard $(PROGRAMS)/*/install.mk)
 
 # Without a docker engine these tests are skipped; with CI=true they fail.
 test-docker: $(VENV)/.installed-dev
