@@ -45,6 +45,7 @@ from registry.node.tls_and_tokens import Protection
 from registry.ports import ClusterView
 from registry.protocols import PROTOCOLS
 from registry.protocols.frontend import CannotListen, UseCases
+from registry.protocols.host_addresses import HostAddresses
 from registry.replication.consensus import ReplicaConsensus
 from registry.replication.proposals import Proposals
 from registry.services.discovery import Discovery
@@ -231,8 +232,16 @@ class RegistryNode:
         self._watch = Watch(self._machine, self.consensus, self._clock)
         self._discovery = Discovery(consensus=self.consensus, machine=self._machine)
         self._registrar = self._make_registrar()
+        self._hosts = HostAddresses(self._machine.catalog)
+        self._machine.listeners.append(self._hosts)
+        self._metrics.register_source(self._hosts.counters)
         self.frontends = [make(self._use_cases()) for make in PROTOCOLS]
-        self.replication.follow(self.duties, self.routing, self._watch, self.frontends)
+        self.replication.follow(
+            self.duties,
+            self.routing,
+            self._watch,
+            [self._hosts.restored, *(each.restored for each in self.frontends)],
+        )
         events = log_shipping.catalog_event_logger(
             self._machine, self._proposals, self._clock, self.consensus, shipper
         )
@@ -318,6 +327,7 @@ class RegistryNode:
                 group.create_task(self.routing.run())
                 group.create_task(self.protection.run())
                 group.create_task(self._freezer.run())
+                group.create_task(self._hosts.run())
                 for frontend in self.frontends:
                     group.create_task(frontend.run())
                 group.create_task(self._sample_activity())
@@ -393,6 +403,7 @@ class RegistryNode:
             discovery=self._discovery,
             catalog=self._machine.catalog,
             watch=self._watch,
+            hosts=self._hosts,
             listen=self._machine.listeners.append,
             view=self.consensus.view,
             clock=self._clock,

@@ -41,7 +41,6 @@ from registry.catalog.commands import SCHEMA
 from registry.config.settings import ClusterSettings, Config
 from registry.node.leader_duties import Duties
 from registry.node.routing import Routing
-from registry.protocols.frontend import Frontend
 from registry.replication.state_machine import ReplicatedCatalog
 from registry.services.watch import Watch
 from registry.telemetry import logs
@@ -180,7 +179,7 @@ class Replication:
         duties: Duties,
         routing: Routing,
         watch: Watch,
-        frontends: Sequence[Frontend] = (),
+        on_restored: Sequence[Callable[[], None]] = (),
     ) -> None:
         """Notify them of applied commands, and add their leader's duties."""
 
@@ -188,8 +187,8 @@ class Replication:
             duties.restored(index)
             routing.restored()
             watch.restored()
-            for frontend in frontends:
-                frontend.restored()
+            for tell in on_restored:
+                tell()
 
         self.machine.on_applied = duties.applied
         self.machine.on_restored = restored

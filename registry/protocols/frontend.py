@@ -8,6 +8,7 @@ from registry.catalog.machine import Listener
 from registry.catalog.views import Catalog
 from registry.config.settings import Config
 from registry.ports import Clock, ClusterView
+from registry.protocols.host_addresses import HostAddresses
 from registry.services.discovery import Discovery
 from registry.services.registration import Registrar
 from registry.services.watch import Watch
@@ -24,6 +25,7 @@ class UseCases:
     discovery: Discovery
     catalog: Catalog
     watch: Watch
+    hosts: HostAddresses
     # Adds something that follows the catalog.
     listen: Callable[[Listener], None]
     view: Callable[[], ClusterView]

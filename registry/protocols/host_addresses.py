@@ -4,6 +4,9 @@ Readers never wait. A name is looked up when an instance with it is registered o
 changes, and again in rounds, so that it is followed when it moves. ``Resolver`` gives
 each look-up its deadline, and keeps an answer for its TTL, at least 5 s.
 
+A replica has one for all protocols. It does nothing until one of them calls ``use``, so
+where nobody needs addresses no name server is asked.
+
 There is one entry for each host name in the catalog, whose limits bound them.
 """
 
@@ -91,6 +94,9 @@ class HostAddresses(Listener):
         self._urgent: OrderedDict[str, None] = OrderedDict()
         self._has_urgent = asyncio.Event()
         self._scan = CatalogScan(self._follow)
+        self._is_used = asyncio.Event()
+        # Each is told of the instances whose host has got other addresses.
+        self.on_change: list[Callable[[list[Key]], None]] = []
         # Rises whenever ``of`` may answer differently for a registered host.
         self.version = 0
         # The names whose last look-up failed.
@@ -98,6 +104,19 @@ class HostAddresses(Listener):
 
     def __len__(self) -> int:
         return len(self._hosts)
+
+    def use(self) -> None:
+        """Follow the catalog's hosts from now on."""
+        if not self._is_used.is_set():
+            self._is_used.set()
+            self.restored()
+
+    def counters(self) -> dict[str, float]:
+        """Return its metrics."""
+        return {
+            "registry_host_names": len(self._hosts),
+            "registry_host_names_unresolved": self.failing,
+        }
 
     def of(self, host: str) -> Addresses | None:
         """Return the addresses of a host; none if its name does not exist.
@@ -111,17 +130,21 @@ class HostAddresses(Listener):
         return None if known is None else known.addresses
 
     def changed(self, keys: list[Key]) -> None:
-        for key in keys:
-            self._follow(key)
+        if self._is_used.is_set():
+            for key in keys:
+                self._follow(key)
 
     def restored(self) -> None:
         """Follow a new catalog. Hosts that are still there keep their addresses."""
+        if not self._is_used.is_set():
+            return
         former = [key for host in self._hosts.values() for key in host.instances]
         # The scan begins at the end.
         self._scan.begin(former + self._catalog.keys())
 
     async def run(self) -> None:
         """Look names up, until cancelled."""
+        await self._is_used.wait()
         resolver = self._make_resolver()
         try:
             async with asyncio.TaskGroup() as group:
@@ -198,3 +221,5 @@ class HostAddresses(Listener):
         if addresses != host.addresses:
             host.addresses = addresses
             self.version += 1
+            for tell in self.on_change:
+                tell(list(host.instances))

@@ -58,6 +58,10 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_consul_queries": (GAUGE, "Queries of Consul's clients whose answers"
             " are kept up to date"),
         "registry_consul_query_bytes": (GAUGE, "Memory of these answers"),
+        "registry_host_names": (GAUGE, "Host names of instances that this replica"
+            " resolves, for DNS and xDS"),
+        "registry_host_names_unresolved": (GAUGE, "Host names without an address: they"
+            " do not exist, or the name server is silent"),
         "registry_watch_streams": (GAUGE, "Open streams of events"),
         "registry_watch_events_total": (COUNTER, "Events sent to all streams together"),
         "registry_watch_resets_total": (COUNTER, "Streams that had to send the whole"
@@ -77,10 +81,6 @@ GROUPS: dict[str, dict[str, Row]] = {
             " because they were idle, or to make room"),
         "registry_dns_cache_bytes": (GAUGE, "Memory of the records that are kept"
             " rendered"),
-        "registry_host_names": (GAUGE, "Host names of instances that this replica"
-            " resolves"),
-        "registry_host_names_unresolved": (GAUGE, "Host names without an address: they"
-            " do not exist, or the name server is silent"),
     },
     "Certificates": {
         "registry_certificate_ends_timestamp_seconds": (GAUGE, "When the current"

@@ -54,18 +54,19 @@ class DnsBed:
         self.hosts = HostAddresses(catalog, lambda: self.resolver, refresh_s=0.01)
         config = Config(dns=DnsConfig(zone=zone, ttl_seconds=ttl_s))
         self.server = DnsServer(config, catalog, self.hosts, lambda: self.is_caught_up)
-        self.driver.machine.listeners += self.server.listeners
+        self.driver.machine.listeners += [self.server.listener, self.hosts]
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        task = asyncio.create_task(self.server.run())
+        tasks = [asyncio.create_task(each.run()) for each in (self.server, self.hosts)]
         try:
             yield
         finally:
-            task.cancel()
-            await asyncio.wait([task])
+            for task in tasks:
+                task.cancel()
+            await asyncio.wait(tasks)
             await self.server.close()
-        assert task.cancelled()
+        assert all(task.cancelled() for task in tasks)
 
     def add(self, host: str, port: int = 80, name: str = "web", **more: Any) -> Key:
         """Register an instance, under the id that ``id_of`` returns."""
@@ -91,6 +92,7 @@ class DnsBed:
         """Install a snapshot of another catalog."""
         for _ in self.driver.machine.restore(iter(other.driver.machine.snapshot())):
             pass
+        self.hosts.restored()
         self.server.restored()
 
     def ask(

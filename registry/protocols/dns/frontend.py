@@ -6,7 +6,6 @@ import structlog
 
 from registry.api.connections.open_files import for_dns, read_limit
 from registry.protocols.frontend import Frontend, UseCases
-from registry.protocols.host_addresses import HostAddresses
 
 if TYPE_CHECKING:
     from registry.protocols.dns.server import DnsServer
@@ -52,10 +51,10 @@ def _server_for(uses: UseCases) -> "DnsServer":
     # Only now: dnspython would add a tenth of a second to each start without DNS.
     from registry.protocols.dns.server import DnsServer
 
-    hosts = HostAddresses(uses.catalog)
-    server = DnsServer(uses.config, uses.catalog, hosts, lambda: uses.view().caught_up)
-    for listener in server.listeners:
-        uses.listen(listener)
+    server = DnsServer(
+        uses.config, uses.catalog, uses.hosts, lambda: uses.view().caught_up
+    )
+    uses.listen(server.listener)
     uses.metrics.register_families(server.families)
     uses.metrics.register_source(server.counters)
     return server

@@ -1,6 +1,5 @@
 """Wires the parts of DNS."""
 
-import asyncio
 from collections.abc import Callable
 
 from registry.catalog.machine import Listener
@@ -18,7 +17,7 @@ from registry.protocols.host_addresses import HostAddresses
 
 
 class DnsServer:
-    """Add its ``listeners`` to the catalog while that is empty."""
+    """Add its ``listener`` to the catalog while that is empty."""
 
     def __init__(
         self,
@@ -28,7 +27,7 @@ class DnsServer:
         is_caught_up: Callable[[], bool],
     ) -> None:
         renderer = Renderer(config.dns.zone, config.dns.ttl_seconds)
-        self._hosts = hosts
+        hosts.use()
         self._services = services = ServiceNames(catalog)
         self._listings = Listings(catalog, hosts, renderer)
         zone = Zone(
@@ -46,7 +45,7 @@ class DnsServer:
 
         self._restores = 0
         self.responder = Responder(zone, renderer.soa, version)
-        self.listeners: tuple[Listener, ...] = (services, hosts)
+        self.listener: Listener = services
         self._udp: UdpServer | None = None
         self._tcp: TcpServer | None = None
 
@@ -59,15 +58,12 @@ class DnsServer:
         )
 
     async def run(self) -> None:
-        """Follow the catalog and its host names, until cancelled."""
-        async with asyncio.TaskGroup() as group:
-            group.create_task(self._services.scan.run())
-            group.create_task(self._hosts.run())
+        """Follow the catalog, until cancelled."""
+        await self._services.scan.run()
 
     def restored(self) -> None:
         self._restores += 1
         self._services.restored()
-        self._hosts.restored()
         self._listings.restored()
 
     async def close(self) -> None:
@@ -90,6 +86,4 @@ class DnsServer:
             "registry_dns_connections": 0 if tcp is None else tcp.connections,
             "registry_dns_connections_cut_off_total": 0 if tcp is None else tcp.cut_off,
             "registry_dns_cache_bytes": self._listings.size_bytes,
-            "registry_host_names": len(self._hosts),
-            "registry_host_names_unresolved": self._hosts.failing,
         }

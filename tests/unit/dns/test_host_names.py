@@ -38,7 +38,7 @@ async def test_only_a_name_that_does_not_exist_makes_an_empty_list() -> None:
             await until(lambda: bed.found(WEB) == "SERVFAIL")
 
     assert [line["host"] for line in lines] == ["web-1"]
-    assert bed.server.counters()["registry_host_names_unresolved"] == 1
+    assert bed.hosts.counters()["registry_host_names_unresolved"] == 1
 
 
 def test_other_instances_are_listed_while_a_name_is_resolved() -> None:
