@@ -2,7 +2,7 @@
 
     udp, tcp -> responder -> questions    what is asked
                           -> zone         what the name means, with ``service_names``
-                             -> records   the instances as bytes, kept in ``cache``
+                             -> records   the instances as bytes, kept in a cache
 
 dnspython parses each distinct question once, and renders names and the records that
 never change. It needs 100 us for a message, so answers are joined from kept bytes.

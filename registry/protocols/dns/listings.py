@@ -8,7 +8,7 @@ from sys import getsizeof
 
 from registry.catalog.views import Catalog
 from registry.model import Instance, Registration
-from registry.protocols.dns.cache import Cache
+from registry.protocols.cache import Cache
 from registry.protocols.dns.records import AAAA, ANY, SRV, A, RecordSet, Renderer
 from registry.protocols.host_addresses import Addresses, HostAddresses, packed_address
 

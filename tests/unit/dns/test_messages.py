@@ -7,7 +7,7 @@ import dns.opcode
 import dns.rcode
 import pytest
 
-from registry.protocols.dns.cache import Cache
+from registry.protocols.cache import Cache
 from registry.protocols.dns.listings import MOST_INSTANCES
 from tests.support.dns_bed import DnsBed, texts
 

@@ -1,0 +1,179 @@
+"""Renders lists between the turns of the loop, once for all who ask, and keeps them."""
+
+import asyncio
+import zlib
+from collections.abc import Callable, Hashable, Iterator
+from dataclasses import dataclass
+from functools import cache
+from time import perf_counter
+
+from registry.api.access.grants import Grant, Right
+from registry.errors import Overloaded
+from registry.ports import Clock
+from registry.protocols.cache import Cache
+from registry.protocols.eureka.reading import documents
+from registry.protocols.eureka.reading.documents import Format
+from registry.protocols.eureka.reading.lists import Listing, MayRead, Steps
+from registry.protocols.eureka.reading.mirror import By, Mirror, State, Term
+
+MOST_KEPT_BYTES = 256 * 1024**2
+# Different answers that are in the making or wait for it.
+MOST_RENDERINGS = 1_000
+# An answer that is made of more instances is large. It is still sent for ``REUSE_S``
+# after a change, and only ``MOST_LARGE`` of them are made at once.
+LARGE = 2_000
+REUSE_S = 0.5
+MOST_LARGE = 2
+# Old changes leave a delta in steps of this time.
+DELTA_STEP_S = 10.0
+SLICE_S = 0.002
+PIECE_BYTES = 256 * 1024
+# Less is compressed on the loop, which is quicker than to wake a thread.
+THREAD_FROM_BYTES = 32 * 1024
+# Netflix's server gives the lists of VIP addresses no version.
+NO_VERSION = -1
+
+
+@dataclass(frozen=True, slots=True)
+class Query:
+    """All that an answer depends on, beside the catalog."""
+
+    select: Callable[[State, MayRead], Steps[Listing]]
+    is_delta: bool
+    # None: all instances.
+    term: Term | None
+    # The names and prefixes that the client may discover; None: all.
+    readable: tuple[str, ...] | None
+    form: Format
+    is_gzip: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Answer:
+    """A body, and the state that it shows."""
+
+    # None: there is no such application.
+    pieces: list[bytes] | None
+    stamp: Hashable
+    # When the state was taken.
+    taken_s: float
+    is_large: bool
+
+
+class Answers:
+    """One slice of one answer is rendered in a turn of the loop."""
+
+    def __init__(self, mirror: Mirror, clock: Clock) -> None:
+        self._mirror = mirror
+        self._clock = clock
+        self._kept: Cache[Answer] = Cache(MOST_KEPT_BYTES)
+        self._renderings: dict[Query, asyncio.Task[Answer]] = {}
+        self._turn = asyncio.Lock()
+        self._large = asyncio.Semaphore(MOST_LARGE)
+
+    async def get(self, query: Query) -> Answer:
+        """Return the answer as of now. The caller sets a deadline.
+
+        Raises Overloaded.
+        """
+        await self._mirror.settle()
+        stamp, asked_s = self._stamp(query), self._clock.now_s()
+
+        def serves(answer: Answer) -> bool:
+            is_recent = answer.is_large and answer.taken_s > asked_s - REUSE_S
+            return is_recent or answer.stamp == stamp
+
+        answer = self._kept.get(query, None)
+        if answer is not None and serves(answer):
+            return answer
+        if query in self._renderings:
+            answer = await asyncio.shield(self._renderings[query])
+            if serves(answer):
+                return answer
+        # This one began after the request.
+        return await asyncio.shield(self._renderings.get(query) or self._begin(query))
+
+    def close(self) -> None:
+        """End the renderings, as this replica stops."""
+        for task in self._renderings.values():
+            task.cancel()
+
+    def _stamp(self, query: Query) -> Hashable:
+        revision = self._mirror.revision(query.term)
+        if not query.is_delta:
+            return revision
+        return revision, self._mirror.is_complete, self._clock.now_s() // DELTA_STEP_S
+
+    def _begin(self, query: Query) -> asyncio.Task[Answer]:
+        if len(self._renderings) >= MOST_RENDERINGS:
+            raise Overloaded(
+                f"this replica is rendering {MOST_RENDERINGS} different lists; ask"
+                " another one"
+            )
+        task = self._renderings[query] = asyncio.create_task(self._make(query))
+        return task
+
+    async def _make(self, query: Query) -> Answer:
+        try:
+            if self._mirror.size(query.term) > LARGE:
+                async with self._large:
+                    answer = await self._render(query)
+            else:
+                answer = await self._render(query)
+        finally:
+            del self._renderings[query]
+        self._kept.put(query, None, answer, sum(map(len, answer.pieces or ())))
+        return answer
+
+    async def _render(self, query: Query) -> Answer:
+        mirror = self._mirror
+        await mirror.settle()
+        stamp, taken_s = self._stamp(query), self._clock.now_s()
+        if query.term is None:
+            state = mirror.state()
+        else:
+            state = State(mirror.find(query.term), NO_VERSION)
+        pieces: list[bytes] = []
+        steps = _steps(query, state, pieces)
+        is_done = False
+        while not is_done:
+            async with self._turn:
+                until_s = perf_counter() + SLICE_S
+                is_done = all(perf_counter() < until_s for _ in steps)
+                await asyncio.sleep(0)
+        if pieces and query.is_gzip:
+            is_small = sum(map(len, pieces)) < THREAD_FROM_BYTES
+            pieces = (
+                _gzip(pieces) if is_small else await asyncio.to_thread(_gzip, pieces)
+            )
+        return Answer(pieces or None, stamp, taken_s, len(state.entries) > LARGE)
+
+
+def _steps(query: Query, state: State, pieces: list[bytes]) -> Iterator[None]:
+    listing = yield from query.select(state, _may_read(query.readable))
+    if query.term is None or query.term[0] != By.APP:
+        texts = documents.applications_document(query.form, listing)
+    elif listing.applications:
+        texts = documents.application_document(query.form, listing)
+    else:
+        return
+    piece = bytearray()
+    for text in texts:
+        if len(piece) >= PIECE_BYTES:
+            pieces.append(bytes(piece))
+            piece.clear()
+        piece += text
+        yield
+    pieces.append(bytes(piece))
+
+
+def _may_read(readable: tuple[str, ...] | None) -> MayRead:
+    if readable is None:
+        return bool  # No name is empty.
+    grant = Grant("", {Right.DISCOVER: readable})
+    return cache(lambda service: grant.allows(Right.DISCOVER, service))
+
+
+def _gzip(pieces: list[bytes]) -> list[bytes]:
+    packer = zlib.compressobj(level=3, wbits=16 + zlib.MAX_WBITS)
+    return [*filter(None, map(packer.compress, pieces)), packer.flush()]

@@ -1,0 +1,124 @@
+"""An instance at one moment, as Eureka's clients know it."""
+
+import msgspec
+
+from registry.catalog.commands import Key
+from registry.catalog.views import Catalog, is_listed
+from registry.model import Instance, Registration, Status
+from registry.protocols.eureka.stored import (
+    EurekaStatus,
+    Original,
+    identity_of,
+    original_of,
+    override_of,
+)
+from registry.services.discovery import as_text
+
+# The application and the id.
+Identity = tuple[str, str]
+# The host name and the port.
+Address = tuple[str, int]
+
+_NOT_LISTED = {
+    Status.STARTING: EurekaStatus.STARTING,
+    Status.DRAINING: EurekaStatus.OUT_OF_SERVICE,
+}
+
+
+class Sighting(msgspec.Struct, frozen=True, gc=False):
+    """What the catalog said of an instance. It is cheap to make, and stays true."""
+
+    instance: Instance
+    is_listed: bool = False
+    is_drained: bool = False
+    override: EurekaStatus | None = None
+
+
+class Names(msgspec.Struct, frozen=True, gc=False):
+    """All by which some client finds an instance, or tells it from others."""
+
+    # Rights go by it.
+    service: str
+    # The Java clients and py-eureka-client go by this.
+    identity: Identity
+    # eureka-js-client goes by this.
+    address: Address
+    vips: str
+    secure_vips: str
+
+
+class Entry(msgspec.Struct, gc=False):
+    """Only its texts are set later. A change of the instance makes a new entry."""
+
+    sighting: Sighting
+    names: Names
+    status: EurekaStatus
+    # Monotonic; minus infinity if it has not changed since the mirror began.
+    changed_s: float
+    # True if no client can know it in another state.
+    is_new: bool = False
+    # As rendered for lists; empty until a client asks.
+    json: bytes = b""
+    xml: bytes = b""
+
+
+def sighting_at(catalog: Catalog, key: Key) -> Sighting | None:
+    """Return an instance as it is now; None if there is none."""
+    instance = catalog.shown(key)
+    if instance is None:
+        return None
+    if instance.status is not Status.DRAINING:
+        is_panic = instance.is_cut_off and catalog.is_panic(key[0])
+        return Sighting(instance, is_listed(instance, is_panic=is_panic))
+    override = override_of(catalog.maintenance(instance.registration.service_id))
+    return Sighting(instance, False, catalog.drain(key) is not None, override)
+
+
+def entry_of(sighting: Sighting, changed_s: float, *, is_spare: bool = False) -> Entry:
+    """``is_spare``: it has weight 0, and others of its service take the calls."""
+    registration = sighting.instance.registration
+    said = described(registration)
+    names = Names(
+        registration.name,
+        (said.app, said.instance_id),
+        (said.host_name, said.port),
+        said.vip_address,
+        said.secure_vip_address,
+    )
+    status = EurekaStatus.OUT_OF_SERVICE if is_spare else _status(sighting, said.status)
+    return Entry(sighting, names, status, changed_s)
+
+
+def described(registration: Registration) -> Original:
+    """Return what its client said, or would have said if it were one of Eureka's."""
+    original = original_of(registration)
+    if original is not None:
+        return original
+    app, instance_id = identity_of(registration)
+    host, port = registration.host.strip("[]"), registration.port
+    # Spring Cloud Consul marks TLS like this.
+    is_secure = as_text(registration.metadata.get("secure", "")) == "true"
+    return Original(
+        app=app,
+        instance_id=instance_id,
+        # Clients put it into URLs as it is.
+        host_name=f"[{host}]" if ":" in host else host,
+        ip_address=host,
+        port=port,
+        is_port_enabled=not is_secure,
+        secure_port=port if is_secure else 443,
+        is_secure_port_enabled=is_secure,
+        vip_address=registration.name,
+        secure_vip_address=registration.name,
+    )
+
+
+def _status(sighting: Sighting, own: EurekaStatus) -> EurekaStatus:
+    if sighting.is_listed:
+        return EurekaStatus.UP
+    if sighting.is_drained:
+        return EurekaStatus.OUT_OF_SERVICE
+    said = sighting.override or own
+    if said is not EurekaStatus.UP:
+        return said
+    return _NOT_LISTED.get(sighting.instance.status, EurekaStatus.DOWN)

@@ -1,0 +1,295 @@
+"""The catalog as entries, with what was deleted lately.
+
+It does nothing until the first read. From then on it sees every state of every
+instance, also one that lasts for a single entry of the log: a client may have got that
+state from another replica.
+"""
+
+import asyncio
+from collections import OrderedDict, deque
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+from math import inf
+
+from msgspec.structs import replace
+
+from registry.catalog.commands import Key
+from registry.catalog.machine import Listener
+from registry.catalog.records import key_of
+from registry.catalog.views import Catalog
+from registry.model import Instance, Registration, ServiceName, Status, Transition
+from registry.ports import Clock
+from registry.protocols.eureka.reading.entries import (
+    Entry,
+    Names,
+    Sighting,
+    entry_of,
+    sighting_at,
+)
+from registry.services.watch import Watch
+
+# How long a change stays in the delta, as in Netflix's server.
+DELTA_S = 180.0
+MOST_DELETED = 20_000
+# Changes that wait to be mirrored. With more, the mirror reads the catalog again.
+MOST_WAITING = 100_000
+# Instances in one turn of the loop: a few milliseconds.
+PER_TURN = 200
+# How far back the catalog's history is searched for deleted instances. Its times come
+# from other clocks, so this is well beyond ``DELTA_S``.
+RECALLED_MS = 900_000
+
+
+class By(StrEnum):
+    """What instances are looked up by."""
+
+    APP = "application"
+    ID = "instance"
+    VIP = "VIP address"
+    SECURE_VIP = "secure VIP address"
+
+
+# The text is in upper case.
+Term = tuple[str, str]
+
+
+@dataclass(frozen=True, slots=True)
+class State:
+    """The mirror, or a part of it, at one moment."""
+
+    entries: list[Entry]
+    version: int
+    # Only for deltas: the deleted ones, the oldest first, and when the delta begins.
+    deleted: Sequence[Entry] = ()
+    since_s: float = inf
+    is_complete: bool = True
+
+
+class Mirror(Listener):
+    """It must listen after ``watch``. Read it only while it is settled."""
+
+    def __init__(
+        self,
+        catalog: Catalog,
+        watch: Watch,
+        clock: Clock,
+        most_deleted: int = MOST_DELETED,
+    ) -> None:
+        self._catalog = catalog
+        self._watch = watch
+        self._clock = clock
+        self._most_deleted = most_deleted
+        self._is_used = False
+        self._entries: dict[Key, Entry] = {}
+        self._found: dict[Term, dict[Key, Entry]] = {}
+        # The revision of the last change of each of ``_found``.
+        self._revisions: dict[Term, int] = {}
+        # By the names that they had, the oldest first. They may live on under others.
+        self._deleted: OrderedDict[Names, Entry] = OrderedDict()
+        # Of the listed instances, by service in lower case: how many have a weight, and
+        # which have none. As in DNS, these are a reserve.
+        self._weighted: dict[str, int] = {}
+        self._reserves: dict[str, dict[Key, None]] = {}
+        # The work that is left, in the order in which it is done.
+        self._waiting: deque[tuple[Key, Sighting | None]] = deque()
+        self._scan: Iterator[None] | None = None
+        self._reserves_due: dict[Key, None] = {}
+        self._has_work = asyncio.Event()
+        self._is_settled = asyncio.Event()
+        # Changes before this time may be unknown.
+        self._known_since_s = inf
+        # The index of the last change of an instance: the same on every replica.
+        self._version = 0
+        # Rises with every change of the mirror.
+        self._revision = 0
+
+    async def settle(self) -> None:
+        """Wait until it shows the catalog as it is now."""
+        if not self._is_used:
+            self._is_used = True
+            self.restored()
+        while not self._is_settled.is_set():
+            await self._is_settled.wait()
+
+    @property
+    def is_complete(self) -> bool:
+        """True if it knows all changes of the last ``DELTA_S``."""
+        return self._known_since_s <= self._clock.now_s() - DELTA_S
+
+    def revision(self, term: Term | None = None) -> int:
+        """Return a number that differs whenever ``state`` does; 0: nothing is found."""
+        return self._revision if term is None else self._revisions.get(term, 0)
+
+    def size(self, term: Term | None) -> int:
+        """Return how many entries have this term; None: how many there are."""
+        return len(self._entries if term is None else self._found.get(term, ()))
+
+    def find(self, term: Term) -> list[Entry]:
+        """Return the entries with an application, an id or a VIP address."""
+        return list(self._found.get(term, {}).values())
+
+    def state(self) -> State:
+        """Return a copy of the whole, which takes a millisecond for 50,000."""
+        entries, deleted = list(self._entries.values()), list(self._deleted.values())
+        since_s = self._clock.now_s() - DELTA_S
+        return State(entries, self._version, deleted, since_s, self.is_complete)
+
+    def changed(self, keys: list[Key]) -> None:
+        if not self._is_used:
+            return
+        catalog = self._catalog
+        # The watch adds the instances that are listed, or no longer, because of panic.
+        since = self._watch.since(catalog.index - 1)
+        if since is None or len(self._waiting) > MOST_WAITING:
+            self.restored()
+            return
+        distinct = dict.fromkeys(key for _, key in since)
+        self._waiting.extend([(key, sighting_at(catalog, key)) for key in distinct])
+        indexes = map(catalog.service_index, {key[0] for key in keys})
+        self._version = max(self._version, *indexes)
+        if self._is_settled.is_set():
+            self._work()
+
+    def restored(self) -> None:
+        """Read the whole catalog again. What happened in between is unknown."""
+        if self._is_used:
+            self._known_since_s = self._clock.now_s()
+            self._version = self._catalog.removal_index("")
+            self._revision += 1
+            self._waiting.clear()
+            self._scan = self._read_catalog()
+            self._work()
+
+    async def run(self) -> None:
+        """Do the work that is too much for one turn of the loop, until cancelled."""
+        while True:
+            await self._has_work.wait()
+            await asyncio.sleep(0)
+            self._work()
+
+    def _work(self) -> None:
+        for _ in range(PER_TURN):
+            if self._waiting:
+                self._put(*self._waiting.popleft(), self._clock.now_s())
+            elif self._scan is not None:
+                if next(self._scan, True):
+                    self._scan = None
+            elif self._reserves_due:
+                key, _ = self._reserves_due.popitem()
+                if (entry := self._entries.get(key)) is not None:
+                    self._put(key, entry.sighting, self._clock.now_s())
+            else:
+                self._has_work.clear()
+                self._is_settled.set()
+                return
+        self._is_settled.clear()
+        self._has_work.set()
+
+    def _read_catalog(self) -> Iterator[None]:
+        catalog = self._catalog
+        for key in list(self._entries):
+            if catalog.slot(key) is None:
+                self._put(key, None, self._clock.now_s())
+            yield
+        for key in catalog.keys():  # noqa: SIM118
+            self._put(key, sighting_at(catalog, key), -inf)
+            self._version = max(self._version, catalog.service_index(key[0]))
+            yield
+        # Only eureka-js-client needs these, as it never reads everything again.
+        after_ms = self._clock.wall_ms() - RECALLED_MS
+        for name in catalog.historic_names():
+            for line in catalog.history(name):
+                if line.port and not line.after and line.at_ms > after_ms:
+                    self._delete(entry_of(self._departed(name, line), -inf))
+                yield
+
+    def _departed(self, name: ServiceName, line: Transition) -> Sighting:
+        gone = self._catalog.gone(line.service_id)
+        if gone and key_of(gone.registration) == (name, line.host, line.port):
+            registration = gone.registration
+        else:
+            registration = Registration(
+                name,
+                line.host,
+                line.port,
+                service_id=line.service_id,
+                generation=line.position,
+                registered_at_ms=line.at_ms,
+                ttl_seconds=0,
+            )
+        return Sighting(Instance(registration, Status.UNHEALTHY, line.cause, 0, 1))
+
+    def _put(self, key: Key, sighting: Sighting | None, changed_s: float) -> None:
+        former = self._entries.get(key)
+        if former is None and sighting is None:
+            return
+        self._revision += 1
+        service = key[0].lower()
+        had_weighted = service in self._weighted
+        if former is not None:
+            self._remove(key, service, former)
+        entry = None
+        if sighting is not None:
+            is_spare = _is_reserve(sighting) and service in self._weighted
+            entry = entry_of(sighting, changed_s, is_spare=is_spare)
+            entry.is_new = former is None and changed_s > -inf
+            self._add(key, service, entry)
+        if former is not None and (entry is None or entry.names != former.names):
+            self._delete(former)
+        if had_weighted != (service in self._weighted):
+            self._reserves_due |= self._reserves.get(service, {})
+
+    def _add(self, key: Key, service: str, entry: Entry) -> None:
+        self._entries[key] = entry
+        for term in _terms(entry.names):
+            self._found.setdefault(term, {})[key] = entry
+            self._revisions[term] = self._revision
+        if _is_reserve(entry.sighting):
+            self._reserves.setdefault(service, {})[key] = None
+        elif entry.sighting.is_listed:
+            self._weighted[service] = self._weighted.get(service, 0) + 1
+
+    def _remove(self, key: Key, service: str, entry: Entry) -> None:
+        del self._entries[key]
+        for term in _terms(entry.names):
+            del self._found[term][key]
+            self._revisions[term] = self._revision
+            if not self._found[term]:
+                del self._found[term], self._revisions[term]
+        if _is_reserve(entry.sighting):
+            del self._reserves[service][key]
+            if not self._reserves[service]:
+                del self._reserves[service]
+        elif entry.sighting.is_listed:
+            self._weighted[service] -= 1
+            if not self._weighted[service]:
+                del self._weighted[service]
+
+    def _delete(self, entry: Entry) -> None:
+        deleted, now_s = self._deleted, self._clock.now_s()
+        deleted[entry.names] = replace(entry, changed_s=now_s)
+        deleted.move_to_end(entry.names)
+        # Two for each new one, so that the old ones go without a long turn.
+        for _ in range(2):
+            oldest = next(iter(deleted.values()))
+            if len(deleted) > self._most_deleted or oldest.changed_s < now_s - DELTA_S:
+                del deleted[oldest.names]
+                self._known_since_s = max(self._known_since_s, oldest.changed_s)
+
+
+def term_of(by: By, text: str) -> Term:
+    """Return what to look up. Letter case does not count."""
+    return by.value, text.upper()
+
+
+def _terms(names: Names) -> set[Term]:
+    app, instance_id = names.identity
+    terms = {term_of(By.APP, app), term_of(By.ID, instance_id)}
+    for by, vips in ((By.VIP, names.vips), (By.SECURE_VIP, names.secure_vips)):
+        terms.update([term_of(by, vip.strip()) for vip in vips.split(",") if vip])
+    return terms
+
+
+def _is_reserve(sighting: Sighting) -> bool:
+    return sighting.is_listed and not sighting.instance.registration.weight

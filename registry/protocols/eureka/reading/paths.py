@@ -1,0 +1,138 @@
+"""The paths that read. A token for some services sees only these."""
+
+import asyncio
+import re
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from functools import partial
+
+from aiohttp import web
+
+from registry.api.access.grants import EVERY, Right
+from registry.api.access.guard import judged_grant, may
+from registry.api.access.rules import KNOWN
+from registry.api.connections.request_queue import Priority
+from registry.api.messages.service_lists import pieces_response
+from registry.api.mounts import Route
+from registry.catalog.records import key_of
+from registry.errors import NotFound, Overloaded
+from registry.protocols.eureka.reading import documents, lists
+from registry.protocols.eureka.reading.answers import Answers, Query
+from registry.protocols.eureka.reading.documents import JSON, XML, Format
+from registry.protocols.eureka.reading.mirror import MOST_DELETED, By, Mirror, term_of
+from registry.protocols.frontend import UseCases
+from registry.services.discovery import PLAIN
+from registry.texts.visible import visible
+
+ANSWER_WITHIN_S = 30.0
+_GZIP = re.compile(r"gzip(?!\s*;\s*q=0(?:\.0*)?\s*(?:,|$))", re.IGNORECASE)
+
+Handler = Callable[[web.Request], Awaitable[web.Response]]
+
+
+class Reads:
+    """It must be run, and be told of each snapshot."""
+
+    def __init__(self, uses: UseCases, most_deleted: int = MOST_DELETED) -> None:
+        self._uses = uses
+        self._mirror = Mirror(uses.catalog, uses.watch, uses.clock, most_deleted)
+        self._answers = Answers(self._mirror, uses.clock)
+        uses.listen(self._mirror)
+
+    def routes(self) -> list[Route]:
+        """Return its paths, without the prefix."""
+        handlers: dict[str, Handler] = {
+            "/apps": self._all,
+            "/apps/delta": self._delta,
+            "/apps/{app}": partial(self._some, By.APP, "app"),
+            "/apps/{app}/{id}": self._instance,
+            "/instances/{id}": self._instance,
+            "/vips/{vip}": partial(self._some, By.VIP, "vip"),
+            "/svips/{vip}": partial(self._some, By.SECURE_VIP, "vip"),
+        }
+        # Lists are cached, and no client works without them: none is refused.
+        return [
+            Route("GET", path, partial(self._read, handler), KNOWN, Priority.WATCH)
+            for path, handler in handlers.items()
+        ]
+
+    async def run(self) -> None:
+        """Follow the catalog from the first read on, until cancelled."""
+        try:
+            await self._mirror.run()
+        finally:
+            self._answers.close()
+
+    def restored(self) -> None:
+        """The catalog was replaced by a snapshot."""
+        self._mirror.restored()
+
+    async def _read(self, handler: Handler, request: web.Request) -> web.Response:
+        uses = self._uses
+        deadline_s = uses.clock.now_s() + uses.config.request_deadline_seconds
+        await uses.discovery.reach(PLAIN, deadline_s=deadline_s)
+        try:
+            async with asyncio.timeout(ANSWER_WITHIN_S):
+                response = await handler(request)
+        except TimeoutError:
+            detail = f"the answer was not ready within {ANSWER_WITHIN_S:g} s"
+            raise Overloaded(detail) from None
+        response.headers["Content-Type"] = _form(request).content_type
+        response.headers["Vary"] = "Accept, Accept-Encoding"
+        return response
+
+    async def _all(self, request: web.Request) -> web.Response:
+        return await self._list(_query(request))
+
+    async def _delta(self, request: web.Request) -> web.Response:
+        query = _query(request)
+        # Only eureka-js-client asks like this. Its delta is right for others, too.
+        is_js = query.form is JSON and "User-Agent" not in request.headers
+        select = lists.replacing_delta if is_js else lists.delta
+        return await self._list(replace(query, select=select, is_delta=True))
+
+    async def _some(self, by: By, part: str, request: web.Request) -> web.Response:
+        term = term_of(by, request.match_info[part])
+        return await self._list(replace(_query(request), term=term))
+
+    async def _list(self, query: Query) -> web.Response:
+        answer = await self._answers.get(query)
+        if answer.pieces is None:
+            assert query.term is not None
+            raise _not_found(By.APP, query.term[1])
+        headers = {"Content-Encoding": "gzip"} if query.is_gzip else {}
+        return pieces_response(answer.pieces, headers)
+
+    async def _instance(self, request: web.Request) -> web.Response:
+        await self._mirror.settle()
+        wanted, app = request.match_info["id"], request.match_info.get("app", "")
+        found = [
+            entry
+            for entry in self._mirror.find(term_of(By.ID, wanted))
+            if app.upper() in ("", entry.names.identity[0])
+            and may(request, Right.DISCOVER, entry.names.service)
+        ]
+        if not found:
+            raise _not_found(By.ID, wanted)
+        exact = [entry for entry in found if entry.names.identity[1] == wanted]
+        entry = max(exact or found, key=lists.generation_of)
+        now = self._uses.catalog.shown(key_of(entry.sighting.instance.registration))
+        assert now is not None
+        body = documents.instance_document(_form(request), entry, now.last_heartbeat_ms)
+        return web.Response(body=body)
+
+
+def _form(request: web.Request) -> Format:
+    return JSON if "json" in request.headers.get("Accept", "").lower() else XML
+
+
+def _query(request: web.Request) -> Query:
+    grant, readable = judged_grant(request), None
+    if grant is not None and not grant.allows(Right.DISCOVER, EVERY):
+        readable = grant.services.get(Right.DISCOVER, ())
+    is_gzip = _GZIP.search(request.headers.get("Accept-Encoding", "")) is not None
+    return Query(lists.whole, False, None, readable, _form(request), is_gzip)
+
+
+def _not_found(by: By, text: str) -> NotFound:
+    return NotFound(f'there is no {by} "{visible(text[:100])}"')
