@@ -1,6 +1,6 @@
 """The IP addresses of registered hosts, for protocols that cannot pass a name on.
 
-Readers never wait. A name is looked up when an instance with it is registered or
+``of`` never waits. A name is looked up when an instance with it is registered or
 changes, and again in rounds, so that it is followed when it moves. ``Resolver`` gives
 each look-up its deadline, and keeps an answer for its TTL, at least 5 s.
 
@@ -13,7 +13,7 @@ There is one entry for each host name in the catalog, whose limits bound them.
 import asyncio
 import socket
 from collections import OrderedDict
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -34,6 +34,10 @@ MOST_REFRESHED_PER_S = 200
 # Look-ups at once: of new names, and as many of the rounds. So names whose server is
 # dead do not hold up new ones.
 MOST_AT_ONCE = 32
+# How long readers may wait for the first look-up of a name.
+FIRST_LOOK_UP_S = 2.0
+_POLL_S = 0.01
+_HOSTS_PER_TURN = 2_000
 
 log = structlog.get_logger()
 
@@ -74,6 +78,12 @@ class _Host:
     addresses: Addresses | None = None
     # Why the last look-up failed; empty if it did not.
     failure: str = ""
+    # The loop's time until which readers wait for the first look-up; None: none has.
+    awaited_until_s: float | None = None
+
+    @property
+    def is_new(self) -> bool:
+        return self.addresses is None and not self.failure
 
 
 class HostAddresses(Listener):
@@ -128,6 +138,31 @@ class HostAddresses(Listener):
             return (packed,)
         known = self._hosts.get(host)
         return None if known is None else known.addresses
+
+    async def first_look_ups(self, hosts: Sequence[str]) -> None:
+        """Wait until each of these names has been looked up once, with any result.
+
+        They are looked up next. A name that takes longer than ``FIRST_LOOK_UP_S``
+        delays no later reader.
+        """
+        now_s = asyncio.get_running_loop().time
+        deadline_s = now_s() + FIRST_LOOK_UP_S
+        while not self._scan.is_done and now_s() < deadline_s:
+            await asyncio.sleep(_POLL_S)
+        awaited: list[tuple[_Host, float]] = []
+        for number, name in enumerate(hosts, 1):
+            host = self._hosts.get(name)
+            if host is not None and host.is_new:
+                if host.awaited_until_s is None:
+                    host.awaited_until_s = deadline_s
+                if name in self._urgent:
+                    self._urgent.move_to_end(name, last=False)
+                awaited.append((host, host.awaited_until_s))
+            if number % _HOSTS_PER_TURN == 0:
+                await asyncio.sleep(0)
+        for host, until_s in awaited:
+            while host.is_new and host.instances and now_s() < until_s:
+                await asyncio.sleep(_POLL_S)
 
     def changed(self, keys: list[Key]) -> None:
         if self._is_used.is_set():

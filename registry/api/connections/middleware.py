@@ -21,6 +21,8 @@ from registry.errors import MalformedRequest, RegistryError
 
 NODE_HEADER = "X-Registry-Node"
 UNMATCHED = "unmatched"
+# Set by a handler whose request waited for a change, if its query does not show that.
+WAS_HELD = web.RequestKey("was_held", bool)
 
 
 class RequestObserver(Protocol):
@@ -105,7 +107,8 @@ def outermost(
 
 def _waits_for_changes(request: web.Request, response: web.StreamResponse) -> bool:
     """True for streams and blocking queries: they last as long as the client wishes."""
-    return type(response) is web.StreamResponse or "index" in request.query
+    is_stream = type(response) is web.StreamResponse
+    return is_stream or "index" in request.query or WAS_HELD in request
 
 
 def _route(request: web.Request) -> str:

@@ -1,0 +1,1 @@
+"""xDS, the discovery protocol of Envoy and of gRPC's clients."""

@@ -1,0 +1,173 @@
+"""Follows the catalog, and says whose resources a change may concern.
+
+A service's resources depend on its instances, their addresses, its policy, and the
+services of its failover.
+"""
+
+import asyncio
+import re
+from collections.abc import Callable, Sequence
+
+from registry.api.access.grants import EVERY
+from registry.catalog.commands import Key
+from registry.catalog.machine import Listener
+from registry.catalog.records import PolicyRecord
+from registry.catalog.views import Catalog
+from registry.protocols.catalog_scan import CatalogScan
+from registry.protocols.host_addresses import HostAddresses
+from registry.protocols.spellings import Spellings
+from registry.protocols.xds.pacer import Pacer
+
+# The catalog tells no listener of the policy of a service without instances.
+POLICY_POLL_S = 0.5
+
+_PORT = re.compile(r":[0-9]{1,5}\Z")
+
+OnChange = Callable[[set[str] | None], None]
+
+
+class Changes(Listener):
+    """It does nothing until ``use`` is called."""
+
+    def __init__(
+        self, catalog: Catalog, hosts: HostAddresses, pacer: Pacer, tell: OnChange
+    ) -> None:
+        self._catalog = catalog
+        self._hosts = hosts
+        self._pacer = pacer
+        self._tell = tell
+        self._is_used = asyncio.Event()
+        self._spellings = Spellings(catalog)
+        self._scan = CatalogScan[str](lambda name: self._spellings.follow(name))
+        self._policies: dict[str, PolicyRecord] = {}
+        # By service: those that fail over to it.
+        self._dependents: dict[str, set[str]] = {}
+        # By service: the version of ``hosts`` at which one of its hosts last moved.
+        self._moved: dict[str, int] = {}
+        self._names: Sequence[str] = ()
+        # What to tell in the next turn of the loop; None: all.
+        self._pending: set[str] | None = set()
+        self._is_due = False
+        # Rises when a service comes or goes, or a policy changes.
+        self.outline = 0
+        hosts.on_change.append(self._hosts_moved)
+
+    async def use(self) -> None:
+        """Follow the catalog from now on. Return when all names are known."""
+        if not self._is_used.is_set():
+            self._is_used.set()
+            self._hosts.use()
+            self._read_catalog()
+        while not self._scan.is_done:
+            await asyncio.sleep(0)
+
+    def stamp(self, service: str) -> tuple[int, int, int]:
+        """Return a value that differs after each change of the service itself."""
+        catalog = self._catalog
+        record = catalog.policy(service)
+        return (
+            catalog.service_index(service) if catalog.counts(service)[0] else 0,
+            0 if record is None else record.position,
+            self._moved.get(service, 0),
+        )
+
+    def service_at(self, target: str) -> str:
+        """Return the service that a target means, with a port or in any letter case."""
+        bare = _PORT.sub("", target)
+        for name in (target, bare):
+            if self._catalog.counts(name)[0] or self._catalog.policy(name):
+                return name
+        return next(iter(self._spellings.of(bare.lower())), bare.lower())
+
+    def changed(self, keys: list[Key]) -> None:
+        if self._is_used.is_set():
+            self._note({key[0] for key in keys})
+
+    def restored(self) -> None:
+        """Follow a new catalog."""
+        if self._is_used.is_set():
+            self._read_catalog()
+            self._pending = None
+            self._note(set())
+
+    async def run(self) -> None:
+        """Look for what the catalog does not tell, until cancelled."""
+        await self._is_used.wait()
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._scan.run())
+            seen = self._catalog.index
+            while True:
+                await asyncio.sleep(POLICY_POLL_S)
+                if seen != self._catalog.index:
+                    seen = self._catalog.index
+                    await self._poll_policies()
+
+    async def _poll_policies(self) -> None:
+        names = list({*self._policies, *self._catalog.policies()})
+        async for part in self._pacer.slices(names):
+            policy, known = self._catalog.policy, self._policies
+            if changed := {n for n in part if policy(n) is not known.get(n)}:
+                self._note(changed)
+
+    def _read_catalog(self) -> None:
+        self.outline += 1
+        self._names = self._catalog.names()
+        self._spellings = Spellings(self._catalog)
+        self._scan.begin(self._names)
+        counts = self._catalog.counts
+        self._moved = {name: at for name, at in self._moved.items() if counts(name)[0]}
+        for name in {*self._policies, *self._catalog.policies()}:
+            self._follow_policy(name)
+
+    def _hosts_moved(self, keys: list[Key]) -> None:
+        if self._is_used.is_set():
+            services: set[str] = {key[0] for key in keys}
+            self._moved.update(dict.fromkeys(services, self._hosts.version))
+            self._note(services)
+
+    def _note(self, services: set[str]) -> None:
+        for name in services:
+            self._spellings.follow(name)
+            if not self._catalog.counts(name)[0]:
+                self._moved.pop(name, None)
+        if self._pending is not None:
+            self._pending |= services
+        if not self._is_due:
+            self._is_due = True
+            asyncio.get_running_loop().call_soon(self._flush)
+
+    def _flush(self) -> None:
+        services, self._pending, self._is_due = self._pending, set(), False
+        if services is None:
+            self._read_catalog()
+            self._tell(None)
+            return
+        has_new_policy = [self._follow_policy(name) for name in services]
+        names, former = self._catalog.names(), self._names
+        concerned = services.union(*[self._dependents.get(s, ()) for s in services])
+        if any(has_new_policy) or names is not former:
+            self._names = names
+            self.outline += 1
+            concerned.add(EVERY)
+            # A target that meant one of these may now mean another service.
+            for name in services:
+                bare = _PORT.sub("", name).lower()
+                concerned.update((bare, *self._spellings.of(bare)))
+        self._tell(concerned)
+
+    def _follow_policy(self, name: str) -> bool:
+        """Return True if the service's policy has changed."""
+        record, former = self._catalog.policy(name), self._policies.get(name)
+        if record is former:
+            return False
+        if former is not None:
+            del self._policies[name]
+            for other in former.policy.failover:
+                self._dependents[other].discard(name)
+                if not self._dependents[other]:
+                    del self._dependents[other]
+        if record is not None:
+            self._policies[name] = record
+            for other in record.policy.failover:
+                self._dependents.setdefault(other, set()).add(name)
+        return True

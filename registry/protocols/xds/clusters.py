@@ -1,0 +1,202 @@
+"""A service's policy as the settings of a cluster. Pure.
+
+gRPC gets only what it knows: gRFC A27 (clusters), A42 (ring hash), A48 (least request),
+A50 (outlier detection) and A52 (lists of balancing policies).
+"""
+
+from collections.abc import Sequence
+
+from registry.catalog.policy import (
+    Balancing,
+    BreakerMode,
+    BreakerSettings,
+    Policy,
+    WindowType,
+)
+from registry.config.settings import LoadBalancingConfig
+from registry.model import Instance
+from registry.protocols.xds.resources import (
+    Caller,
+    Client,
+    Document,
+    Kind,
+    duration,
+    extension,
+    typed,
+)
+
+# As a tag, or as the value of ``protocol`` in the metadata.
+HTTP2_WORDS = frozenset(("grpc", "http2", "h2c"))
+# How an Envoy that got a cluster over REST asks for its endpoints.
+REST_REFRESH_MS, REST_TIMEOUT_MS = 50, 30_000
+ADS: Document = {"ads": {}, "resource_api_version": "V3"}
+
+_HTTP_OPTIONS = "upstreams.http.v3.HttpProtocolOptions"
+# How many instances are compared for a call. gRPC allows at most 10.
+_CHOICES = {"p2c": 2, "least_connections": 10}
+_LEAST_INTERVAL_MS = 1_000
+
+
+def speaks_http2(instances: Sequence[Instance]) -> bool:
+    """Return True if there are instances, and all say that they speak HTTP/2."""
+    return bool(instances) and all(
+        not HTTP2_WORDS.isdisjoint(each.registration.tags)
+        or each.registration.metadata.get("protocol") in HTTP2_WORDS
+        for each in instances
+    )
+
+
+def cluster(
+    name: str,
+    policy: Policy,
+    defaults: LoadBalancingConfig,
+    client: Client,
+    caller: Caller,
+    *,
+    is_http2: bool,
+) -> Document:
+    """Return a cluster whose endpoints have the same name."""
+    document: Document = {
+        "@type": Kind.CLUSTER.value,
+        "name": name,
+        "type": "EDS",
+        "eds_cluster_config": {"eds_config": _source(caller), "service_name": name},
+    }
+    algorithm = policy.balancing.policy or defaults.strategy
+    breaker = policy.breaker
+    mode = breaker.mode or (
+        BreakerMode.ENFORCE if defaults.enable_circuit_breaker else BreakerMode.DISABLED
+    )
+    is_enforced = mode is BreakerMode.ENFORCE and breaker.max_ejection_pct > 0
+    if client is Client.GRPC:
+        document |= _grpc_balancing(algorithm)
+        if is_enforced:
+            document["outlier_detection"] = _grpc_outliers(breaker)
+        return document
+    document |= _envoy_balancing(algorithm, policy.balancing)
+    if mode is not BreakerMode.DISABLED:
+        document["outlier_detection"] = _envoy_outliers(
+            breaker, is_enforced=is_enforced
+        )
+    budget = {"budget_percent": {"value": policy.retry.budget_pct}}
+    document["circuit_breakers"] = {"thresholds": [{"retry_budget": budget}]}
+    if is_http2:
+        options = typed(
+            _HTTP_OPTIONS, explicit_http_config={"http2_protocol_options": {}}
+        )
+        document["typed_extension_protocol_options"] = {
+            f"envoy.extensions.{_HTTP_OPTIONS}": options
+        }
+    return document
+
+
+def _source(caller: Caller) -> Document:
+    if not caller.rest_cluster:
+        return ADS
+    source = {
+        "api_type": "REST",
+        "transport_api_version": "V3",
+        "cluster_names": [caller.rest_cluster],
+        "refresh_delay": duration(REST_REFRESH_MS),
+        "request_timeout": duration(REST_TIMEOUT_MS),
+    }
+    return {"api_config_source": source, "resource_api_version": "V3"}
+
+
+def _envoy_balancing(algorithm: str, balancing: Balancing) -> Document:
+    # Envoy panics below its threshold and never with 0; a policy says "at most".
+    threshold = {"value": min(100, balancing.panic_pct + 1)}
+    common = {"common_lb_config": {"healthy_panic_threshold": threshold}}
+    if algorithm == "consistent_hash":
+        # Unlike a ring, its table has the same size whatever the weights are.
+        return {"lb_policy": "MAGLEV", **common}
+    options: Document = {}
+    if balancing.slow_start_ms:
+        options["slow_start_config"] = {
+            "slow_start_window": duration(balancing.slow_start_ms),
+            "min_weight_percent": {"value": balancing.slow_start_min_pct},
+        }
+    if algorithm in _CHOICES:
+        options["choice_count"] = _CHOICES[algorithm]
+        return {
+            "lb_policy": "LEAST_REQUEST",
+            "least_request_lb_config": options,
+            **common,
+        }
+    return {"lb_policy": "ROUND_ROBIN", "round_robin_lb_config": options, **common}
+
+
+def _grpc_balancing(algorithm: str) -> Document:
+    if algorithm == "consistent_hash":
+        return {"lb_policy": "RING_HASH"}
+    if algorithm not in _CHOICES:
+        return {"lb_policy": "ROUND_ROBIN"}
+    # gRPC's C core rejects LEAST_REQUEST. From a list, each takes the first it knows.
+    within_locality = _policies(
+        _policy("least_request", "LeastRequest", choice_count=_CHOICES[algorithm]),
+        _policy("round_robin", "RoundRobin"),
+    )
+    by_locality = _policy(
+        "wrr_locality", "WrrLocality", endpoint_picking_policy=within_locality
+    )
+    return {"lb_policy": "ROUND_ROBIN", "load_balancing_policy": _policies(by_locality)}
+
+
+def _policy(name: str, message: str, **fields: object) -> Document:
+    path = f"load_balancing_policies.{name}"
+    return extension(f"envoy.{path}", f"{path}.v3.{message}", **fields)
+
+
+def _policies(*policies: Document) -> Document:
+    return {"policies": [{"typed_extension_config": each} for each in policies]}
+
+
+def _outliers(breaker: BreakerSettings) -> Document:
+    # An ejection ends only with an interval, so a long window would prolong it.
+    interval_ms = breaker.open_ms
+    if breaker.window.type is WindowType.TIME:
+        interval_ms = min(interval_ms, breaker.window.size)
+    return {
+        "interval": duration(max(interval_ms, _LEAST_INTERVAL_MS)),
+        "base_ejection_time": duration(breaker.open_ms),
+        "max_ejection_time": duration(breaker.open_max_ms),
+        "max_ejection_percent": breaker.max_ejection_pct,
+        "failure_percentage_request_volume": breaker.min_calls,
+        "failure_percentage_minimum_hosts": breaker.min_healthy + 1,
+        # It is on by default, and breakers have nothing like it.
+        "enforcing_success_rate": 0,
+    }
+
+
+def _grpc_outliers(breaker: BreakerSettings) -> Document:
+    return {
+        **_outliers(breaker),
+        # gRPC ejects above the threshold; breakers open at it.
+        "failure_percentage_threshold": breaker.failure_rate_pct - 1,
+        "enforcing_failure_percentage": 100,
+    }
+
+
+def _envoy_outliers(breaker: BreakerSettings, *, is_enforced: bool) -> Document:
+    """What is not enforced still shows in Envoy's statistics."""
+    enforced = 100 if is_enforced else 0
+    # Envoy counts all of 5xx or none.
+    for_statuses = enforced if "5xx" in breaker.error_statuses else 0
+    errors = breaker.consecutive_errors
+    local_errors = breaker.consecutive_connect_errors or errors
+    return {
+        **_outliers(breaker),
+        "max_ejection_time_jitter": duration(
+            breaker.open_ms * breaker.jitter_pct // 100
+        ),
+        "always_eject_one_host": True,
+        "failure_percentage_threshold": breaker.failure_rate_pct,
+        "enforcing_failure_percentage": for_statuses,
+        "consecutive_5xx": errors,
+        "enforcing_consecutive_5xx": for_statuses if errors else 0,
+        "split_external_local_origin_errors": True,
+        "consecutive_local_origin_failure": local_errors,
+        "enforcing_consecutive_local_origin_failure": enforced if local_errors else 0,
+        "enforcing_failure_percentage_local_origin": enforced,
+        "enforcing_local_origin_success_rate": 0,
+    }

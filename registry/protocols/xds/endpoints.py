@@ -1,0 +1,178 @@
+"""The instances of a cluster as endpoints, in localities and priorities.
+
+    listed -> subset -> weight 0 only if there are no others -> zone -> addresses
+
+The steps are those of a pick. The priorities are: the caller's zone, the other zones,
+and the same for each service of the policy's failover. gRPC rejects a gap between
+priorities, an address that is there twice, and weights of 0 (gRFC A27).
+"""
+
+import socket
+from collections import Counter, defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from registry.catalog.policy import DEFAULT, Balancing, Policy, Subset, ZoneUse
+from registry.catalog.records import ServiceView, is_forced_open
+from registry.catalog.views import Catalog, is_listed
+from registry.model import Registration, Status
+from registry.protocols.host_addresses import HostAddresses
+from registry.protocols.xds.pacer import Pacer
+from registry.protocols.xds.resources import Client, Document, Kind
+from registry.protocols.xds.subsets import service_in, subsets_of
+from registry.routing.picks.selection import is_in
+
+# For the weights of one priority together.
+_MAX_WEIGHT_SUM = 2**32 - 1
+
+
+@dataclass(frozen=True, slots=True)
+class Group:
+    """The instances of one priority."""
+
+    registrations: Sequence[Registration]
+    is_weighted: bool
+
+
+def policy_of(catalog: Catalog, service: str) -> Policy:
+    """Return the policy that is in force for a service."""
+    record = catalog.policy(service)
+    return DEFAULT if record is None else record.policy
+
+
+class Endpoints:
+    """Builds endpoints in two steps. Between them, a caller may wait for addresses."""
+
+    def __init__(self, catalog: Catalog, hosts: HostAddresses, pacer: Pacer) -> None:
+        self._catalog = catalog
+        self._hosts = hosts
+        self._pacer = pacer
+
+    async def groups(self, cluster: str, zone: str) -> list[Group]:
+        """Return the instances for a caller in a zone, the preferred ones first."""
+        service = service_in(cluster)
+        policy = policy_of(self._catalog, service)
+        groups = await self._of_service(service, subsets_of(cluster, policy), zone)
+        for other in policy.failover:
+            groups += await self._of_service(other, [None], zone)
+        return groups
+
+    async def document(
+        self, cluster: str, groups: list[Group], client: Client
+    ) -> Document:
+        """Return the endpoints of those instances whose addresses are known."""
+        localities: list[Document] = []
+        taken: set[tuple[bytes, int]] = set()
+        priority = 0
+        for group in groups:
+            found = await self._localities(group, priority, taken, client)
+            localities += found
+            priority += bool(found)
+        document: Document = {
+            "@type": Kind.ENDPOINTS.value,
+            "cluster_name": cluster,
+            "endpoints": localities,
+        }
+        if client is Client.ENVOY:
+            balancing = policy_of(self._catalog, service_in(cluster)).balancing
+            factor = round(balancing.spill_factor * 100)
+            document["policy"] = {"overprovisioning_factor": factor}
+        return document
+
+    async def _of_service(
+        self, service: str, subsets: list[Subset | None], zone: str
+    ) -> list[Group]:
+        view = self._catalog.service(service)
+        if view is None:
+            return []
+        balancing = policy_of(self._catalog, service).balancing
+        for subset in subsets:
+            if sides := await self._sides(view, subset, balancing, zone):
+                is_weighted = balancing.policy != "round_robin"
+                return [Group(side, is_weighted) for side in sides]
+        return []
+
+    async def _sides(
+        self, view: ServiceView, subset: Subset | None, balancing: Balancing, zone: str
+    ) -> list[list[Registration]]:
+        """Return the instances to call, in one list or by zone; no list is empty."""
+        is_required = bool(zone) and balancing.zone is ZoneUse.REQUIRE
+        listed: list[Registration] = []
+        cut_off: list[Registration] = []
+        expected: Counter[str] = Counter()
+        async for part in self._pacer.slices(view.instances):
+            for instance in part:
+                each = instance.registration
+                if not each.port or (is_required and each.zone != zone):
+                    continue
+                if subset is not None and not is_in(each, subset):
+                    continue
+                expected[each.zone] += bool(each.weight)
+                if is_listed(instance, is_panic=False):
+                    listed.append(each)
+                elif instance.status is Status.HEALTHY and not is_forced_open(instance):
+                    cut_off.append(each)
+        # Breakers never empty a list.
+        listed = listed or cut_off
+        listed = [each for each in listed if each.weight] or listed
+        if zone and balancing.zone is ZoneUse.PREFER:
+            near = [each for each in listed if each.zone == zone]
+            # Clients see no failed instances, so they cannot tell that a zone is weak.
+            if near and len(near) * balancing.spill_factor >= expected[zone]:
+                far = [each for each in listed if each.zone != zone]
+                return [near, far] if far else [near]
+        return [listed] if listed else []
+
+    async def _localities(
+        self, group: Group, priority: int, taken: set[tuple[bytes, int]], client: Client
+    ) -> list[Document]:
+        targets: list[tuple[bytes, int, str, int]] = []
+        async for part in self._pacer.slices(group.registrations):
+            for each in part:
+                weight = (each.weight or 1) if group.is_weighted else 1
+                addresses = _of_one_family(self._hosts.of(each.host) or ())
+                targets += [(one, each.port, each.zone, weight) for one in addresses]
+        await self._pacer.pause()
+        # The version must not depend on the order of registrations.
+        targets.sort()
+        most = _MAX_WEIGHT_SUM // max(1, len(targets))
+        by_locality: defaultdict[tuple[str, str], list[Document]] = defaultdict(list)
+        weights: Counter[tuple[str, str]] = Counter()
+        async for some in self._pacer.slices(targets):
+            for address, port, zone, weight in some:
+                if (address, port) in taken:
+                    continue
+                taken.add((address, port))
+                # gRPC's round robin follows only the weights of localities.
+                is_apart = client is Client.GRPC and weight != 1
+                locality = (zone, f"weight-{weight}" if is_apart else "")
+                by_locality[locality].append(
+                    _endpoint(address, port, min(weight, most))
+                )
+                weights[locality] += min(weight, most)
+        return [
+            {
+                "locality": {"zone": zone, "sub_zone": sub_zone},
+                "priority": priority,
+                "load_balancing_weight": weights[zone, sub_zone],
+                "lb_endpoints": by_locality[zone, sub_zone],
+            }
+            for zone, sub_zone in sorted(by_locality)
+        ]
+
+
+def _of_one_family(addresses: Sequence[bytes]) -> Sequence[bytes]:
+    """Prefer IPv4: ``localhost`` is often ``::1``, too, where few services listen."""
+    if len(addresses) == 1:
+        return addresses
+    return [address for address in addresses if len(address) == 4] or addresses
+
+
+def _endpoint(address: bytes, port: int, weight: int) -> Document:
+    family = socket.AF_INET if len(address) == 4 else socket.AF_INET6
+    where = {"address": socket.inet_ntop(family, address), "port_value": port}
+    return {
+        "endpoint": {"address": {"socket_address": where}},
+        "health_status": "HEALTHY",
+        "load_balancing_weight": weight,
+    }

@@ -1,0 +1,62 @@
+"""Logs and counts the configurations that clients reject (NACK)."""
+
+from collections import OrderedDict
+from time import monotonic
+
+import structlog
+
+from registry.protocols.xds.resources import Kind
+from registry.texts.visible import visible
+
+MAX_REASON_CHARS = 1_000
+MAX_NAME_CHARS = 200
+# Rejections that are remembered, so that a repeat is neither logged nor counted.
+MOST_REMEMBERED = 4_096
+# A whole fleet rejects the same thing at once. The next line says how many are missing.
+MOST_LINES_PER_S = 10
+
+log = structlog.get_logger()
+
+
+class Rejections:
+    """One for all transports."""
+
+    def __init__(self) -> None:
+        self._counts = dict.fromkeys(Kind, 0)
+        self._seen: OrderedDict[int, None] = OrderedDict()
+        self._second = self._lines = self._left_out = 0
+
+    def note(
+        self, node_id: str, kind: Kind, version: str, reason: str, transport: str
+    ) -> None:
+        """A client has rejected this version. All texts may be the client's own."""
+        key = hash((node_id, kind, version, reason))
+        if key in self._seen:
+            self._seen.move_to_end(key)
+            return
+        self._seen[key] = None
+        if len(self._seen) > MOST_REMEMBERED:
+            self._seen.popitem(last=False)
+        self._counts[kind] += 1
+        if (second := int(monotonic())) != self._second:
+            self._second, self._lines = second, 0
+        self._lines += 1
+        if self._lines > MOST_LINES_PER_S:
+            self._left_out += 1
+            return
+        more = {"left_out": self._left_out} if self._left_out else {}
+        self._left_out = 0
+        log.warning(
+            "An xDS client rejected its configuration",
+            client=visible(node_id[:MAX_NAME_CHARS]),
+            type=kind.label,
+            version=visible(version[:MAX_NAME_CHARS]),
+            reason=visible(reason[:MAX_REASON_CHARS]),
+            transport=transport,
+            **more,
+        )
+
+    def families(self) -> dict[str, dict[str, float]]:
+        """Return its metrics."""
+        counts = {kind.label: float(count) for kind, count in self._counts.items()}
+        return {"registry_xds_rejections_total": counts}

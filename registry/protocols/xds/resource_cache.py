@@ -1,0 +1,252 @@
+"""The resources of all services, each built once per change and shared by all clients.
+
+A resource is kept with a stamp of all that it was built from, and is built again at the
+first read that finds another stamp. A heartbeat changes no stamp.
+
+Every name that a service can have is answered, with no endpoints if there is no such
+service. gRPC would otherwise wait 15 s for it, and Envoy would not finish its start.
+"""
+
+import asyncio
+from collections import OrderedDict
+from collections.abc import Hashable, Sequence
+from dataclasses import dataclass
+from hashlib import sha256
+from itertools import count
+
+from registry.api.access.grants import EVERY
+from registry.protocols.frontend import UseCases
+from registry.protocols.xds import clusters, routes
+from registry.protocols.xds.changes import Changes, OnChange
+from registry.protocols.xds.endpoints import Endpoints, policy_of
+from registry.protocols.xds.pacer import Pacer
+from registry.protocols.xds.resources import (
+    ALL_ROUTES,
+    ANY_CALLER,
+    VERSION_CHARS,
+    Caller,
+    Client,
+    Document,
+    Kind,
+    Resource,
+    encoded,
+)
+from registry.protocols.xds.subsets import is_cluster_name, service_in, usable_routes
+
+# Of all resources as JSON; their documents take several times as much. Beyond it, those
+# that were not read for longest are dropped, and built again when they are needed.
+MAX_CACHED_BYTES = 48 * 1024**2
+_ENTRY_BYTES = 300
+_VIRTUAL_HOSTS_PER_SLICE = 20
+
+# The last part is the caller's zone for endpoints, and its cluster for clusters.
+_Key = tuple[Kind, str, Client, str]
+
+
+@dataclass(frozen=True, slots=True)
+class _Entry:
+    resource: Resource | None
+    stamp: Hashable
+    # When its build began, by the cache's counter.
+    begun: int
+    size_bytes: int
+
+
+class ResourceCache:
+    """It is idle until it is first asked. Check I10 and the client's rights first."""
+
+    def __init__(self, uses: UseCases, max_bytes: int = MAX_CACHED_BYTES) -> None:
+        self._catalog = uses.catalog
+        self._hosts = uses.hosts
+        self._defaults = uses.config.load_balancing
+        self._max_bytes = max_bytes
+        self.pacer = Pacer()
+        # Each is told, at most once per turn of the loop, of the services whose
+        # resources may have changed; None: all. ``EVERY`` is among them if ``names``
+        # or the routes for all services may have changed.
+        self.on_change: list[OnChange] = []
+        self._changes = Changes(uses.catalog, uses.hosts, self.pacer, self._tell)
+        self._endpoints = Endpoints(uses.catalog, uses.hosts, self.pacer)
+        self._entries: OrderedDict[_Key, _Entry] = OrderedDict()
+        self._building: dict[_Key, asyncio.Event] = {}
+        self._counter = count()
+        self._clusters: tuple[int, Sequence[str]] = (-1, ())
+        self.size_bytes = 0
+        uses.listen(self._changes)
+
+    async def run(self) -> None:
+        """Follow the catalog, until cancelled."""
+        await self._changes.run()
+
+    def restored(self) -> None:
+        """The catalog was replaced by a snapshot."""
+        self._changes.restored()
+
+    def service_of(self, kind: Kind, name: str) -> str:
+        """Return the service that a client must be allowed to discover, or ``EVERY``.
+
+        For a listener it can change when services come and go.
+        """
+        if kind is Kind.LISTENER:
+            return self._changes.service_at(name)
+        return EVERY if (kind, name) == (Kind.ROUTE, ALL_ROUTES) else service_in(name)
+
+    async def names(self, kind: Kind, client: Client) -> Sequence[str]:
+        """Return what a wildcard means: the services with an instance or a policy."""
+        await self._changes.use()
+        if kind in (Kind.LISTENER, Kind.ROUTE):
+            return ()
+        outline = self._changes.outline
+        if self._clusters[0] == outline:
+            return self._clusters[1]
+        names: list[str] = self._services()
+        async for part in self.pacer.slices(self._catalog.policies()):
+            for service in part:
+                for _, some in usable_routes(
+                    service, policy_of(self._catalog, service)
+                ):
+                    names += some
+        self._clusters = (outline, tuple(names))
+        return self._clusters[1]
+
+    async def get(
+        self, kind: Kind, name: str, client: Client, caller: Caller = ANY_CALLER
+    ) -> Resource | None:
+        """Return a resource; the same object for as long as its content stays.
+
+        None: there can be none with this name, or no address of its instances is known
+        yet. It may wait for the first look-up of a host name.
+        """
+        await self._changes.use()
+        await self.pacer.pause()
+        detail = {Kind.ENDPOINTS: caller.zone, Kind.CLUSTER: caller.rest_cluster}
+        key = (kind, name, client, detail.get(kind, ""))
+        if key not in self._entries and not _can_exist(kind, name, client):
+            return None
+        asked = next(self._counter)
+        while True:
+            stamp, entry = self._stamp(kind, name), self._entries.get(key)
+            # The second case ends the wait even if the service changes all the time.
+            if entry is not None and (entry.stamp == stamp or entry.begun > asked):
+                self._entries.move_to_end(key)
+                return entry.resource
+            if key not in self._building:
+                return await self._renew(key, stamp, caller)
+            await self._building[key].wait()
+
+    def _tell(self, services: set[str] | None) -> None:
+        for tell in self.on_change:
+            tell(services)
+
+    def _services(self) -> list[str]:
+        catalog = self._catalog
+        away = [name for name in catalog.policies() if not catalog.counts(name)[0]]
+        return sorted([*catalog.names(), *away])
+
+    def _stamp(self, kind: Kind, name: str) -> Hashable:
+        service = self.service_of(kind, name)
+        if kind is Kind.LISTENER:
+            return service
+        if service == EVERY:
+            return self._changes.outline
+        if kind is Kind.ENDPOINTS:
+            failover = policy_of(self._catalog, service).failover
+            return tuple(map(self._changes.stamp, (service, *failover)))
+        return self._changes.stamp(service)
+
+    async def _renew(
+        self, key: _Key, stamp: Hashable, caller: Caller
+    ) -> Resource | None:
+        begun, entry = next(self._counter), self._entries.get(key)
+        former = None if entry is None else entry.resource
+        self._building[key] = asyncio.Event()
+        try:
+            resource = await self._build(*key[:3], caller, is_first=former is None)
+        finally:
+            self._building.pop(key).set()
+        if resource == former:
+            resource = former
+        size_bytes = _ENTRY_BYTES + sum(map(len, resource.pieces if resource else ()))
+        if (replaced := self._entries.pop(key, None)) is not None:
+            self.size_bytes -= replaced.size_bytes
+        self._entries[key] = _Entry(resource, stamp, begun, size_bytes)
+        self.size_bytes += size_bytes
+        while self.size_bytes > self._max_bytes and len(self._entries) > 1:
+            self.size_bytes -= self._entries.popitem(last=False)[1].size_bytes
+        return resource
+
+    async def _build(
+        self, kind: Kind, name: str, client: Client, caller: Caller, *, is_first: bool
+    ) -> Resource | None:
+        service = self.service_of(kind, name)
+        if kind is Kind.ENDPOINTS:
+            return await self._build_endpoints(name, client, caller, is_first=is_first)
+        if kind is Kind.LISTENER:
+            return Resource.of(name, routes.listener(name, service))
+        if service == EVERY:
+            return await self._build_all_routes(client)
+        if kind is Kind.ROUTE:
+            host = self._virtual_host(service, ["*"], client)
+            return Resource.of(name, routes.route_configuration(name, [host]))
+        view = self._catalog.service(service) if client is Client.ENVOY else None
+        is_http2 = view is not None and clusters.speaks_http2(view.instances)
+        policy = policy_of(self._catalog, service)
+        document = clusters.cluster(
+            name, policy, self._defaults, client, caller, is_http2=is_http2
+        )
+        return Resource.of(name, document)
+
+    async def _build_endpoints(
+        self, name: str, client: Client, caller: Caller, *, is_first: bool
+    ) -> Resource | None:
+        groups = await self._endpoints.groups(name, caller.zone)
+        hosts = [each.host for group in groups for each in group.registrations]
+        # Later a new host must not delay the news that another one has failed.
+        if is_first or not any(map(self._hosts.of, hosts)):
+            await self._hosts.first_look_ups(hosts)
+        document = await self._endpoints.document(name, groups, client)
+        is_empty = not document["endpoints"]
+        if is_first and is_empty and any(self._hosts.of(h) is None for h in hosts):
+            return None  # The client keeps what it has from another replica.
+        await self.pacer.pause()
+        return Resource.of(name, document)
+
+    async def _build_all_routes(self, client: Client) -> Resource:
+        """It may have many megabytes, so it is also encoded and hashed in slices."""
+        hosts = [routes.UNKNOWN_HOST]
+        pieces = [encoded(routes.route_configuration(ALL_ROUTES, hosts))[:-2]]
+        digest = sha256(pieces[0])
+        taken: set[str] = set()
+        # Envoy ignores the case of a Host. In this order, a name in lower case wins.
+        services = self._services()[::-1]
+        async for part in self.pacer.slices(services, _VIRTUAL_HOSTS_PER_SLICE):
+            some = []
+            for service in part:
+                if (domain := service.lower()) not in taken:
+                    taken.add(domain)
+                    domains = [domain, f"{domain}:*"]
+                    some.append(self._virtual_host(service, domains, client))
+            if some:
+                hosts += some
+                pieces.append(b"," + encoded(some)[1:-1])
+                digest.update(pieces[-1])
+        document = routes.route_configuration(ALL_ROUTES, hosts)
+        version = digest.hexdigest()[:VERSION_CHARS]
+        return Resource(ALL_ROUTES, version, document, (*pieces, b"]}"))
+
+    def _virtual_host(
+        self, service: str, domains: list[str], client: Client
+    ) -> Document:
+        policy = policy_of(self._catalog, service)
+        strategy = self._defaults.strategy
+        return routes.virtual_host(service, domains, policy, strategy, client)
+
+
+def _can_exist(kind: Kind, name: str, client: Client) -> bool:
+    if kind in (Kind.CLUSTER, Kind.ENDPOINTS):
+        return is_cluster_name(name)
+    if kind is Kind.LISTENER and client is Client.ENVOY:
+        return False
+    if kind is Kind.ROUTE and name == ALL_ROUTES:
+        return True
+    return "/" not in name and is_cluster_name(name)

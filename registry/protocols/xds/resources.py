@@ -1,0 +1,105 @@
+"""The vocabulary of xDS: kinds of resources, their names, and who asks for them. Pure.
+
+Documents are plain values in protobuf's JSON form, so REST needs no protobuf.
+"""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from enum import Enum, StrEnum
+from hashlib import sha256
+from typing import Any
+
+import orjson
+
+Document = dict[str, Any]
+
+TYPE_PREFIX = "type.googleapis.com/"
+# The route configuration for all services. No service has a slash in its name.
+ALL_ROUTES = "registry/all"
+VERSION_CHARS = 16
+
+
+class Kind(StrEnum):
+    """The value is the type URL."""
+
+    LISTENER = f"{TYPE_PREFIX}envoy.config.listener.v3.Listener"
+    ROUTE = f"{TYPE_PREFIX}envoy.config.route.v3.RouteConfiguration"
+    CLUSTER = f"{TYPE_PREFIX}envoy.config.cluster.v3.Cluster"
+    ENDPOINTS = f"{TYPE_PREFIX}envoy.config.endpoint.v3.ClusterLoadAssignment"
+
+    @property
+    def label(self) -> str:
+        """Its name in logs and metrics."""
+        return self.name.lower()
+
+
+class Client(Enum):
+    """gRPC rejects or ignores other settings than Envoy does."""
+
+    ENVOY = "envoy"
+    GRPC = "grpc"
+
+    @classmethod
+    def of(cls, user_agent_name: str) -> "Client":
+        """Tell them apart by that field of the node, such as ``gRPC Go``."""
+        return cls.GRPC if "grpc" in user_agent_name.lower() else cls.ENVOY
+
+
+@dataclass(frozen=True, slots=True)
+class Caller:
+    """What else of a client decides its resources."""
+
+    # Its ``node.locality.zone``. It matters for endpoints.
+    zone: str = ""
+    # Over REST: its own cluster for the registry. Empty: ADS. It matters for clusters.
+    rest_cluster: str = ""
+
+
+ANY_CALLER = Caller()
+
+
+@dataclass(frozen=True, slots=True)
+class Resource:
+    """One resource. Clients share it, so its document must not be changed."""
+
+    name: str
+    # A hash of the content: the same on every replica, and after a restart.
+    version: str
+    # With ``@type``.
+    document: Document = field(compare=False)
+    # The document as JSON.
+    pieces: tuple[bytes, ...] = field(default=(), compare=False, repr=False)
+
+    @classmethod
+    def of(cls, name: str, document: Document) -> "Resource":
+        """Return the resource for a document."""
+        pieces = (encoded(document),)
+        return cls(name, version_of(pieces), document, pieces)
+
+
+def encoded(value: object) -> bytes:
+    """Return JSON to keep. It is a copy, as orjson's own result occupies 4 KiB."""
+    return bytes(memoryview(orjson.dumps(value)))
+
+
+def version_of(pieces: Iterable[bytes]) -> str:
+    """Return the version of a content."""
+    digest = sha256()
+    for piece in pieces:
+        digest.update(piece)
+    return digest.hexdigest()[:VERSION_CHARS]
+
+
+def duration(ms: int) -> str:
+    """Return a time as protobuf's JSON writes it."""
+    return f"{ms // 1000}.{ms % 1000:03}s"
+
+
+def extension(name: str, message: str, **fields: object) -> Document:
+    """Return a named extension; ``message`` is its type below ``envoy.extensions``."""
+    return {"name": name, "typed_config": typed(message, **fields)}
+
+
+def typed(message: str, **fields: object) -> Document:
+    """Return an ``Any``; ``message`` is its type below ``envoy.extensions``."""
+    return {"@type": f"{TYPE_PREFIX}envoy.extensions.{message}", **fields}

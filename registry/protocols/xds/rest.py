@@ -1,0 +1,197 @@
+"""`POST /v3/discovery:…`: Envoy's REST discovery, held until something changes.
+
+Envoy reads 304 as "nothing new". Over REST it sends no NACK: after a rejection it asks
+again with the version that it had before. So that is recognized by its repeats.
+"""
+
+import asyncio
+from collections import OrderedDict
+from functools import partial
+
+from aiohttp import web
+
+from registry.api.access.grants import EVERY, Right
+from registry.api.access.guard import judged_grant, permit
+from registry.api.access.rules import Rule
+from registry.api.connections.middleware import WAS_HELD
+from registry.api.connections.request_queue import Priority
+from registry.api.messages import parse
+from registry.api.messages.problems import error_response
+from registry.api.messages.service_lists import pieces_response
+from registry.api.mounts import Hold, Mount, Route
+from registry.errors import BodyTooLarge, NotFound, RegistryError
+from registry.protocols.frontend import UseCases
+from registry.protocols.xds import rest_requests
+from registry.protocols.xds.rejections import Rejections
+from registry.protocols.xds.resource_cache import ResourceCache
+from registry.protocols.xds.resources import Kind
+from registry.protocols.xds.rest_answers import Answer, Answers, Question, wake
+from registry.protocols.xds.rest_requests import DiscoveryRequest
+from registry.services.discovery import PLAIN
+from registry.services.watch import LATE_WAIT_S
+
+PREFIX = "/v3/"
+# Envoy lists all its extensions in each request.
+MAX_BODY_BYTES = 512 * 1024
+BODY_WITHIN_S = 10.0
+TIMEOUT_HEADER = "X-Envoy-Expected-Rq-Timeout-Ms"
+# Of the client's time-out. A request without one is not held.
+HELD_SHARE = 0.8
+MAX_HELD_S = 300.0
+# An Envoy that was sent one version so often on one connection has rejected it.
+SENT_UNTIL_REJECTED = 3
+# It is then sent that version only after this pause, or another one at once.
+REJECTED_PAUSE_S = 5.0
+MOST_REMEMBERED = 10_000
+
+_PATHS = {
+    f"{PREFIX}discovery:clusters": Kind.CLUSTER,
+    f"{PREFIX}discovery:endpoints": Kind.ENDPOINTS,
+    f"{PREFIX}discovery:routes": Kind.ROUTE,
+}
+# The services are in the body.
+_RULE = Rule(Right.DISCOVER, is_routine=True)
+_UNTOLD_REASON = "unknown: Envoy gives none over REST; see its log"
+
+
+class RestDiscovery:
+    """A wildcard shows a token the services that it may discover."""
+
+    def __init__(
+        self, uses: UseCases, cache: ResourceCache, rejections: Rejections, hold: Hold
+    ) -> None:
+        self._uses = uses
+        self._cache = cache
+        self._rejections = rejections
+        self._hold = hold
+        self._answers = Answers(cache)
+        # By subscription and connection: the last step between versions, and how often.
+        self._sent: OrderedDict[int, tuple[int, int]] = OrderedDict()
+        self._is_stopping = False
+
+    def mount(self) -> Mount:
+        """Return its paths."""
+        return Mount(
+            prefix=PREFIX,
+            routes=[
+                Route(
+                    "POST", path, partial(self._discover, kind), _RULE, Priority.WATCH
+                )
+                for path, kind in _PATHS.items()
+            ],
+            authorization=lambda request: request.headers.get("Authorization"),
+            error_response=_error_response,
+            end_watches=self._end_watches,
+        )
+
+    def _end_watches(self) -> None:
+        self._is_stopping = True
+        self._answers.wake_all()
+
+    async def _discover(self, kind: Kind, request: web.Request) -> web.Response:
+        until_s = self._uses.clock.now_s() + _held_s(request)
+        host = request.headers.get("Host", "")
+        asked = rest_requests.read(await _body(request), kind, host)
+        question = self._question(request, kind, asked)
+        await self._reach()
+        with self._answers.using(question) as answer:
+            await answer.refresh()
+            subscription = hash((id(request.protocol), asked.node_id, question))
+            unwanted = asked.version
+            if asked.rejection is not None:
+                unwanted = asked.nonce or answer.version
+                self._reject(asked, kind, unwanted, asked.rejection)
+            elif self._times_sent(subscription, asked, answer) >= SENT_UNTIL_REJECTED:
+                self._reject(asked, kind, answer.version, _UNTOLD_REASON)
+                pause_ends_s = self._uses.clock.now_s() + REJECTED_PAUSE_S
+                await self._wait(request, answer, min(until_s, pause_ends_s))
+            if answer.version in (asked.version, unwanted):
+                await self._wait(request, answer, until_s)
+            if answer.version in (asked.version, unwanted):
+                self._sent.pop(subscription, None)
+                return web.Response(status=304)
+            if asked.is_envoy:
+                self._note_sent(subscription, asked, answer)
+            return pieces_response(answer.pieces, {})
+
+    def _question(
+        self, request: web.Request, kind: Kind, asked: DiscoveryRequest
+    ) -> Question:
+        """Raises NotPermitted."""
+        services = {self._cache.service_of(kind, name) for name in asked.names}
+        permit(request, Right.DISCOVER, *sorted(services))
+        readable: tuple[str, ...] = ()
+        if asked.is_wildcard:
+            grant = judged_grant(request)
+            readable = (EVERY,)
+            if grant is not None and not grant.is_admin:
+                readable = grant.services.get(Right.DISCOVER, ())
+        return Question(kind, asked.client, asked.caller, asked.names, readable)
+
+    async def _reach(self) -> None:
+        """Raise unless this replica may answer (I10)."""
+        uses = self._uses
+        deadline_s = uses.clock.now_s() + uses.config.request_deadline_seconds
+        await uses.discovery.reach(PLAIN, deadline_s=deadline_s)
+
+    async def _wait(self, request: web.Request, answer: Answer, until_s: float) -> None:
+        """Wait until the answer has another version, or the time is over."""
+        wait_s = until_s - self._uses.clock.now_s()
+        if self._is_stopping:
+            wait_s = min(wait_s, LATE_WAIT_S)
+        if wait_s <= 0:
+            return
+        loop = asyncio.get_running_loop()
+        waiter: asyncio.Future[None] = loop.create_future()
+        answer.waiting[waiter] = answer.version
+        answer.follow()
+        timer = loop.call_later(wait_s, wake, waiter)
+        request[WAS_HELD] = True
+        try:
+            await self._hold(request, waiter)
+        finally:
+            timer.cancel()
+            del answer.waiting[waiter]
+        await self._reach()
+
+    def _reject(
+        self, asked: DiscoveryRequest, kind: Kind, version: str, reason: str
+    ) -> None:
+        self._rejections.note(asked.node_id, kind, version, reason, "rest")
+
+    def _times_sent(
+        self, subscription: int, asked: DiscoveryRequest, answer: Answer
+    ) -> int:
+        step, times = self._sent.get(subscription, (0, 0))
+        return times if step == hash((asked.version, answer.version)) else 0
+
+    def _note_sent(
+        self, subscription: int, asked: DiscoveryRequest, answer: Answer
+    ) -> None:
+        times = self._times_sent(subscription, asked, answer) + 1
+        self._sent[subscription] = (hash((asked.version, answer.version)), times)
+        self._sent.move_to_end(subscription)
+        if len(self._sent) > MOST_REMEMBERED:
+            self._sent.popitem(last=False)
+
+
+async def _body(request: web.Request) -> bytes:
+    larger = request.clone(client_max_size=MAX_BODY_BYTES)
+    try:
+        return await parse.read_body(larger, within_s=BODY_WITHIN_S)
+    except BodyTooLarge as error:
+        detail = f"a discovery request may have at most {MAX_BODY_BYTES} bytes"
+        raise BodyTooLarge(detail) from error
+
+
+def _held_s(request: web.Request) -> float:
+    text = request.headers.get(TIMEOUT_HEADER, "").strip()
+    if not (text.isascii() and text.isdigit()):
+        return 0.0
+    return min(MAX_HELD_S, float(text) / 1000 * HELD_SHARE)
+
+
+def _error_response(request: web.Request, error: RegistryError) -> web.Response:
+    if isinstance(error, NotFound) and not error.detail:
+        error = NotFound(f"REST discovery has these paths: {', '.join(_PATHS)}")
+    return error_response(request, error)

@@ -1,0 +1,238 @@
+"""The answers of REST discovery. Clients that ask the same share one.
+
+An answer is brought up to date service by service, and once for all that wait for it.
+So a change that alters none of its resources wakes no request.
+"""
+
+import asyncio
+from collections import OrderedDict
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+
+from registry.api.access.grants import EVERY, Grant, Right
+from registry.protocols.xds.resource_cache import ResourceCache
+from registry.protocols.xds.resources import (
+    Caller,
+    Client,
+    Kind,
+    Resource,
+    encoded,
+    version_of,
+)
+
+# The resources and names in all answers that no request uses. Beyond it, those that
+# were not used for longest are dropped.
+MOST_IDLE_RESOURCES = 50_000
+# An answer that nobody has asked for in this time is dropped with the next request.
+IDLE_S = 60.0
+_PIECE_RESOURCES = 50
+_JOINED_BYTES = 256 * 1024
+
+
+@dataclass(frozen=True, slots=True)
+class Question:
+    """All that decides an answer."""
+
+    kind: Kind
+    client: Client
+    caller: Caller
+    names: frozenset[str]
+    # For a wildcard: the names and prefixes of the services that the client may see.
+    readable: tuple[str, ...] = ()
+
+
+class Answer:
+    """``version`` and ``pieces`` are valid after ``refresh``."""
+
+    def __init__(self, question: Question, cache: ResourceCache) -> None:
+        self.question = question
+        self._cache = cache
+        self._grant = Grant("", {Right.DISCOVER: question.readable})
+        self.services = {cache.service_of(question.kind, n) for n in question.names}
+        self._names: dict[str, list[str]] = {}
+        self._resources: dict[str, Resource] = {}
+        # The services that may have changed; None: all.
+        self._stale: set[str] | None = None
+        self._lock = asyncio.Lock()
+        self._follower: asyncio.Task[None] | None = None
+        self.version = ""
+        self.pieces: Sequence[bytes] = ()
+        # Each is woken when the version is no longer the one that it has.
+        self.waiting: dict[asyncio.Future[None], str] = {}
+        self.users = 0
+
+    @property
+    def size(self) -> int:
+        """How many resources and names it holds, and one for itself."""
+        return 1 + len(self._resources) + len(self.question.names)
+
+    def changed(self, services: set[str] | None) -> None:
+        """These services may have changed."""
+        if services is None or self._stale is None:
+            self._stale = None
+        else:
+            self._stale |= (
+                services if self.question.readable else services & self.services
+            )
+            if len(self._stale) > self.size:
+                self._stale = None
+        self.follow()
+
+    def follow(self) -> None:
+        """Refresh it in the background if it is stale and requests wait."""
+        if self.waiting and self._stale != set() and self._follower is None:
+            self._follower = asyncio.create_task(self._follow())
+
+    async def refresh(self) -> None:
+        """Take in all changes up to now."""
+        async with self._lock:
+            stale, self._stale = self._stale, set()
+            if stale is not None and not stale:
+                return
+            try:
+                await self._take_in(stale)
+            except BaseException:
+                self._stale, self.version = None, ""
+                raise
+
+    async def _follow(self) -> None:
+        try:
+            while self.waiting and self._stale != set():
+                await self.refresh()
+                await asyncio.sleep(0)
+        finally:
+            self._follower = None
+
+    async def _take_in(self, stale: set[str] | None) -> None:
+        question, resources = self.question, self._resources
+        is_changed = not self.version
+        if stale is None or (EVERY in stale and question.readable):
+            self._names = await self._names_by_service()
+            present = {name for names in self._names.values() for name in names}
+            for name in resources.keys() - present:
+                del resources[name]
+                is_changed = True
+            wanted = present if stale is None else present - resources.keys()
+        else:
+            wanted = set()
+        wanted.update(*[self._names.get(service, ()) for service in stale or ()])
+        for name in wanted:
+            found = await self._cache.get(
+                question.kind, name, question.client, question.caller
+            )
+            is_changed |= found != resources.pop(name, None)
+            if found is not None:
+                resources[name] = found
+        if is_changed:
+            await self._render()
+            async for part in self._cache.pacer.slices(list(self.waiting.items())):
+                for waiter, known in part:
+                    if known != self.version:
+                        wake(waiter)
+
+    async def _names_by_service(self) -> dict[str, list[str]]:
+        question, cache = self.question, self._cache
+        names = list(question.names)
+        if question.readable:
+            names += await cache.names(question.kind, question.client)
+        found: dict[str, list[str]] = {}
+        async for part in cache.pacer.slices(names):
+            for name in part:
+                service = cache.service_of(question.kind, name)
+                if name in question.names or self._grant.allows(
+                    Right.DISCOVER, service
+                ):
+                    found.setdefault(service, []).append(name)
+        return found
+
+    async def _render(self) -> None:
+        pieces: list[bytes] = []
+        versions: list[bytes] = []
+        names = sorted(self._resources)
+        async for part in self._cache.pacer.slices(names, _PIECE_RESOURCES):
+            resources = [self._resources[name] for name in part]
+            versions.append("".join([each.version for each in resources]).encode())
+            some = [piece for each in resources for piece in (b",", *each.pieces)]
+            if not pieces:
+                del some[0]
+            is_small = sum(map(len, some)) <= _JOINED_BYTES
+            pieces += [b"".join(some)] if is_small else some
+        self.version = version_of(versions)
+        head = {
+            "version_info": self.version,
+            "nonce": self.version,
+            "type_url": self.question.kind.value,
+            "resources": [],
+        }
+        self.pieces = [encoded(head)[:-2], *pieces, b"]}"]
+
+
+class Answers:
+    """Answers in use are bounded by the number of connections."""
+
+    def __init__(self, cache: ResourceCache) -> None:
+        self._cache = cache
+        self._answers: dict[Question, Answer] = {}
+        # Under None: the answers to wildcards.
+        self._by_service: dict[str | None, set[Answer]] = {}
+        # With the size and the time at their last use.
+        self._idle: OrderedDict[Answer, tuple[int, float]] = OrderedDict()
+        self._idle_size = 0
+        cache.on_change.append(self._changed)
+
+    def __len__(self) -> int:
+        return len(self._answers)
+
+    @contextmanager
+    def using(self, question: Question) -> Iterator[Answer]:
+        """Keep the answer to a question while the block lasts."""
+        answer = self._answers.get(question)
+        if answer is None:
+            answer = self._answers[question] = Answer(question, self._cache)
+            for service in _followed(answer):
+                self._by_service.setdefault(service, set()).add(answer)
+        self._idle_size -= self._idle.pop(answer, (0, 0.0))[0]
+        answer.users += 1
+        try:
+            yield answer
+        finally:
+            answer.users -= 1
+            if not answer.users:
+                self._release(answer)
+
+    def wake_all(self) -> None:
+        """Wake every request that waits."""
+        for answer in self._answers.values():
+            for waiter in answer.waiting:
+                wake(waiter)
+
+    def _release(self, answer: Answer) -> None:
+        now_s = asyncio.get_running_loop().time()
+        self._idle[answer] = (answer.size, now_s)
+        self._idle_size += answer.size
+        while len(self._idle) > 1:
+            oldest, (size, used_s) = next(iter(self._idle.items()))
+            if self._idle_size <= MOST_IDLE_RESOURCES and now_s - used_s < IDLE_S:
+                break
+            self._idle_size -= size
+            del self._idle[oldest], self._answers[oldest.question]
+            for service in _followed(oldest):
+                self._by_service[service].discard(oldest)
+                if not self._by_service[service]:
+                    del self._by_service[service]
+
+    def _changed(self, services: set[str] | None) -> None:
+        followed = self._by_service if services is None else (None, *services)
+        for answer in {a for name in followed for a in self._by_service.get(name, ())}:
+            answer.changed(services)
+
+
+def wake(waiter: asyncio.Future[None]) -> None:
+    """End a wait, unless it has ended."""
+    if not waiter.done():
+        waiter.set_result(None)
+
+
+def _followed(answer: Answer) -> Sequence[str | None]:
+    return (None,) if answer.question.readable else list(answer.services)

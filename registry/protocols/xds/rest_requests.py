@@ -1,0 +1,130 @@
+"""Reads a ``DiscoveryRequest`` in JSON, with its fields in snake_case or camelCase.
+
+Most of Envoy's request is the list of its extensions, which is skipped unparsed.
+"""
+
+from dataclasses import dataclass
+from typing import Any
+
+import msgspec
+
+from registry.catalog import limits
+from registry.errors import InvalidField, InvalidJson
+from registry.protocols.xds.resources import Caller, Client, Kind
+
+MOST_NAMES = 2_000
+MAX_NAME_CHARS = 256
+# In ``node.metadata``: the Envoy's own cluster for the registry.
+CLUSTER_KEY = "registry_cluster"
+
+
+class _Locality(msgspec.Struct):
+    zone: str | None = None
+
+
+class _Node(msgspec.Struct):
+    id: str | None = None
+    locality: _Locality | None = None
+    metadata: dict[str, Any] | None = None
+    user_agent_name: str | None = None
+    camel_user_agent_name: str | None = msgspec.field(
+        default=None, name="userAgentName"
+    )
+
+
+class _Status(msgspec.Struct):
+    message: str | None = None
+
+
+class _Body(msgspec.Struct):
+    version_info: str | None = None
+    resource_names: list[str] | None = None
+    type_url: str | None = None
+    response_nonce: str | None = None
+    error_detail: _Status | None = None
+
+
+class _CamelBody(_Body, rename="camel"):
+    version_info: str | None = None
+    resource_names: list[str] | None = None
+    type_url: str | None = None
+    response_nonce: str | None = None
+    error_detail: _Status | None = None
+
+
+class _SnakeBody(_Body):
+    node: _Node | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class DiscoveryRequest:
+    """What matters of a request."""
+
+    node_id: str
+    is_envoy: bool
+    client: Client
+    caller: Caller
+    names: frozenset[str]
+    is_wildcard: bool
+    # The version that the client has accepted last.
+    version: str
+    # The nonce of the answer that it rejects, and why; None: it rejects nothing.
+    nonce: str
+    rejection: str | None
+
+
+def read(body: bytes, kind: Kind, host: str) -> DiscoveryRequest:
+    """Read the request for one kind. Raises InvalidJson or InvalidField.
+
+    ``host`` is the header Host, in which Envoy names its own cluster for the registry.
+    """
+    try:
+        snake = msgspec.json.decode(body.strip() or b"{}", type=_SnakeBody)
+        camel = msgspec.json.decode(body.strip() or b"{}", type=_CamelBody)
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+        raise InvalidJson(
+            f"the body is no DiscoveryRequest in JSON: {error}"
+        ) from error
+    if (snake.type_url or camel.type_url or kind) != kind:
+        raise InvalidField(f"type_url must be {kind} at this path", field="type_url")
+    names = snake.resource_names or camel.resource_names or ["*"]
+    if len(names) > MOST_NAMES or max(map(len, names)) > MAX_NAME_CHARS:
+        raise InvalidField(
+            f"resource_names may hold {MOST_NAMES} names"
+            f" of {MAX_NAME_CHARS} characters",
+            field="resource_names",
+        )
+    node = snake.node or _Node()
+    agent = node.user_agent_name or node.camel_user_agent_name or ""
+    status = snake.error_detail or camel.error_detail
+    return DiscoveryRequest(
+        node_id=node.id or "",
+        is_envoy=agent == "envoy",
+        client=Client.of(agent),
+        caller=_caller(node, kind, host),
+        names=frozenset(names) - {"*"},
+        is_wildcard="*" in names,
+        version=snake.version_info or camel.version_info or "",
+        nonce=snake.response_nonce or camel.response_nonce or "",
+        rejection=None if status is None else status.message or "no reason was given",
+    )
+
+
+def _caller(node: _Node, kind: Kind, host: str) -> Caller:
+    """Only what matters for this kind, so that more clients share an answer."""
+    if kind is Kind.ENDPOINTS:
+        zone = (node.locality or _Locality()).zone or ""
+        # What is longer is the zone of no instance, also when it is cut.
+        return Caller(zone=zone[: limits.MAX_ZONE_LENGTH + 1])
+    if kind is not Kind.CLUSTER:
+        return Caller()
+    cluster = (node.metadata or {}).get(CLUSTER_KEY) or host or "registry"
+    is_text = isinstance(cluster, str) and cluster.isprintable()
+    if not is_text or len(cluster) > MAX_NAME_CHARS:
+        field = f"node.metadata.{CLUSTER_KEY}"
+        raise InvalidField(
+            f"{field}, or else the header Host, must name Envoy's cluster for the"
+            f" registry in at most {MAX_NAME_CHARS} characters",
+            field=field,
+        )
+    return Caller(rest_cluster=cluster)

@@ -1,0 +1,160 @@
+"""Listeners and route configurations: from a call to the cluster that takes it. Pure.
+
+gRPC gets only what it knows: gRFC A28 (matches, splits), A42 (hashing), A44 (retries).
+"""
+
+from registry.catalog.policy import Policy, Retry, Route, attribute_name
+from registry.protocols.xds.clusters import ADS
+from registry.protocols.xds.resources import Client, Document, Kind, extension, typed
+from registry.protocols.xds.subsets import usable_routes
+
+# Its value is the key of ``consistent_hash``.
+KEY_HEADER = "x-registry-key"
+
+# For a Host that is no service. Envoy's own 404 would look like a service's answer.
+UNKNOWN_HOST: Document = {
+    "name": "registry/unknown",
+    "domains": ["*"],
+    "routes": [
+        {
+            "match": {"prefix": ""},
+            "direct_response": {
+                "status": 503,
+                "body": {"inline_string": "No service with this name is registered.\n"},
+            },
+        }
+    ],
+}
+
+# Splits are exact to a thousandth of a percent.
+_WEIGHT_PER_PCT = 1_000
+_IS_IDEMPOTENT = {
+    "name": ":method",
+    "string_match": {"safe_regex": {"regex": "GET|HEAD|OPTIONS|PUT|DELETE|TRACE"}},
+}
+_CONDITIONS = {
+    "connect_error": "connect-failure",
+    "rejected": "refused-stream",
+    "reset": "reset",
+    "5xx": "5xx",
+}
+# After these the instance has not begun with the request, so any may be repeated.
+_NOT_BEGUN = ("connect_error", "rejected")
+_ANOTHER_INSTANCE = extension(
+    "envoy.retry_host_predicates.previous_hosts",
+    "retry.host.previous_hosts.v3.PreviousHostsPredicate",
+)
+
+
+def listener(name: str, service: str) -> Document:
+    """Return what a gRPC client asks for first if its target is ``xds:///NAME``."""
+    manager = typed(
+        "filters.network.http_connection_manager.v3.HttpConnectionManager",
+        stat_prefix=service,
+        rds={"config_source": ADS, "route_config_name": service},
+        http_filters=[
+            extension("envoy.filters.http.router", "filters.http.router.v3.Router")
+        ],
+    )
+    return {
+        "@type": Kind.LISTENER.value,
+        "name": name,
+        "api_listener": {"api_listener": manager},
+    }
+
+
+def route_configuration(name: str, virtual_hosts: list[Document]) -> Document:
+    """Return a route configuration. Its last field is the list of virtual hosts."""
+    return {"@type": Kind.ROUTE.value, "name": name, "virtual_hosts": virtual_hosts}
+
+
+def virtual_host(
+    service: str, domains: list[str], policy: Policy, strategy: str, client: Client
+) -> Document:
+    """Return the routes of a service. ``strategy`` is the registry's default policy."""
+    targets = [
+        (_headers(route), _target(route, clusters))
+        for route, clusters in usable_routes(service, policy)
+    ]
+    if not targets or targets[-1][0]:
+        targets.append(([], {"cluster": service}))
+    common: Document = {}
+    retries: list[tuple[list[Document], Document]]
+    if (policy.balancing.policy or strategy) == "consistent_hash":
+        common["hash_policy"] = [{"header": {"header_name": KEY_HEADER}}]
+    if client is Client.GRPC:
+        retries = [([], _grpc_retries(policy.retry))]
+    else:
+        retries = _envoy_retries(policy.retry)
+        # A policy has no time limit, and Envoy's 15 s would end streams.
+        common["timeout"] = "0s"
+    routes = [
+        {
+            "match": {"prefix": "", "headers": [*headers, *methods]},
+            "route": {**target, **common, **retry},
+        }
+        for headers, target in targets
+        for methods, retry in retries
+    ]
+    return {"name": service, "domains": domains, "routes": routes}
+
+
+def _headers(route: Route) -> list[Document]:
+    wanted = {attribute_name(name): value for name, value in route.match.items()}
+    return [
+        {"name": _header_name(name), "string_match": {"exact": value}}
+        for name, value in sorted(wanted.items())
+    ]
+
+
+def _header_name(attribute: str) -> str:
+    name = attribute.removeprefix("header.")
+    return ":authority" if name == "host" else name
+
+
+def _target(route: Route, clusters: list[str]) -> Document:
+    if not route.split:
+        return {"cluster": clusters[0]}
+    weights = [round(share.pct * _WEIGHT_PER_PCT) for share in route.split]
+    shares = [
+        {"name": name, "weight": weight}
+        for name, weight in zip(clusters, weights, strict=True)
+        if weight
+    ]
+    return {"weighted_clusters": {"clusters": shares}}
+
+
+def _grpc_retries(retry: Retry) -> Document:
+    """No gRPC call is known to be idempotent, and all these errors are UNAVAILABLE."""
+    is_wanted = not {"connect_error", "reset", "503", "5xx"}.isdisjoint(retry.on)
+    if retry.idempotent_only or retry.attempts == 1 or not is_wanted:
+        return {}
+    return {
+        "retry_policy": {"retry_on": "unavailable", "num_retries": retry.attempts - 1}
+    }
+
+
+def _envoy_retries(retry: Retry) -> list[tuple[list[Document], Document]]:
+    """Return pairs of conditions on a request and its retries; the first fit counts."""
+    full = _envoy_retry(retry.attempts, retry.on)
+    safe = _envoy_retry(retry.attempts, tuple(e for e in retry.on if e in _NOT_BEGUN))
+    if not retry.idempotent_only or full == safe:
+        return [([], full)]
+    return [([_IS_IDEMPOTENT], full), ([], safe)]
+
+
+def _envoy_retry(attempts: int, errors: tuple[str, ...]) -> Document:
+    conditions = [_CONDITIONS[error] for error in errors if error in _CONDITIONS]
+    statuses = [int(error) for error in errors if error.isdigit()]
+    if statuses:
+        conditions.append("retriable-status-codes")
+    if attempts == 1 or not conditions:
+        return {}
+    policy = {
+        "retry_on": ",".join(conditions),
+        "num_retries": attempts - 1,
+        "retriable_status_codes": statuses,
+        "retry_host_predicate": [_ANOTHER_INSTANCE],
+        "host_selection_retry_max_attempts": 3,
+    }
+    return {"retry_policy": policy}
