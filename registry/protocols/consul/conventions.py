@@ -17,15 +17,12 @@ from registry.errors import (
     UnknownToken,
 )
 from registry.ports import ClusterView
+from registry.protocols.plain_errors import plain_error, shown
 from registry.replication.readiness import is_leader_silent
-from registry.texts.visible import visible
 
 PREFIX = "/v1/"
 TOKEN_HEADER = "X-Consul-Token"
 INDEX_HEADER = "X-Consul-Index"
-# Our stable code of an error, which the plain text lacks.
-CODE_HEADER = "X-Registry-Code"
-MAX_SHOWN_CHARS = 100
 
 # By the first part of the path.
 _NOT_OFFERED = {
@@ -98,7 +95,7 @@ def error_response(
 ) -> web.Response:
     """Return an error as Consul does: one line of plain text."""
     status, text = error.status, error.detail or error.title
-    headers = {CODE_HEADER: error.code, "X-Content-Type-Options": "nosniff"}
+    headers = {}
     # Clients look for the first words of these two.
     if isinstance(error, UnknownToken):
         status, text = 403, f"ACL not found: {text}"
@@ -106,26 +103,13 @@ def error_response(
         status, text = 403, f"Permission denied: {text}"
     elif isinstance(error, MethodNotAllowed):
         text = f"method {request.method} not allowed: {text}"
-        headers["Allow"] = ", ".join(error.allow)
     elif isinstance(error, NotFound) and not error.detail:
         text = _not_offered(request.path)
         # So clients of the key-value store read it as "no such key".
-        headers |= query_headers(1, view)
-    if error.retry_after_s is not None:
-        headers["Retry-After"] = str(error.retry_after_s)
-    body = text.encode("utf-8", "backslashreplace")
-    return web.Response(
-        status=status,
-        body=body,
-        content_type="text/plain",
-        charset="utf-8",
-        headers=headers,
-    )
-
-
-def shown(text: str) -> str:
-    """Return a client's text for an error: short, printable and in quotes."""
-    return f'"{visible(text[:MAX_SHOWN_CHARS])}"'
+        headers = query_headers(1, view)
+    response = plain_error(error, status, text)
+    response.headers.update(headers)
+    return response
 
 
 def _not_offered(path: str) -> str:

@@ -10,6 +10,7 @@ from registry.model import CheckState, NamedCheck
 from registry.protocols.consul import annotations
 from registry.protocols.consul.writing import checks
 from registry.protocols.consul.writing.document import Document
+from registry.protocols.probe_urls import Address
 from registry.services.registration import Settings
 from tests.integration.consul_writes.machines import TTL, A, consul_api
 from tests.support.api.use_cases import DENIED_HOST
@@ -165,7 +166,7 @@ async def test_probes_are_translated_and_localhost_is_the_services_host() -> Non
 def test_a_grpc_check_names_its_service_behind_a_slash() -> None:
     # Not by HTTP: the test's replica has no library for gRPC.
     sent = {"GRPC": "127.0.0.1:9/shop.V1", "GRPCUseTLS": True, "Interval": "1s"}
-    check = checks.translated(Document(dict(sent)), "id", checks.Address(HOST, 80))
+    check = checks.translated(Document(dict(sent)), "id", Address(HOST, 80))
 
     assert (check.kind, check.host, check.port) == ("grpc", "", 9)
     assert (check.path, check.uses_tls) == ("shop.V1", True)

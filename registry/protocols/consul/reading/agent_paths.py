@@ -24,7 +24,7 @@ from registry.catalog.records import key_of
 from registry.errors import Overloaded, UnknownService, UnknownServiceId
 from registry.model import Registration
 from registry.protocols.consul import annotations
-from registry.protocols.consul.conventions import json_response, shown
+from registry.protocols.consul.conventions import json_response
 from registry.protocols.consul.reading import documents, options
 from registry.protocols.consul.reading.catalog_paths import NAMED
 from registry.protocols.consul.reading.checks import CRITICAL, PASSING, WARNING, worst
@@ -40,6 +40,7 @@ from registry.protocols.consul.writing.ids import (
 )
 from registry.protocols.consul.writing.origin import origin_of
 from registry.protocols.frontend import UseCases
+from registry.protocols.plain_errors import shown
 from registry.services.discovery import PLAIN
 
 # Answers about many registrations that are rendered at the same time.

@@ -13,13 +13,14 @@ from registry.api.connections.request_queue import Priority
 from registry.api.messages.service_lists import pieces_response
 from registry.api.mounts import Hold, Route
 from registry.errors import IndexUnknownHistory, InvalidField
-from registry.protocols.consul.conventions import query_headers, shown
+from registry.protocols.consul.conventions import query_headers
 from registry.protocols.consul.reading import options, queries
 from registry.protocols.consul.reading.checks import CRITICAL, PASSING, WARNING
 from registry.protocols.consul.reading.live_query import FIRST_INDEX, Answer, LiveQuery
 from registry.protocols.consul.reading.queries import Listing, Query
 from registry.protocols.consul.reading.query_cache import QueryCache
 from registry.protocols.frontend import UseCases
+from registry.protocols.plain_errors import shown
 from registry.services.discovery import Consistency
 from registry.services.watch import LATE_WAIT_S
 

@@ -8,10 +8,10 @@ from aiohttp import web
 from registry.api.access.grants import EVERY, Right
 from registry.api.access.guard import judged_grant
 from registry.errors import InvalidField
-from registry.protocols.consul.conventions import shown
 from registry.protocols.consul.reading.filtering.expressions import Filter, parse_filter
 from registry.protocols.consul.reading.filtering.selectors import Fields
 from registry.protocols.consul.writing.document import go_seconds
+from registry.protocols.plain_errors import shown
 
 DEFAULT_WAIT_S = 300.0
 MAX_WAIT_S = 600.0

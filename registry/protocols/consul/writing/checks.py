@@ -1,20 +1,17 @@
 """Translates Consul's definitions of checks into named checks. Pure."""
 
 import re
-from base64 import b64encode
-from string import punctuation
-from typing import NamedTuple
-from urllib.parse import SplitResult, quote, unquote_to_bytes, urlsplit
+from urllib.parse import SplitResult
 
 from msgspec.structs import replace
 
-from registry.addresses import canonical_host, host_port, is_loopback, is_wildcard
 from registry.api.messages.checks import INTERVAL_S, MAX_TIMES, TIMEOUT_S
 from registry.api.messages.fields import remark
 from registry.api.messages.hosts import HOST_RULE, is_host
 from registry.catalog import limits
 from registry.model import REPORTED_KIND, CheckState, Finding, NamedCheck
 from registry.protocols.consul.writing.document import Document
+from registry.protocols.probe_urls import Address, aimed, requesting, target_of
 
 # Consul's own. Its users rely on the last: they ask for removal after a few seconds,
 # which would end a service that is still starting.
@@ -49,19 +46,10 @@ _NOT_OFFERED = {
     "UDP": "the registry has no such probe",
     "H2PING": "the registry has no such probe",
 }
-_DEFAULT_PORTS = {"http": 80, "https": 443}
-_THIS_MACHINE = frozenset(("", "localhost", "localhost.", "127.0.0.1", "::1"))
 # A method or the name of a header (RFC 9110).
 _TOKEN = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
 # The probe frames its request itself, as Go does.
 _FRAMING = frozenset(("content-length", "transfer-encoding", "trailer"))
-
-
-class Address(NamedTuple):
-    """Of the service that is checked."""
-
-    host: str
-    port: int
 
 
 def of_service(
@@ -166,43 +154,32 @@ def _probed(definition: Document, check: NamedCheck, kind: str) -> NamedCheck:
 
 
 def _http(definition: Document, check: NamedCheck, address: Address) -> NamedCheck:
-    rule = "must be a URL that begins with http:// or https://"
-    url, target = _target(definition, "HTTP", "", address, rule)
-    if url.scheme not in _DEFAULT_PORTS:
-        raise definition.invalid("HTTP", rule)
-    path = f"{url.path or '/'}{url.query and '?'}{url.query}"
-    # Like Go, send no port in Host if the URL has none.
-    authority = host_port(*target).removesuffix("" if url.port else f":{target.port}")
-    written = f"{url.scheme}://{authority}{quote(path, safe=punctuation)}"
-    if len(written) > limits.MAX_HEALTH_ENDPOINT_LENGTH:
-        longest = limits.MAX_HEALTH_ENDPOINT_LENGTH
-        raise definition.invalid("HTTP", f"may have at most {longest} characters")
-    return replace(
-        _aimed(check, target, address),
-        path=written,
+    check = replace(
+        check,
         method=_method(definition),
-        headers=_with_login(_headers(definition), url),
+        headers=_headers(definition),
         body=definition.free_text("Body"),
         warning_status=WARNING_STATUS,
     )
+    return requesting(check, _url(definition, "HTTP"), definition.name("HTTP"), address)
 
 
 def _tcp(definition: Document, check: NamedCheck, address: Address) -> NamedCheck:
     rule = "must be host:port"
-    url, target = _target(definition, "TCP", "//", address, rule)
+    url, target = _target(definition, "TCP", address, rule)
     if url.path or url.query or "@" in url.netloc:
         raise definition.invalid("TCP", rule)
     uses_tls = definition.flag("TCPUseTLS")
-    return replace(_aimed(check, target, address), uses_tls=uses_tls)
+    return replace(aimed(check, target, address), uses_tls=uses_tls)
 
 
 def _grpc(definition: Document, check: NamedCheck, address: Address) -> NamedCheck:
     rule = "must be host:port or host:port/service"
-    url, target = _target(definition, "GRPC", "//", address, rule)
+    url, target = _target(definition, "GRPC", address, rule)
     if url.query or "@" in url.netloc:
         raise definition.invalid("GRPC", rule)
     return replace(
-        _aimed(check, target, address),
+        aimed(check, target, address),
         path=url.path.removeprefix("/"),
         uses_tls=definition.flag("GRPCUseTLS"),
     )
@@ -212,40 +189,14 @@ def _grpc(definition: Document, check: NamedCheck, address: Address) -> NamedChe
 _PROBES = {"HTTP": _http, "TCP": _tcp, "GRPC": _grpc}
 
 
+def _url(definition: Document, key: str) -> str:
+    return definition.text(key, limits.MAX_HEALTH_ENDPOINT_LENGTH).strip()
+
+
 def _target(
-    definition: Document, key: str, before: str, address: Address, rule: str
+    definition: Document, key: str, address: Address, rule: str
 ) -> tuple[SplitResult, Address]:
-    """Return a field as a URL, and where its probe connects."""
-    text = definition.text(key, limits.MAX_HEALTH_ENDPOINT_LENGTH).strip()
-    try:
-        url = urlsplit(before + text)
-        port = _DEFAULT_PORTS.get(url.scheme) if url.port is None else url.port
-    except ValueError as error:
-        raise definition.invalid(key, rule) from error
-    if not port or not url.netloc:
-        raise definition.invalid(key, rule)
-    host = url.hostname or ""
-    if _means_own_host(host, address.host):
-        return url, Address(address.host, port)
-    if not is_host(host):
-        raise definition.invalid(key, f"has a host that {HOST_RULE}")
-    return url, Address(host, port)
-
-
-def _means_own_host(host: str, own: str) -> bool:
-    """Consul's agent runs on the machine of the service, so that is its localhost."""
-    if canonical_host(host) in _THIS_MACHINE or is_wildcard(host):
-        return True
-    is_same = canonical_host(host) == canonical_host(own)
-    return is_same or (is_loopback(host) and not is_loopback(own))
-
-
-def _aimed(check: NamedCheck, target: Address, own: Address) -> NamedCheck:
-    return replace(
-        check,
-        host="" if target.host == own.host else target.host,
-        port=0 if target.port == own.port else target.port,
-    )
+    return target_of(f"//{_url(definition, key)}", definition.name(key), address, rule)
 
 
 def _method(definition: Document) -> str:
@@ -268,14 +219,3 @@ def _headers(definition: Document) -> tuple[tuple[str, str], ...]:
             if name.lower() not in _FRAMING:
                 headers.append((name, value.strip()))
     return tuple(headers)
-
-
-def _with_login(
-    headers: tuple[tuple[str, str], ...], url: SplitResult
-) -> tuple[tuple[str, str], ...]:
-    """Move a password from the URL, which readers see, into a header."""
-    has_own = any(name.lower() == "authorization" for name, _ in headers)
-    if url.username is None or has_own:
-        return headers
-    login = b64encode(unquote_to_bytes(f"{url.username}:{url.password or ''}"))
-    return (*headers, ("Authorization", f"Basic {login.decode()}"))

@@ -7,9 +7,7 @@ from functools import partial
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
-from registry.api.access.gate import demand_for_found
-from registry.api.access.grants import EVERY, Right
-from registry.api.access.guard import judged_grant, may, permit
+from registry.api.access.grants import Right
 from registry.api.access.rules import Rule
 from registry.api.connections.request_queue import Priority
 from registry.api.messages import parse
@@ -19,16 +17,17 @@ from registry.api.mounts import Route
 from registry.catalog import limits
 from registry.errors import NotFound, UnknownCheck, UnknownServiceId
 from registry.model import CheckState, Finding, NamedCheck, Registration
-from registry.protocols.consul.conventions import PREFIX, shown
+from registry.protocols.consul.conventions import PREFIX
 from registry.protocols.consul.writing import changes, checks, services, spelling
 from registry.protocols.consul.writing.document import Document
 from registry.protocols.consul.writing.ids import Client
 from registry.protocols.consul.writing.origin import default_host, origin_of
 from registry.protocols.consul.writing.writer import Writer
 from registry.protocols.frontend import UseCases
+from registry.protocols.plain_errors import shown
+from registry.protocols.probe_urls import Address
+from registry.protocols.writes import BODY_WITHIN_S, Rights
 from registry.texts import scalars
-
-BODY_WITHIN_S = 10.0
 
 # The writer finds out which service a request is about, and checks the right for it.
 _WRITE = Rule(Right.REGISTER)
@@ -99,7 +98,7 @@ class Writes:
 
         def add(before: Registration) -> Sequence[NamedCheck]:
             request[parse.SUBJECT]["name"] = before.name
-            address = checks.Address(before.host, before.port)
+            address = Address(before.host, before.port)
             check = checks.translated(definition, check_id, address)
             return changes.merged(before.checks, [check])
 
@@ -162,21 +161,7 @@ class Writes:
         """Call it once the body has arrived: the deadline begins now."""
         origin = "" if node else origin_of(request, self._uses.config)
         client = Client(origin=origin, node=node)
-        return Writer(self._uses, client, _Rights(request), partial(warn, request))
-
-
-class _Rights:
-    def __init__(self, request: web.Request) -> None:
-        self._request = request
-
-    def permit(self, name: str) -> None:
-        permit(self._request, Right.REGISTER, name)
-
-    def permit_found(self, *names: str) -> None:
-        demand_for_found(judged_grant(self._request), Right.REGISTER, *names)
-
-    def covers_all(self) -> bool:
-        return may(self._request, Right.REGISTER, EVERY)
+        return Writer(self._uses, client, Rights(request), partial(warn, request))
 
 
 def _put(

@@ -10,14 +10,14 @@ import orjson
 from msgspec.structs import replace
 
 from registry.addresses import is_wildcard
-from registry.api.messages import registration
 from registry.api.messages.hosts import HOST_RULE, is_host
-from registry.api.messages.warnings import ignore
 from registry.catalog import limits
 from registry.model import Finding, MetadataValue, NamedCheck, RegistrationRequest
 from registry.protocols.consul import annotations
 from registry.protocols.consul.writing import checks
 from registry.protocols.consul.writing.document import Document
+from registry.protocols.probe_urls import Address
+from registry.protocols.writes import by_our_rule, label
 
 # So that the ids that are made up for its checks fit.
 MAX_ID_LENGTH = limits.MAX_CHECK_ID_LENGTH - len(
@@ -26,7 +26,6 @@ MAX_ID_LENGTH = limits.MAX_CHECK_ID_LENGTH - len(
 MAX_NODE_LENGTH = 255
 DEFAULT_WEIGHT = 1
 
-_OUR_RULES = {field.name: field.rule for field in registration.FIELDS}
 _NO_MESH = "is not supported, as this registry has no service mesh"
 
 
@@ -61,7 +60,7 @@ def of_agent(body: Document, default_host: str) -> Service:
     """Read ``agent/service/register``; ``default_host`` stands in for ``Address``."""
     service = _service(body, "Name", default_host)
     request = service.request
-    address = checks.Address(request.host, request.port)
+    address = Address(request.host, request.port)
     named = checks.of_service(body, service.consul_id, address)
     return Service(service.consul_id, replace(request, checks=named))
 
@@ -133,8 +132,8 @@ def _service(sent: Document, name_key: str, default_host: str) -> Service:
         port=sent.integer("Port", limits.MAX_PORT),
         metadata=metadata,
         tags=_by_our_rule("tags", sent, "Tags") if sent.get("Tags") else (),
-        zone=_label(metadata.get("zone"), limits.MAX_ZONE_LENGTH),
-        version=_label(metadata.get("version"), limits.MAX_VERSION_LENGTH),
+        zone=label(metadata.get("zone"), limits.MAX_ZONE_LENGTH),
+        version=label(metadata.get("version"), limits.MAX_VERSION_LENGTH),
         weight=weights.integer("Passing", limits.MAX_WEIGHT) or DEFAULT_WEIGHT,
         annotations=_annotations(sent, weights),
         ttl_seconds=0.0,
@@ -144,9 +143,7 @@ def _service(sent: Document, name_key: str, default_host: str) -> Service:
 
 
 def _by_our_rule(field: str, sent: Document, key: str) -> Any:
-    """Check a value as ``POST /register`` checks this field."""
-    reading = registration.Reading({}, {}, ignore, "", ())
-    return _OUR_RULES[field](sent.get(key), sent.name(key), reading)
+    return by_our_rule(field, sent.get(key), sent.name(key))
 
 
 def _metadata(sent: Document, key: str) -> dict[str, MetadataValue]:
@@ -161,13 +158,6 @@ def _host(sent: Document) -> str:
     if not is_host(host):
         raise sent.invalid("Address", HOST_RULE)
     return host
-
-
-def _label(value: object, max_length: int) -> str:
-    """Return a value of the metadata, if it fits a field of ours."""
-    if isinstance(value, str) and len(value) <= max_length and value.isprintable():
-        return value
-    return ""
 
 
 def _annotations(sent: Document, weights: Document) -> tuple[tuple[str, str], ...]:

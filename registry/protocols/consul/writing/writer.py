@@ -6,9 +6,8 @@ what it replaces is still there (compare-and-set).
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import Protocol
 
 from msgspec.structs import replace
 
@@ -18,8 +17,6 @@ from registry.api.messages.warnings import Warn
 from registry.catalog.records import key_of
 from registry.errors import (
     Overloaded,
-    RegistrationChanged,
-    ServiceIdTaken,
     UnknownCheck,
     UnknownServiceId,
 )
@@ -31,16 +28,15 @@ from registry.model import (
     RegistrationRequest,
 )
 from registry.protocols.consul import annotations
-from registry.protocols.consul.conventions import shown
 from registry.protocols.consul.writing import changes, ids
 from registry.protocols.consul.writing.changes import Former
 from registry.protocols.consul.writing.ids import Client, Found
 from registry.protocols.consul.writing.services import CatalogEntry, Service
 from registry.protocols.frontend import UseCases
+from registry.protocols.plain_errors import shown
+from registry.protocols.writes import Rights, repeated
 from registry.services.discovery import Consistency
 
-# One of several writers wins each round, and a service may add all its checks at once.
-MOST_TRIES = 20
 # Registrations that one request for a whole node ends.
 MOST_OF_A_NODE = 1_000
 # Instances that a search for a node looks at in one turn of the loop.
@@ -54,19 +50,6 @@ _REPLACED = " Another client has registered the service's ID since this one did.
 
 # Returns the checks that a registration is to have.
 ChangeChecks = Callable[[Registration], Sequence[NamedCheck]]
-
-
-class Rights(Protocol):
-    """What the client of a request may do."""
-
-    def permit(self, name: str) -> None:
-        """Raise NotPermitted unless it may register the service that it has named."""
-
-    def permit_found(self, *names: str) -> None:
-        """The same for names from the catalog, which a refusal must not give away."""
-
-    def covers_all(self) -> bool:
-        """True if it may register every service."""
 
 
 class Writer:
@@ -88,7 +71,7 @@ class Writer:
     async def register(self, service: Service, *, keeps_checks: bool = True) -> None:
         """Make or replace a registration."""
         self._rights.permit(service.request.name)
-        await _repeated(lambda: self._try_to_register(service, keeps_checks))
+        await repeated(lambda: self._try_to_register(service, keeps_checks))
         # This replica has caught up by now, and may see one that it did not know of.
         own = ids.own_registrations(self._catalog, service.consul_id, self._client)
         for older in own[1:]:
@@ -161,7 +144,7 @@ class Writer:
             before = await self._service(consul_id)
             await self._write_checks(before, change(before))
 
-        await _repeated(attempt)
+        await repeated(attempt)
 
     async def remove_check(self, check_id: str) -> None:
         """Take a check from its registration."""
@@ -171,7 +154,7 @@ class Writer:
             others = [check for check in before.checks if check.id != check_id]
             await self._write_checks(before, others)
 
-        await _repeated(attempt)
+        await repeated(attempt)
 
     async def report(self, finding: Finding) -> None:
         """Store the result of a TTL check."""
@@ -325,14 +308,6 @@ class Writer:
     async def _end_if_there(self, registration: Registration) -> None:
         with suppress(UnknownServiceId):
             await self._end(registration)
-
-
-async def _repeated(attempt: Callable[[], Awaitable[None]]) -> None:
-    """Repeat a write that another has overtaken; this replica knows that one now."""
-    for _ in range(MOST_TRIES - 1):
-        with suppress(RegistrationChanged, ServiceIdTaken):
-            return await attempt()
-    return await attempt()
 
 
 def _adding(checks: Sequence[NamedCheck]) -> ChangeChecks:

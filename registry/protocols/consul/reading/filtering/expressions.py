@@ -18,9 +18,9 @@ from typing import Any, NamedTuple
 import orjson
 
 from registry.errors import InvalidField
-from registry.protocols.consul.conventions import shown
 from registry.protocols.consul.reading.filtering.patterns import compile_pattern
 from registry.protocols.consul.reading.filtering.selectors import ANY_KEY, Fields, Shape
+from registry.protocols.plain_errors import shown
 
 MAX_CHARS = 4_096
 MAX_COMPARISONS = 64

@@ -1,0 +1,91 @@
+"""Aims a named check at the URL that a client has given for it. Pure.
+
+Everything here raises InvalidField, with the ``field`` in which the URL was sent.
+"""
+
+from base64 import b64encode
+from string import punctuation
+from typing import NamedTuple
+from urllib.parse import SplitResult, quote, unquote_to_bytes, urlsplit
+
+from msgspec.structs import replace
+
+from registry.addresses import canonical_host, host_port, is_loopback, is_wildcard
+from registry.api.messages.fields import invalid
+from registry.api.messages.hosts import HOST_RULE, is_host
+from registry.catalog import limits
+from registry.model import NamedCheck
+
+_DEFAULT_PORTS = {"http": 80, "https": 443}
+_THIS_MACHINE = frozenset(("", "localhost", "localhost.", "127.0.0.1", "::1"))
+
+
+class Address(NamedTuple):
+    """Of the service that is checked, or where its probe connects."""
+
+    host: str
+    port: int
+
+
+def requesting(check: NamedCheck, text: str, field: str, own: Address) -> NamedCheck:
+    """Return an HTTP check that requests this URL."""
+    rule = "must be a URL that begins with http:// or https://"
+    url, target = target_of(text, field, own, rule)
+    if url.scheme not in _DEFAULT_PORTS:
+        raise invalid(field, rule)
+    path = f"{url.path or '/'}{url.query and '?'}{url.query}"
+    # Like Go, send no port in Host if the URL has none.
+    authority = host_port(*target).removesuffix("" if url.port else f":{target.port}")
+    written = f"{url.scheme}://{authority}{quote(path, safe=punctuation)}"
+    if len(written) > limits.MAX_HEALTH_ENDPOINT_LENGTH:
+        longest = limits.MAX_HEALTH_ENDPOINT_LENGTH
+        raise invalid(field, f"may have at most {longest} characters")
+    headers = _with_login(check.headers, url)
+    return replace(aimed(check, target, own), path=written, headers=headers)
+
+
+def target_of(
+    text: str, field: str, own: Address, rule: str
+) -> tuple[SplitResult, Address]:
+    """Return a text as a URL, and where its probe connects."""
+    try:
+        url = urlsplit(text)
+        port = _DEFAULT_PORTS.get(url.scheme) if url.port is None else url.port
+    except ValueError as error:
+        raise invalid(field, rule) from error
+    if not port or not url.netloc:
+        raise invalid(field, rule)
+    host = url.hostname or ""
+    if _means_own_host(host, own.host):
+        return url, Address(own.host, port)
+    if not is_host(host):
+        raise invalid(field, f"has a host that {HOST_RULE}")
+    return url, Address(host, port)
+
+
+def aimed(check: NamedCheck, target: Address, own: Address) -> NamedCheck:
+    """Return a check that connects to the target."""
+    return replace(
+        check,
+        host="" if target.host == own.host else target.host,
+        port=0 if target.port == own.port else target.port,
+    )
+
+
+def _means_own_host(host: str, own: str) -> bool:
+    """A client's localhost is the machine of its service, not that of the registry."""
+    if canonical_host(host) in _THIS_MACHINE or is_wildcard(host):
+        return True
+    is_same = canonical_host(host) == canonical_host(own)
+    return is_same or (is_loopback(host) and not is_loopback(own))
+
+
+def _with_login(
+    headers: tuple[tuple[str, str], ...], url: SplitResult
+) -> tuple[tuple[str, str], ...]:
+    """Move a password from the URL, which readers see, into a header."""
+    has_own = any(name.lower() == "authorization" for name, _ in headers)
+    if url.username is None or has_own:
+        return headers
+    login = b64encode(unquote_to_bytes(f"{url.username}:{url.password or ''}"))
+    return (*headers, ("Authorization", f"Basic {login.decode()}"))

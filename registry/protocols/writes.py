@@ -1,0 +1,65 @@
+"""What the writing sides of the protocols share: rights, our rules, and retries."""
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import Any
+
+from aiohttp import web
+
+from registry.api.access.gate import demand_for_found
+from registry.api.access.grants import EVERY, Right
+from registry.api.access.guard import judged_grant, may, permit
+from registry.api.messages import registration
+from registry.api.messages.warnings import Warn, ignore
+from registry.errors import RegistrationChanged, ServiceIdTaken
+
+BODY_WITHIN_S = 10.0
+# One of several writers wins each round, and a service may add all its checks at once.
+MOST_TRIES = 20
+
+_OUR_RULES = {field.name: field.rule for field in registration.FIELDS}
+
+
+class Rights:
+    """What the client of a request may register."""
+
+    def __init__(self, request: web.Request) -> None:
+        self._request = request
+
+    def permit(self, *names: str) -> None:
+        """Raise NotPermitted unless it may register the services that it has named."""
+        permit(self._request, Right.REGISTER, *names)
+
+    def permit_found(self, *names: str) -> None:
+        """The same for names from the catalog, which a refusal must not give away."""
+        demand_for_found(judged_grant(self._request), Right.REGISTER, *names)
+
+    def covers_all(self) -> bool:
+        """True if it may register every service."""
+        return may(self._request, Right.REGISTER, EVERY)
+
+
+def by_our_rule(
+    field: str, value: object, sent_as: str, warn: Warn = ignore, peer: str = ""
+) -> Any:
+    """Check a value as ``POST /register`` checks this field. Raises InvalidField.
+
+    ``sent_as`` is the protocol's name of the field; ``peer`` the client's address.
+    """
+    reading = registration.Reading({}, {}, warn, peer, ())
+    return _OUR_RULES[field](value, sent_as, reading)
+
+
+def label(value: object, max_length: int) -> str:
+    """Return a value of the metadata, if it fits a field of ours."""
+    if isinstance(value, str) and len(value) <= max_length and value.isprintable():
+        return value
+    return ""
+
+
+async def repeated(attempt: Callable[[], Awaitable[None]]) -> None:
+    """Repeat a write that another has overtaken; this replica knows that one now."""
+    for _ in range(MOST_TRIES - 1):
+        with suppress(RegistrationChanged, ServiceIdTaken):
+            return await attempt()
+    return await attempt()
