@@ -8,9 +8,11 @@ from collections.abc import Callable
 
 from registry.protocols.consul.frontend import ConsulFrontend
 from registry.protocols.dns.frontend import DnsFrontend
+from registry.protocols.eureka.frontend import EurekaFrontend
 from registry.protocols.frontend import Frontend, UseCases
 
 PROTOCOLS: tuple[Callable[[UseCases], Frontend], ...] = (
     ConsulFrontend,
     DnsFrontend,
+    EurekaFrontend,
 )

@@ -2,14 +2,23 @@
 
 What the catalog has no field for is one annotation, and a status override is a
 maintenance with a certain reason. Both are stored in the log, so their names and texts
-never change.
+never change. Nor do the rules that derive our ids and names from Eureka's.
 """
 
+import hashlib
+import re
 from enum import StrEnum
 
 import msgspec
 
-from registry.model import Drain, InstanceDescription, Registration
+from registry.catalog import limits
+from registry.model import (
+    Drain,
+    InstanceDescription,
+    Registration,
+    ServiceId,
+    ServiceName,
+)
 
 ANNOTATION = "eureka"
 # The status follows.
@@ -63,6 +72,56 @@ class Original(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
 
 
 _DECODER = msgspec.json.Decoder(Original)
+_NAME = re.compile(limits.NAME_PATTERN)
+_SERVICE_ID = re.compile(limits.SERVICE_ID_PATTERN)
+_ODD = re.compile(r"[^A-Za-z0-9_.:]+")
+_DIGEST_CHARS_OF_ID = 20
+_DIGEST_CHARS_OF_NAME = 8
+
+
+def service_id_of(app: str, instance_id: str) -> ServiceId:
+    """Return our id for an instance, such as ``shop~web-1:shop:8080``.
+
+    Different instances get different ids: only the readable form has a tilde, and the
+    first one ends the application. The other form ends with a digest.
+    """
+    app = app.upper()
+    readable = f"{app.lower()}~{instance_id}"
+    if app.isascii() and "~" not in app and _SERVICE_ID.fullmatch(readable):
+        return ServiceId(readable)
+    digest = _digest(f"{len(app)} {app}{instance_id}", _DIGEST_CHARS_OF_ID)
+    return ServiceId(_ending_with(digest, readable, limits.MAX_SERVICE_ID_LENGTH))
+
+
+def service_name_of(word: str) -> ServiceName:
+    """Return our name for one virtual address or application: it is in lower case.
+
+    A word that cannot be a name gets a digest, so that it stays apart from others.
+    """
+    lower = word.strip().lower()
+    if _NAME.fullmatch(lower):
+        return ServiceName(lower)
+    digest = _digest(lower, _DIGEST_CHARS_OF_NAME)
+    return ServiceName(_ending_with(digest, lower, limits.MAX_NAME_LENGTH))
+
+
+def names_of(original: Original) -> tuple[ServiceName, ...]:
+    """Return all names under which callers find it. The first one is its service."""
+    words = (
+        *original.vip_address.split(","),
+        original.app,
+        *original.secure_vip_address.split(","),
+    )
+    return tuple(dict.fromkeys(service_name_of(w) for w in words if w.strip()))
+
+
+def _digest(text: str, length: int) -> str:
+    return hashlib.sha256(text.encode("utf-8", "surrogatepass")).hexdigest()[:length]
+
+
+def _ending_with(digest: str, text: str, max_length: int) -> str:
+    beginning = _ODD.sub("-", text)[: max_length - len(digest) - 1]
+    return f"{beginning.rstrip('-')}-{digest}".lstrip("-.:")
 
 
 def as_annotation(original: Original) -> tuple[str, str]:

@@ -1,0 +1,70 @@
+"""What all of Eureka's paths have in common: their spellings, tokens, and errors."""
+
+import re
+from collections.abc import Iterable
+from dataclasses import replace
+
+from aiohttp import web
+
+from registry.api.messages.warnings import bounded
+from registry.api.mounts import Route
+from registry.errors import (
+    NotFound,
+    RegistrationChanged,
+    RegistryError,
+    ServiceIdTaken,
+    Unauthenticated,
+)
+from registry.protocols.plain_errors import plain_error
+
+PREFIX = "/eureka/"
+# The cause of a 404, which has no body.
+CAUSE_HEADER = "X-Registry-Cause"
+
+# Spring's and Netflix's. Some clients double the slash at the end of their base URL.
+_BASES = ("/eureka", "/eureka/", "/eureka/v2", "/eureka/v2/")
+_PART = re.compile(r"\{(\w+)\}")
+_NO_SUCH_PATH = (
+    "This registry has no such path. Of Eureka's API it offers apps, instances, vips"
+    " and svips, under /eureka/ and /eureka/v2/."
+)
+_SEND_TOKEN = "Eureka's clients send it in their URL: http://any:TOKEN@HOST/eureka/"
+
+
+def in_all_spellings(routes: Iterable[Route]) -> list[Route]:
+    """Put routes such as ``/apps/{app}`` under each base, also with a final slash."""
+    return [
+        # aiohttp's own pattern refuses braces, as in a placeholder that was not filled.
+        replace(route, path=base + _PART.sub(r"{\1:[^/]+}", route.path) + end)
+        for route in routes
+        for base in _BASES
+        for end in ("", "/")
+    ]
+
+
+def authorization(request: web.Request) -> str | None:
+    """Return the header with the token: after Bearer, or as the password of Basic."""
+    return request.headers.get("Authorization") or None
+
+
+def error_response(_request: web.Request, error: RegistryError) -> web.Response:
+    """Return an error as one line of plain text."""
+    status, text = error.status, error.detail or error.title
+    if isinstance(error, NotFound) and not error.detail:
+        return plain_error(error, status, _NO_SUCH_PATH)
+    if status == web.HTTPNotFound.status_code:
+        # Java's clients would read a body as an instance, fail, and not register again.
+        response = plain_error(error, status, "")
+        (cause,) = bounded([text])
+        cause = cause.encode("ascii", "backslashreplace").decode()
+        response.headers[CAUSE_HEADER] = cause
+        return response
+    if isinstance(error, Unauthenticated):
+        response = plain_error(error, status, f"{text}. {_SEND_TOKEN}")
+        # Some clients send the login of their URL only after this challenge.
+        response.headers["WWW-Authenticate"] = 'Basic realm="service-registry"'
+        return response
+    if isinstance(error, RegistrationChanged | ServiceIdTaken):
+        # Others kept overtaking it. eureka-js-client tries again only after a 5xx.
+        status = web.HTTPServiceUnavailable.status_code
+    return plain_error(error, status, text)

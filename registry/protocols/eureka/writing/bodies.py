@@ -1,0 +1,102 @@
+"""Reads the body of a registration, whatever its content type says. Pure.
+
+XML is read into the form that Eureka gives it in JSON:
+``<port enabled="true">80</port>`` becomes ``{"@enabled": "true", "$": "80"}``.
+"""
+
+import re
+import zlib
+from codecs import BOM_UTF8
+from typing import NoReturn
+from xml.parsers import expat
+
+from registry.api.messages.json_body import Fields, json_object
+from registry.api.messages.problems import MAX_BODY_BYTES, body_too_large
+from registry.errors import EncodedBody, MalformedRequest
+
+# An instance with all the metadata that we take has about 150.
+MAX_XML_ELEMENTS = 1_000
+MAX_XML_DEPTH = 8
+
+_GZIP = 16 + zlib.MAX_WBITS
+# After a byte order mark, also of UTF-16.
+_XML = re.compile(rb"[\xef\xbb\xbf\xfe\xff\x00\s]*<")
+# How XStream, with which Java's clients write XML, escapes the names of elements.
+_ESCAPE = re.compile(r"__|_-")
+_ESCAPED = {"__": "_", "_-": "$"}
+
+
+def unpacked(body: bytes, encoding: str) -> bytes:
+    """Undo a Content-Encoding. Raises EncodedBody, MalformedRequest or BodyTooLarge."""
+    if encoding.strip().lower() not in ("gzip", "x-gzip"):
+        raise EncodedBody("send it with gzip, or without Content-Encoding")
+    stream = zlib.decompressobj(_GZIP)
+    try:
+        plain = stream.decompress(body, MAX_BODY_BYTES + 1)
+    except zlib.error as error:
+        raise MalformedRequest("the body is not gzip, as its header says") from error
+    if len(plain) > MAX_BODY_BYTES:
+        raise body_too_large()
+    if not stream.eof:
+        raise MalformedRequest("the gzip of the body breaks off")
+    return plain
+
+
+def document_of(body: bytes) -> Fields:
+    """Parse JSON or XML. Raises InvalidJson or MalformedRequest."""
+    return _XmlReader().read(body) if _XML.match(body) else json_object(body)
+
+
+class _XmlReader:
+    """For one body. Without a DTD, no entity can grow or be fetched."""
+
+    def __init__(self) -> None:
+        # The fields and the pieces of text of each open element, below the document.
+        self._open: list[tuple[Fields, list[str]]] = [({}, [])]
+        self._elements = 0
+
+    def read(self, body: bytes) -> Fields:
+        parser = expat.ParserCreate()
+        parser.buffer_text = True
+        parser.StartDoctypeDeclHandler = _refuse_doctype
+        parser.StartElementHandler = self._start
+        parser.CharacterDataHandler = self._text
+        parser.EndElementHandler = self._end
+        try:
+            # Scripts often have a line break before the declaration.
+            parser.Parse(body.removeprefix(BOM_UTF8).lstrip(), True)
+        except expat.ExpatError as error:
+            raise MalformedRequest(f"the body is not valid XML: {error}") from error
+        except (LookupError, ValueError) as error:
+            cause = "the encoding that the XML declares is not supported: use UTF-8"
+            raise MalformedRequest(cause) from error
+        return self._open[0][0]
+
+    def _start(self, _name: str, attributes: dict[str, str]) -> None:
+        self._elements += 1
+        if self._elements > MAX_XML_ELEMENTS or len(self._open) > MAX_XML_DEPTH:
+            raise MalformedRequest(
+                f"the XML may have at most {MAX_XML_ELEMENTS} elements, in"
+                f" {MAX_XML_DEPTH} levels"
+            )
+        fields: Fields = {
+            f"@{name}": value
+            for name, value in attributes.items()
+            if name in ("class", "enabled")
+        }
+        self._open.append((fields, []))
+
+    def _text(self, piece: str) -> None:
+        self._open[-1][1].append(piece)
+
+    def _end(self, name: str) -> None:
+        fields, pieces = self._open.pop()
+        text = "".join(pieces)
+        if fields and text.strip():
+            fields["$"] = text
+        name = _ESCAPE.sub(lambda found: _ESCAPED[found[0]], name)
+        self._open[-1][0][name] = fields or text
+
+
+def _refuse_doctype(*_declared: object) -> NoReturn:
+    raise MalformedRequest("the XML may have no DOCTYPE")

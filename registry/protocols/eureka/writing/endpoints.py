@@ -1,0 +1,106 @@
+"""The handlers of Eureka's writes: each parses, calls the writer and answers."""
+
+from functools import partial
+
+from aiohttp import web
+
+from registry.api.access.grants import Right
+from registry.api.access.rules import Rule
+from registry.api.connections.request_queue import Priority
+from registry.api.messages import parse
+from registry.api.messages.warnings import warn
+from registry.api.mounts import Route
+from registry.errors import EncodedBody
+from registry.protocols.eureka import stored
+from registry.protocols.eureka.stored import EurekaStatus
+from registry.protocols.eureka.writing import bodies, instances
+from registry.protocols.eureka.writing.translation import request_of
+from registry.protocols.eureka.writing.writer import Writer
+from registry.protocols.frontend import UseCases
+from registry.protocols.writes import BODY_WITHIN_S, Rights, by_our_rule
+
+# The writer finds out which service a request is about, and checks the right for it.
+_WRITE = Rule(Right.REGISTER)
+_RENEW = Rule(Right.REGISTER, is_routine=True)
+_INSTANCE = "/apps/{app}/{instance_id}"
+
+
+class Writes:
+    """The POST, PUT and DELETE paths of one replica."""
+
+    def __init__(self, uses: UseCases) -> None:
+        self._uses = uses
+
+    def routes(self) -> list[Route]:
+        """Return the paths of these handlers, without the prefix."""
+        queued = Priority.REGISTRATION
+        return [
+            Route("POST", "/apps/{app}", self._register, _WRITE, queued),
+            Route("PUT", _INSTANCE, self._renew, _RENEW),
+            Route("DELETE", _INSTANCE, self._cancel, _WRITE),
+            Route("PUT", f"{_INSTANCE}/status", self._set_override, _WRITE),
+            Route("DELETE", f"{_INSTANCE}/status", self._remove_override, _WRITE),
+            Route("PUT", f"{_INSTANCE}/metadata", self._add_metadata, _WRITE, queued),
+        ]
+
+    async def _register(self, request: web.Request) -> web.Response:
+        app = request.match_info["app"]
+        # For the audit log and `registry why`, also if the body is refused.
+        subject = request[parse.SUBJECT] = {"name": str(stored.service_name_of(app))}
+        sent = instances.sent_instance(bodies.document_of(await _body(request)), app)
+        subject["name"] = stored.names_of(sent.original)[0]
+        wanted = request_of(sent)
+        subject["host"] = wanted.host
+        # This warns of a host that only its own machine can reach.
+        peer = request.remote or ""
+        by_our_rule("host", wanted.host, "hostName", partial(warn, request), peer)
+        await self._writer(request, sent.original.instance_id).register(sent, wanted)
+        return web.Response(status=web.HTTPNoContent.status_code)
+
+    async def _renew(self, request: web.Request) -> web.Response:
+        query = request.query
+        await self._writer(request).renew(
+            instances.timestamp_ms(query.get("lastDirtyTimestamp")),
+            says_down=query.get("status", "").upper() == EurekaStatus.DOWN,
+        )
+        return web.Response()
+
+    async def _cancel(self, request: web.Request) -> web.Response:
+        await self._writer(request).cancel()
+        return web.Response()
+
+    async def _set_override(self, request: web.Request) -> web.Response:
+        writer = self._writer(request)
+        status = instances.status_of(request.query.get("value", ""), "value")
+        request[parse.SUBJECT]["status"] = status
+        await writer.set_override(status)
+        return web.Response()
+
+    async def _remove_override(self, request: web.Request) -> web.Response:
+        word = request.query.get("value") or EurekaStatus.UNKNOWN
+        status = instances.status_of(word, "value")
+        is_given = status is not EurekaStatus.UNKNOWN
+        await self._writer(request).remove_override(status if is_given else None)
+        return web.Response()
+
+    async def _add_metadata(self, request: web.Request) -> web.Response:
+        # Of a key that is there twice, the first value counts.
+        pairs = {key: request.query[key] for key in request.query if key != "@class"}
+        await self._writer(request).add_metadata(pairs)
+        return web.Response()
+
+    def _writer(self, request: web.Request, instance_id: str = "") -> Writer:
+        """Call it once the body has arrived: the deadline begins now."""
+        app = request.match_info["app"]
+        instance_id = instance_id or request.match_info["instance_id"]
+        subject = request.setdefault(parse.SUBJECT, {})
+        subject["service_id"] = stored.service_id_of(app, instance_id)
+        rights = Rights(request)
+        return Writer(self._uses, app, instance_id, rights, partial(warn, request))
+
+
+async def _body(request: web.Request) -> bytes:
+    try:
+        return await parse.read_body(request, within_s=BODY_WITHIN_S)
+    except EncodedBody:
+        return bodies.unpacked(request[parse.BODY], request.headers["Content-Encoding"])

@@ -1,0 +1,304 @@
+"""Carries out one write of a Eureka client with our own use cases.
+
+This replica may be behind. So it catches up before it answers 404 or ends anything, and
+a registration is written only if what it replaces is still there (compare-and-set).
+
+A client stamps each change with its own clock (``lastDirtyTimestamp``). Eureka ignores
+an older stamp for good, which freezes an instance whose clock has jumped back. Here an
+older stamp counts as a late request only just after a registration. Otherwise it is
+taken, and a heartbeat with any other stamp makes the client register again.
+"""
+
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import replace
+
+from msgspec import structs
+
+from registry.api.messages.fields import invalid
+from registry.api.messages.warnings import Warn
+from registry.catalog.named_checks import NOT_REPORTED
+from registry.catalog.records import key_of
+from registry.errors import RegistrationChanged, UnknownCheck, UnknownServiceId
+from registry.model import (
+    CheckState,
+    Finding,
+    Registration,
+    RegistrationRequest,
+    ServiceId,
+)
+from registry.protocols.eureka import stored
+from registry.protocols.eureka.stored import EurekaStatus, Original
+from registry.protocols.eureka.writing.instances import SentInstance
+from registry.protocols.eureka.writing.translation import request_of, status_checks
+from registry.protocols.frontend import UseCases
+from registry.protocols.plain_errors import shown
+from registry.protocols.writes import Rights, repeated
+from registry.services.discovery import Consistency, as_text
+
+# For so long after a registration, a request with an older stamp counts as delayed.
+LATE_WITHIN_S = 30.0
+
+_CERTAIN = Consistency(consistent=True)
+
+
+class Writer:
+    """For one request about one instance. Its methods raise like ``Registrar``'s."""
+
+    def __init__(
+        self, uses: UseCases, app: str, instance_id: str, rights: Rights, warn: Warn
+    ) -> None:
+        self._uses = uses
+        self._catalog = uses.catalog
+        self._registrar = uses.registrar
+        self._identity = app.upper(), instance_id
+        self._service_id = stored.service_id_of(app, instance_id)
+        self._rights = rights
+        self._warn = warn
+        self._deadline_s = uses.clock.now_s() + uses.config.request_deadline_seconds
+
+    # The instance's own client
+
+    async def register(self, sent: SentInstance, request: RegistrationRequest) -> None:
+        """Make or replace the registration. ``request`` is that of ``sent``."""
+        # Callers also look for it by its application and its other virtual addresses.
+        self._rights.permit(*stored.names_of(sent.original))
+        await repeated(lambda: self._try_to_register(sent, request))
+
+    async def _try_to_register(
+        self, sent: SentInstance, request: RegistrationRequest
+    ) -> None:
+        holder = self._catalog.holder(self._service_id)
+        if holder is not None and holder.name != request.name:
+            await self._catch_up()
+            holder = self._catalog.holder(self._service_id)
+        if holder is not None:
+            self._rights.permit_found(holder.name)
+        living = self._living()
+        if living is not None and self._is_late(sent.original.last_dirty_ms, living):
+            await self._acknowledge_late()
+            return
+        override = self._override(self._service_id) or sent.override
+        if holder is not None and holder.name != request.name:
+            # The log gives no id to another name.
+            with suppress(UnknownServiceId):
+                await self._end(holder)
+        if override and not self._override(self._service_id):
+            await self._begin_overridden(request, override)
+        await self._write(request, sent.original.status, self._generation())
+
+    async def _acknowledge_late(self) -> None:
+        try:
+            await self._renew()
+        except UnknownServiceId as error:
+            raise RegistrationChanged("the newer registration has ended") from error
+        self._warn(
+            "this registration only renewed the lease, as its lastDirtyTimestamp is"
+            " older than that of the one just before it"
+        )
+
+    async def _begin_overridden(
+        self, request: RegistrationRequest, override: EurekaStatus
+    ) -> None:
+        """A maintenance needs a registration, which must not be listed until then."""
+        probes = [check for check in request.checks if not check.is_reported]
+        held = structs.replace(request, checks=(*status_checks(override), *probes))
+        await self._write(held, EurekaStatus.STARTING, self._generation())
+        try:
+            await self._set_maintenance(self._service_id, request.name, override)
+        except UnknownServiceId as error:
+            raise RegistrationChanged("another request has ended it") from error
+
+    async def renew(self, last_dirty_ms: int, *, says_down: bool) -> None:
+        """Renew the lease. Raises UnknownServiceId if the client must register."""
+        if self._living() is None:
+            await self._catch_up()
+        if (living := self._living()) is None:
+            raise self._unknown()
+        self._rights.permit_found(living.name)
+        try:
+            await self._renew()
+        except UnknownServiceId as error:
+            raise self._unknown() from error
+        # This replica has applied the renewal, and so everything before it.
+        living = self._living()
+        if living is None or not self._is_current(living, last_dirty_ms, says_down):
+            raise UnknownServiceId(
+                "the registry has another version of this instance: register again"
+            )
+
+    def _is_current(self, living: Registration, dirty_ms: int, says_down: bool) -> bool:
+        original = stored.original_of(living)
+        if original is None:
+            return False
+        if self._is_late(dirty_ms, living):
+            return True
+        if dirty_ms and original.last_dirty_ms not in (0, dirty_ms):
+            return False
+        if says_down and original.status is EurekaStatus.UP:
+            # py-eureka-client repeats in its heartbeats the override that it has set.
+            return self._override(living.service_id) is not None
+        # A registration of several commands may have broken off.
+        reported = tuple(check for check in living.checks if check.is_reported)
+        return reported == status_checks(original.status) and not self._unreported(
+            original.status
+        )
+
+    def _is_late(self, dirty_ms: int, living: Registration) -> bool:
+        # Another replica's clock has given this time, and may be ahead.
+        age_ms = abs(self._uses.clock.wall_ms() - living.registered_at_ms)
+        if not dirty_ms or age_ms >= LATE_WITHIN_S * 1000:
+            return False
+        original = stored.original_of(living)
+        return original is not None and dirty_ms < original.last_dirty_ms
+
+    # Anybody with the right
+
+    async def cancel(self) -> None:
+        """End the registration, also one of another API."""
+        await self._catch_up()
+        found = self._found(self._catalog.holder)
+        try:
+            await self._end(found)
+        except UnknownServiceId as error:
+            raise self._unknown() from error
+
+    async def set_override(self, status: EurekaStatus) -> None:
+        """Override the status. UP ends an override, and replaces the client's word."""
+        await self._catch_up()
+        if status is EurekaStatus.UP:
+            await self._end_override(status)
+        else:
+            found = self._found()
+            await self._set_maintenance(found.service_id, found.name, status)
+
+    async def remove_override(self, status: EurekaStatus | None) -> None:
+        """End an override, if there is one. ``status`` replaces the client's word."""
+        await self._catch_up()
+        if self._override(self._found().service_id) is not None:
+            await self._end_override(status)
+
+    async def _end_override(self, status: EurekaStatus | None) -> None:
+        found = self._found()
+        is_eurekas = stored.original_of(found) is not None
+        if status is not None and (is_eurekas or status is not EurekaStatus.UP):
+            await self._change("value", lambda sent: _with_status(sent, status))
+        if self._override(found.service_id) is not None:
+            await self._set_maintenance(found.service_id, found.name, None)
+        drain = self._catalog.drain(key_of(found))
+        if drain or self._catalog.maintenance(found.service_id):
+            self._warn("the instance stays drained: `registry undrain` ends that")
+
+    async def add_metadata(self, pairs: Mapping[str, str]) -> None:
+        """Set some keys of the metadata, until the client registers again."""
+        await self._catch_up()
+        await self._change(
+            "metadata", lambda sent: replace(sent, metadata={**sent.metadata, **pairs})
+        )
+
+    async def _change(
+        self, field: str, change: Callable[[SentInstance], SentInstance]
+    ) -> None:
+        async def attempt() -> None:
+            before = self._found()
+            original = stored.original_of(before)
+            if original is None:
+                rule = "cannot be set here: another API has registered this instance"
+                raise invalid(field, rule)
+            if self._living() is None:  # Only its client may revive it.
+                raise self._unknown()
+            sent = _as_sent(before, original)
+            if (changed := change(sent)) != sent:
+                status = changed.original.status
+                await self._write(request_of(changed), status, before.generation)
+
+        await repeated(attempt)
+
+    # Look-ups
+
+    def _found(
+        self, look_up: Callable[[str], Registration | None] | None = None
+    ) -> Registration:
+        """Return the registration that reads show under this application and id."""
+        for service_id in (self._service_id, self._identity[1]):
+            found = (look_up or self._catalog.registration)(service_id)
+            if found is not None and stored.identity_of(found) == self._identity:
+                self._rights.permit_found(found.name)
+                return found
+        raise self._unknown()
+
+    def _living(self) -> Registration | None:
+        lease = self._catalog.lease(self._service_id)
+        return None if lease is None or lease.expired else lease.registration
+
+    def _generation(self) -> int:
+        before = self._catalog.registration(self._service_id)
+        return 0 if before is None else before.generation
+
+    def _override(self, service_id: str) -> EurekaStatus | None:
+        return stored.override_of(self._catalog.maintenance(service_id))
+
+    def _unreported(self, status: EurekaStatus) -> str:
+        """Return the id of the check that should show as failed, but does not yet."""
+        if status in (EurekaStatus.UP, EurekaStatus.STARTING):
+            return ""
+        (check,) = status_checks(status)
+        results = self._catalog.results(self._service_id)
+        waits = any((r.check_id, r.output) == (check.id, NOT_REPORTED) for r in results)
+        return check.id if waits else ""
+
+    def _unknown(self) -> UnknownServiceId:
+        app, instance_id = map(shown, self._identity)
+        return UnknownServiceId(f"the application {app} has no instance {instance_id}")
+
+    async def _catch_up(self) -> None:
+        await self._uses.discovery.reach(_CERTAIN, deadline_s=self._deadline_s)
+
+    # Commands
+
+    async def _write(
+        self, request: RegistrationRequest, status: EurekaStatus, expected: int
+    ) -> None:
+        await self._registrar.register(
+            structs.replace(request, expected=expected),
+            deadline_s=self._deadline_s,
+            # Services without a port share no address.
+            may_replace=request.port != 0 and self._rights.covers_all(),
+        )
+        if check_id := self._unreported(status):
+            # A later request may have replaced or ended the registration.
+            with suppress(UnknownCheck, UnknownServiceId):
+                await self._registrar.report_check(
+                    self._service_id,
+                    Finding(check_id, CheckState.FAILING),
+                    name=request.name,
+                    deadline_s=self._deadline_s,
+                )
+
+    async def _renew(self) -> None:
+        await self._registrar.heartbeat(self._service_id, deadline_s=self._deadline_s)
+
+    async def _set_maintenance(
+        self, service_id: ServiceId, name: str, override: EurekaStatus | None
+    ) -> None:
+        await self._registrar.set_maintenance(
+            service_id,
+            is_on=override is not None,
+            reason=stored.OVERRIDE_REASON + override if override else "",
+            name=name,
+            deadline_s=self._deadline_s,
+        )
+
+    async def _end(self, registration: Registration) -> None:
+        await self._registrar.deregister(
+            registration.service_id, name=registration.name, deadline_s=self._deadline_s
+        )
+
+
+def _as_sent(registration: Registration, original: Original) -> SentInstance:
+    metadata = {key: as_text(value) for key, value in registration.metadata.items()}
+    return SentInstance(original, metadata, registration.ttl_seconds)
+
+
+def _with_status(sent: SentInstance, status: EurekaStatus) -> SentInstance:
+    return replace(sent, original=structs.replace(sent.original, status=status))

@@ -1,0 +1,33 @@
+"""A replica in this process with Eureka's paths, over real HTTP."""
+
+from contextlib import AbstractAsyncContextManager
+from typing import Any
+
+from registry.config.settings import Config
+from registry.protocols.eureka.frontend import EurekaFrontend
+from tests.support.api.harness import Harness
+from tests.support.api.protocols import running_protocol, uses_of
+from tests.support.api.use_cases import UseCases
+
+
+def eureka_of(cases: UseCases, config: Config | None = None) -> EurekaFrontend:
+    return EurekaFrontend(uses_of(cases, config))
+
+
+def running_eureka(
+    config: Config | None = None, **options: Any
+) -> AbstractAsyncContextManager[Harness]:
+    return running_protocol(lambda cases: eureka_of(cases, config), **options)
+
+
+def instance_body(app: str = "SHOP", **fields: object) -> dict[str, object]:
+    """Return the body of a registration: by default ``shop-1`` at 10.0.0.1:8080."""
+    usual = {
+        "instanceId": "shop-1",
+        "app": app,
+        "hostName": "10.0.0.1",
+        "ipAddr": "10.0.0.1",
+        "port": {"$": 8080, "@enabled": "true"},
+        "dataCenterInfo": {"name": "MyOwn"},
+    }
+    return {"instance": usual | fields}
