@@ -35,7 +35,7 @@ from registry.errors import RegistryError, Unauthenticated
 from registry.model import ServiceName
 from registry.routing.policies.policies import parsed
 from tests.formats.catalog_samples import FOLDER, HISTORY, SNAPSHOT, path_of
-from tests.fuzz import consul, consul_filters, dns_packets, fast_path, http
+from tests.fuzz import consul, consul_filters, dns_packets, eureka, fast_path, http
 from tests.support.simulation.files import SimFiles
 
 FORMATS = FOLDER.parent
@@ -192,6 +192,8 @@ TARGETS: dict[str, Target] = {
     "consul-agent": Target(consul.AGENT, consul.agent, (RegistryError,)),
     "consul-catalog": Target(consul.CATALOG, consul.catalog, (RegistryError,)),
     "consul-duration": Target(consul.DURATIONS, consul.duration),
+    "eureka": Target(eureka.SAMPLES, eureka.register, (RegistryError,)),
+    "eureka-gzip": Target(eureka.PACKED, eureka.register_packed, (RegistryError,)),
     "offer": Target((_OFFER.encode(),), link_wire.decode_offer, (HandshakeFailed,)),
     "answer": Target((_HEAD.encode() + b"sealed",), _answer),
     "hello": Target((hello.encode(_HELLO),), hello.decode),

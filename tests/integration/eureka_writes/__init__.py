@@ -1,0 +1,1 @@
+"""The writes of Eureka's API, over real HTTP."""
