@@ -20,7 +20,7 @@ SPRING = """{"instance":{"instanceId":"web-1:shop:8080","app":"SHOP",
 "vipAddress":"shop","countryId":1,"overriddenStatus":"UNKNOWN","actionType":null,
 "dataCenterInfo":{"@class":"com.netflix.appinfo.MyDataCenterInfo","name":"MyOwn"},
 "leaseInfo":{"renewalIntervalInSecs":5,"durationInSecs":15,"evictionTimestamp":0},
-"metadata":{"management.port":"8081","a_b":"grün & <b>"},"lastDirtyTimestamp":"1700",
+"metadata":{"management.port":"8081","a_/":"grün & <b>"},"lastDirtyTimestamp":"1700",
 "port":{"$":8080,"@enabled":"true"},"securePort":{"$":443,"@enabled":"false"}}}
 """.encode()
 XML = """<?xml version="1.0" encoding="UTF-8"?>
@@ -37,7 +37,8 @@ XML = """<?xml version="1.0" encoding="UTF-8"?>
     <renewalIntervalInSecs>5</renewalIntervalInSecs><durationInSecs>15</durationInSecs>
   </leaseInfo>
   <metadata>
-    <management.port>8081</management.port><a__b>grün &amp; <![CDATA[<b>]]></a__b>
+    <management.port>8081</management.port>
+    <a___.002f>grün &amp; <![CDATA[<b>]]></a___.002f>
   </metadata>
   <lastDirtyTimestamp>1700</lastDirtyTimestamp>
 </instance>""".encode()

@@ -39,7 +39,7 @@ def test_json_and_xml_give_the_same_registration() -> None:
 
     assert (request.name, request.host, request.port) == ("shop", "web-1", 8080)
     assert request.service_id == "shop~web-1:shop:8080"
-    assert request.metadata == {"management.port": "8081", "a_b": "grün & <b>"}
+    assert request.metadata == {"management.port": "8081", "a_/": "grün & <b>"}
     assert (request.ttl_seconds, request.checks) == (15, ())
     text = XML.decode()
     latin = text.replace("UTF-8", "ISO-8859-1").encode("latin-1")

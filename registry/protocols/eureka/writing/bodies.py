@@ -22,7 +22,7 @@ _GZIP = 16 + zlib.MAX_WBITS
 # After a byte order mark, also of UTF-16.
 _XML = re.compile(rb"[\xef\xbb\xbf\xfe\xff\x00\s]*<")
 # How XStream, with which Java's clients write XML, escapes the names of elements.
-_ESCAPE = re.compile(r"__|_-")
+_ESCAPE = re.compile(r"__|_-|_\.(?!d[89a-f])[0-9a-f]{4}")
 _ESCAPED = {"__": "_", "_-": "$"}
 
 
@@ -94,8 +94,11 @@ class _XmlReader:
         text = "".join(pieces)
         if fields and text.strip():
             fields["$"] = text
-        name = _ESCAPE.sub(lambda found: _ESCAPED[found[0]], name)
-        self._open[-1][0][name] = fields or text
+        self._open[-1][0][_ESCAPE.sub(_unescaped, name)] = fields or text
+
+
+def _unescaped(found: re.Match[str]) -> str:
+    return _ESCAPED.get(found[0]) or chr(int(found[0].removeprefix("_."), 16))
 
 
 def _refuse_doctype(*_declared: object) -> NoReturn:

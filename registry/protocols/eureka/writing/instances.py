@@ -50,7 +50,9 @@ class _Object:
 
     def __init__(self, value: object, name: str = "") -> None:
         self._prefix = name and f"{name}."
-        self._fields = {k.lower(): v for k, v in _mapping(value, name).items()}
+        pairs = _mapping(value, name).items()
+        # Steeltoe has both overriddenStatus and overriddenstatus.
+        self._fields = {key.lower(): item for key, item in pairs if item is not None}
 
     def get(self, key: str) -> object:
         value = self._fields.get(key.lower())

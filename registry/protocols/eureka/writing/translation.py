@@ -89,8 +89,8 @@ def _probes(
     if not is_wanted:
         return ()
     field, url = "healthCheckUrl", original.health_check_url
-    # Spring sends both, also for a port that it has not opened.
-    if original.secure_health_check_url and not (url and original.is_port_enabled):
+    # With TLS, Spring still sends a plain URL, of the same port.
+    if original.secure_health_check_url and (original.is_secure_port_enabled or not url):
         field, url = "secureHealthCheckUrl", original.secure_health_check_url
     if not url:
         raise invalid(field, f"is missing, but the metadata has {PROBE_KEY}")
