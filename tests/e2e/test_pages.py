@@ -30,6 +30,7 @@ RUN_AS_THEY_ARE = (
     "docs/cli.md",
     "docs/configuration.md",
     "docs/consul.md",
+    "docs/eureka.md",
     "docs/health.md",
 )
 WITH_TESTS_OF_THEIR_OWN = {

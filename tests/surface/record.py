@@ -17,9 +17,9 @@ from tests.support.processes.cluster import process_cluster
 from tests.support.processes.http import ask
 from tests.surface.client_names import client_names
 from tests.surface.command_names import command_names, setting_names
-from tests.surface.consul_names import consul_names
 from tests.surface.http_names import error_names, http_names, metric_names
 from tests.surface.names import ONE_OF, REQUIRED, Names
+from tests.surface.protocol_names import protocol_names
 
 RECORD = Path(__file__).parent / "surface.json"
 Surface = dict[str, Names]
@@ -40,11 +40,11 @@ def current(url: str) -> Surface:
     return {
         "client": client_names(),
         "commands": command_names(),
-        "consul": consul_names(),
         "errors": error_names(document),
         "http": http_names(document),
         "metrics": metric_names(),
         "settings": setting_names(),
+        **protocol_names(),
     }
 
 

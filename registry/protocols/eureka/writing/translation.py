@@ -90,7 +90,9 @@ def _probes(
         return ()
     field, url = "healthCheckUrl", original.health_check_url
     # With TLS, Spring still sends a plain URL, of the same port.
-    if original.secure_health_check_url and (original.is_secure_port_enabled or not url):
+    if original.secure_health_check_url and (
+        original.is_secure_port_enabled or not url
+    ):
         field, url = "secureHealthCheckUrl", original.secure_health_check_url
     if not url:
         raise invalid(field, f"is missing, but the metadata has {PROBE_KEY}")
