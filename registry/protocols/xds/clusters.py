@@ -12,6 +12,7 @@ from registry.catalog.policy import (
     BreakerSettings,
     Policy,
     WindowType,
+    ZoneUse,
 )
 from registry.config.settings import LoadBalancingConfig
 from registry.model import Instance
@@ -106,7 +107,10 @@ def _source(caller: Caller) -> Document:
 def _envoy_balancing(algorithm: str, balancing: Balancing) -> Document:
     # Envoy panics below its threshold and never with 0; a policy says "at most".
     threshold = {"value": min(100, balancing.panic_pct + 1)}
-    common = {"common_lb_config": {"healthy_panic_threshold": threshold}}
+    config: Document = {"healthy_panic_threshold": threshold}
+    if balancing.zone is ZoneUse.IGNORE:
+        config["zone_aware_lb_config"] = {"routing_enabled": {"value": 0}}
+    common = {"common_lb_config": config}
     if algorithm == "consistent_hash":
         # Unlike a ring, its table has the same size whatever the weights are.
         return {"lb_policy": "MAGLEV", **common}

@@ -9,7 +9,7 @@ priorities, an address that is there twice, and weights of 0 (gRFC A27).
 
 import socket
 from collections import Counter, defaultdict
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from registry.catalog.policy import DEFAULT, Balancing, Policy, Subset, ZoneUse
@@ -24,6 +24,9 @@ from registry.routing.picks.selection import is_in
 
 # For the weights of one priority together.
 _MAX_WEIGHT_SUM = 2**32 - 1
+
+# Zone and sub-zone.
+_Locality = tuple[str, str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,14 +61,22 @@ class Endpoints:
         return groups
 
     async def document(
-        self, cluster: str, groups: list[Group], client: Client
+        self, cluster: str, groups: list[Group], client: Client, strategy: str
     ) -> Document:
-        """Return the endpoints of those instances whose addresses are known."""
+        """Return the endpoints of those instances whose addresses are known.
+
+        ``strategy`` is the registry's default policy.
+        """
+        balancing = policy_of(self._catalog, service_in(cluster)).balancing
+        locality_of = _by_zone
+        if client is Client.GRPC:
+            is_ring = (balancing.policy or strategy) == "consistent_hash"
+            locality_of = _all_in_one if is_ring else _by_zone_and_weight
         localities: list[Document] = []
         taken: set[tuple[bytes, int]] = set()
         priority = 0
         for group in groups:
-            found = await self._localities(group, priority, taken, client)
+            found = await self._localities(group, priority, taken, locality_of)
             localities += found
             priority += bool(found)
         document: Document = {
@@ -74,7 +85,6 @@ class Endpoints:
             "endpoints": localities,
         }
         if client is Client.ENVOY:
-            balancing = policy_of(self._catalog, service_in(cluster)).balancing
             factor = round(balancing.spill_factor * 100)
             document["policy"] = {"overprovisioning_factor": factor}
         return document
@@ -124,7 +134,11 @@ class Endpoints:
         return [listed] if listed else []
 
     async def _localities(
-        self, group: Group, priority: int, taken: set[tuple[bytes, int]], client: Client
+        self,
+        group: Group,
+        priority: int,
+        taken: set[tuple[bytes, int]],
+        locality_of: Callable[[str, int], _Locality],
     ) -> list[Document]:
         targets: list[tuple[bytes, int, str, int]] = []
         async for part in self._pacer.slices(group.registrations):
@@ -136,29 +150,42 @@ class Endpoints:
         # The version must not depend on the order of registrations.
         targets.sort()
         most = _MAX_WEIGHT_SUM // max(1, len(targets))
-        by_locality: defaultdict[tuple[str, str], list[Document]] = defaultdict(list)
-        weights: Counter[tuple[str, str]] = Counter()
+        by_locality: defaultdict[_Locality, list[Document]] = defaultdict(list)
+        weights: Counter[_Locality] = Counter()
         async for some in self._pacer.slices(targets):
             for address, port, zone, weight in some:
                 if (address, port) in taken:
                     continue
                 taken.add((address, port))
-                # gRPC's round robin follows only the weights of localities.
-                is_apart = client is Client.GRPC and weight != 1
-                locality = (zone, f"weight-{weight}" if is_apart else "")
+                locality = locality_of(zone, weight)
                 by_locality[locality].append(
                     _endpoint(address, port, min(weight, most))
                 )
                 weights[locality] += min(weight, most)
+        is_ring = locality_of is _all_in_one
         return [
             {
                 "locality": {"zone": zone, "sub_zone": sub_zone},
                 "priority": priority,
-                "load_balancing_weight": weights[zone, sub_zone],
+                "load_balancing_weight": 1 if is_ring else weights[zone, sub_zone],
                 "lb_endpoints": by_locality[zone, sub_zone],
             }
             for zone, sub_zone in sorted(by_locality)
         ]
+
+
+def _by_zone(zone: str, weight: int) -> _Locality:
+    return (zone, "")
+
+
+def _by_zone_and_weight(zone: str, weight: int) -> _Locality:
+    """gRPC's round robin follows only the weights of localities."""
+    return (zone, "" if weight == 1 else f"weight-{weight}")
+
+
+def _all_in_one(zone: str, weight: int) -> _Locality:
+    """For its ring, gRPC may multiply the weights of a locality and its endpoints."""
+    return ("", "")
 
 
 def _of_one_family(addresses: Sequence[bytes]) -> Sequence[bytes]:

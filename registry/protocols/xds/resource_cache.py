@@ -204,7 +204,9 @@ class ResourceCache:
         # Later a new host must not delay the news that another one has failed.
         if is_first or not any(map(self._hosts.of, hosts)):
             await self._hosts.first_look_ups(hosts)
-        document = await self._endpoints.document(name, groups, client)
+        document = await self._endpoints.document(
+            name, groups, client, self._defaults.strategy
+        )
         is_empty = not document["endpoints"]
         if is_first and is_empty and any(self._hosts.of(h) is None for h in hosts):
             return None  # The client keeps what it has from another replica.

@@ -1,11 +1,9 @@
 """`POST /v3/discovery:…`: Envoy's REST discovery, held until something changes.
 
-Envoy reads 304 as "nothing new". Over REST it sends no NACK: after a rejection it asks
-again with the version that it had before. So that is recognized by its repeats.
+Envoy reads 304 as "nothing new".
 """
 
 import asyncio
-from collections import OrderedDict
 from functools import partial
 
 from aiohttp import web
@@ -17,15 +15,17 @@ from registry.api.connections.middleware import WAS_HELD
 from registry.api.connections.request_queue import Priority
 from registry.api.messages import parse
 from registry.api.messages.problems import error_response
+from registry.api.messages.render import AGE_HEADER
 from registry.api.messages.service_lists import pieces_response
 from registry.api.mounts import Hold, Mount, Route
-from registry.errors import BodyTooLarge, NotFound, RegistryError
+from registry.errors import BodyTooLarge, NoLeader, NotFound, RegistryError
 from registry.protocols.frontend import UseCases
 from registry.protocols.xds import rest_requests
 from registry.protocols.xds.rejections import Rejections
 from registry.protocols.xds.resource_cache import ResourceCache
 from registry.protocols.xds.resources import Kind
 from registry.protocols.xds.rest_answers import Answer, Answers, Question, wake
+from registry.protocols.xds.rest_repeats import Repeats
 from registry.protocols.xds.rest_requests import DiscoveryRequest
 from registry.services.discovery import PLAIN
 from registry.services.watch import LATE_WAIT_S
@@ -38,11 +38,9 @@ TIMEOUT_HEADER = "X-Envoy-Expected-Rq-Timeout-Ms"
 # Of the client's time-out. A request without one is not held.
 HELD_SHARE = 0.8
 MAX_HELD_S = 300.0
-# An Envoy that was sent one version so often on one connection has rejected it.
-SENT_UNTIL_REJECTED = 3
-# It is then sent that version only after this pause, or another one at once.
+# A version that an Envoy seems to reject is sent again only after this pause.
 REJECTED_PAUSE_S = 5.0
-MOST_REMEMBERED = 10_000
+LEADER_CHECK_S = 1.0
 
 _PATHS = {
     f"{PREFIX}discovery:clusters": Kind.CLUSTER,
@@ -65,8 +63,9 @@ class RestDiscovery:
         self._rejections = rejections
         self._hold = hold
         self._answers = Answers(cache)
-        # By subscription and connection: the last step between versions, and how often.
-        self._sent: OrderedDict[int, tuple[int, int]] = OrderedDict()
+        self._repeats = Repeats()
+        self._held = 0
+        self._timer: asyncio.TimerHandle | None = None
         self._is_stopping = False
 
     def mount(self) -> Mount:
@@ -96,23 +95,30 @@ class RestDiscovery:
         await self._reach()
         with self._answers.using(question) as answer:
             await answer.refresh()
-            subscription = hash((id(request.protocol), asked.node_id, question))
             unwanted = asked.version
             if asked.rejection is not None:
                 unwanted = asked.nonce or answer.version
                 self._reject(asked, kind, unwanted, asked.rejection)
-            elif self._times_sent(subscription, asked, answer) >= SENT_UNTIL_REJECTED:
+            elif self._repeats.is_rejected(request, asked, answer):
                 self._reject(asked, kind, answer.version, _UNTOLD_REASON)
                 pause_ends_s = self._uses.clock.now_s() + REJECTED_PAUSE_S
                 await self._wait(request, answer, min(until_s, pause_ends_s))
-            if answer.version in (asked.version, unwanted):
+            if answer.version in (asked.version, unwanted) or self._is_behind(asked):
                 await self._wait(request, answer, until_s)
+            headers = await self._reach()
             if answer.version in (asked.version, unwanted):
-                self._sent.pop(subscription, None)
-                return web.Response(status=304)
-            if asked.is_envoy:
-                self._note_sent(subscription, asked, answer)
-            return pieces_response(answer.pieces, {})
+                return web.Response(status=304, headers=headers)
+            if self._is_behind(asked):
+                raise NoLeader(
+                    "this replica has lost its leader, so the version that the client"
+                    " has may be newer: ask another replica"
+                )
+            self._repeats.sent(request, asked, answer)
+            return pieces_response(answer.pieces, headers)
+
+    def _is_behind(self, asked: DiscoveryRequest) -> bool:
+        """Envoy asks the replicas in turn, and must not go back and forth in time."""
+        return bool(asked.version) and not self._uses.discovery.is_fresh()
 
     def _question(
         self, request: web.Request, kind: Kind, asked: DiscoveryRequest
@@ -128,11 +134,12 @@ class RestDiscovery:
                 readable = grant.services.get(Right.DISCOVER, ())
         return Question(kind, asked.client, asked.caller, asked.names, readable)
 
-    async def _reach(self) -> None:
-        """Raise unless this replica may answer (I10)."""
+    async def _reach(self) -> dict[str, str]:
+        """Raise unless this replica may answer (I10). Return the answer's headers."""
         uses = self._uses
         deadline_s = uses.clock.now_s() + uses.config.request_deadline_seconds
-        await uses.discovery.reach(PLAIN, deadline_s=deadline_s)
+        age_ms = (await uses.discovery.reach(PLAIN, deadline_s=deadline_s)).age_ms
+        return {} if age_ms is None else {AGE_HEADER: str(age_ms)}
 
     async def _wait(self, request: web.Request, answer: Answer, until_s: float) -> None:
         """Wait until the answer has another version, or the time is over."""
@@ -147,32 +154,31 @@ class RestDiscovery:
         answer.follow()
         timer = loop.call_later(wait_s, wake, waiter)
         request[WAS_HELD] = True
+        self._held += 1
+        self._check_leader_later()
         try:
             await self._hold(request, waiter)
         finally:
             timer.cancel()
             del answer.waiting[waiter]
-        await self._reach()
+            self._held -= 1
+
+    def _check_leader(self) -> None:
+        """Without a leader no change comes, so let the clients try other replicas."""
+        self._timer = None
+        if not self._uses.discovery.is_fresh():
+            self._answers.wake_all()
+        self._check_leader_later()
+
+    def _check_leader_later(self) -> None:
+        if self._held and self._timer is None:
+            loop = asyncio.get_running_loop()
+            self._timer = loop.call_later(LEADER_CHECK_S, self._check_leader)
 
     def _reject(
         self, asked: DiscoveryRequest, kind: Kind, version: str, reason: str
     ) -> None:
         self._rejections.note(asked.node_id, kind, version, reason, "rest")
-
-    def _times_sent(
-        self, subscription: int, asked: DiscoveryRequest, answer: Answer
-    ) -> int:
-        step, times = self._sent.get(subscription, (0, 0))
-        return times if step == hash((asked.version, answer.version)) else 0
-
-    def _note_sent(
-        self, subscription: int, asked: DiscoveryRequest, answer: Answer
-    ) -> None:
-        times = self._times_sent(subscription, asked, answer) + 1
-        self._sent[subscription] = (hash((asked.version, answer.version)), times)
-        self._sent.move_to_end(subscription)
-        if len(self._sent) > MOST_REMEMBERED:
-            self._sent.popitem(last=False)
 
 
 async def _body(request: web.Request) -> bytes:

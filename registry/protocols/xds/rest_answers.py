@@ -56,6 +56,7 @@ class Answer:
         self._stale: set[str] | None = None
         self._lock = asyncio.Lock()
         self._follower: asyncio.Task[None] | None = None
+        self._is_rendered = False
         self.version = ""
         self.pieces: Sequence[bytes] = ()
         # Each is woken when the version is no longer the one that it has.
@@ -93,7 +94,7 @@ class Answer:
             try:
                 await self._take_in(stale)
             except BaseException:
-                self._stale, self.version = None, ""
+                self._stale = None
                 raise
 
     async def _follow(self) -> None:
@@ -106,13 +107,12 @@ class Answer:
 
     async def _take_in(self, stale: set[str] | None) -> None:
         question, resources = self.question, self._resources
-        is_changed = not self.version
         if stale is None or (EVERY in stale and question.readable):
             self._names = await self._names_by_service()
             present = {name for names in self._names.values() for name in names}
             for name in resources.keys() - present:
                 del resources[name]
-                is_changed = True
+                self._is_rendered = False
             wanted = present if stale is None else present - resources.keys()
         else:
             wanted = set()
@@ -121,11 +121,12 @@ class Answer:
             found = await self._cache.get(
                 question.kind, name, question.client, question.caller
             )
-            is_changed |= found != resources.pop(name, None)
+            self._is_rendered &= found == resources.pop(name, None)
             if found is not None:
                 resources[name] = found
-        if is_changed:
+        if not self._is_rendered:
             await self._render()
+            self._is_rendered = True
             async for part in self._cache.pacer.slices(list(self.waiting.items())):
                 for waiter, known in part:
                     if known != self.version:
