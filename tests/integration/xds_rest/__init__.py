@@ -1,0 +1,1 @@
+"""Envoy's REST discovery over real HTTP."""

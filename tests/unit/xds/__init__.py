@@ -1,0 +1,1 @@
+"""The resources of xDS, without a transport."""
