@@ -23,6 +23,7 @@ from registry.protocols.xds.pacer import Pacer
 from registry.protocols.xds.resources import (
     ALL_ROUTES,
     ANY_CALLER,
+    END,
     VERSION_CHARS,
     Caller,
     Client,
@@ -33,10 +34,10 @@ from registry.protocols.xds.resources import (
 )
 from registry.protocols.xds.subsets import is_cluster_name, service_in, usable_routes
 
-# Of all resources as JSON; their documents take several times as much. Beyond it, those
-# that were not read for longest are dropped, and built again when they are needed.
-MAX_CACHED_BYTES = 48 * 1024**2
-_ENTRY_BYTES = 300
+# Beyond it, the resources that were not read for longest are dropped, and built again
+# when they are needed.
+MAX_CACHED_BYTES = 64 * 1024**2
+_ENTRY_BYTES = 600
 _VIRTUAL_HOSTS_PER_SLICE = 20
 
 # The last part is the caller's zone for endpoints, and its cluster for clusters.
@@ -215,8 +216,8 @@ class ResourceCache:
 
     async def _build_all_routes(self, client: Client) -> Resource:
         """It may have many megabytes, so it is also encoded and hashed in slices."""
-        hosts = [routes.UNKNOWN_HOST]
-        pieces = [encoded(routes.route_configuration(ALL_ROUTES, hosts))[:-2]]
+        first = routes.route_configuration(ALL_ROUTES, [routes.UNKNOWN_HOST])
+        pieces = [encoded(first).removesuffix(END)]
         digest = sha256(pieces[0])
         taken: set[str] = set()
         # Envoy ignores the case of a Host. In this order, a name in lower case wins.
@@ -229,12 +230,10 @@ class ResourceCache:
                     domains = [domain, f"{domain}:*"]
                     some.append(self._virtual_host(service, domains, client))
             if some:
-                hosts += some
                 pieces.append(b"," + encoded(some)[1:-1])
                 digest.update(pieces[-1])
-        document = routes.route_configuration(ALL_ROUTES, hosts)
         version = digest.hexdigest()[:VERSION_CHARS]
-        return Resource(ALL_ROUTES, version, document, (*pieces, b"]}"))
+        return Resource(ALL_ROUTES, version, (*pieces, END))
 
     def _virtual_host(
         self, service: str, domains: list[str], client: Client

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from enum import Enum, StrEnum
 from hashlib import sha256
+from itertools import chain
 from typing import Any
 
 import orjson
@@ -17,6 +18,8 @@ TYPE_PREFIX = "type.googleapis.com/"
 # The route configuration for all services. No service has a slash in its name.
 ALL_ROUTES = "registry/all"
 VERSION_CHARS = 16
+# Of a document whose last field is a list.
+END = b"]}"
 
 
 class Kind(StrEnum):
@@ -60,21 +63,31 @@ ANY_CALLER = Caller()
 
 @dataclass(frozen=True, slots=True)
 class Resource:
-    """One resource. Clients share it, so its document must not be changed."""
+    """One resource. It is kept as JSON, which the garbage collector need not visit."""
 
     name: str
     # A hash of the content: the same on every replica, and after a restart.
     version: str
-    # With ``@type``.
-    document: Document = field(compare=False)
-    # The document as JSON.
-    pieces: tuple[bytes, ...] = field(default=(), compare=False, repr=False)
+    # If there are several, the document ends with a long list. The first piece ends
+    # with an item of it, the next ones have a comma and more items, the last is END.
+    pieces: tuple[bytes, ...] = field(compare=False, repr=False)
 
     @classmethod
     def of(cls, name: str, document: Document) -> "Resource":
-        """Return the resource for a document."""
+        """Return the resource for a document with ``@type``."""
         pieces = (encoded(document),)
-        return cls(name, version_of(pieces), document, pieces)
+        return cls(name, version_of(pieces), pieces)
+
+    @property
+    def document(self) -> Document:
+        """A new copy. A list in several pieces is an iterator that decodes them."""
+        first, *others = self.pieces
+        document: Document = orjson.loads(first + END if others else first)
+        if others:
+            last = next(reversed(document))
+            lists = (orjson.loads(b"[%b]" % piece[1:]) for piece in others[:-1])
+            document[last] = chain(document[last], chain.from_iterable(lists))
+        return document
 
 
 def encoded(value: object) -> bytes:

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from registry.api.access.grants import EVERY, Grant, Right
 from registry.protocols.xds.resource_cache import ResourceCache
 from registry.protocols.xds.resources import (
+    END,
     Caller,
     Client,
     Kind,
@@ -166,7 +167,7 @@ class Answer:
             "type_url": self.question.kind.value,
             "resources": [],
         }
-        self.pieces = [encoded(head)[:-2], *pieces, b"]}"]
+        self.pieces = [encoded(head).removesuffix(END), *pieces, END]
 
 
 class Answers:

@@ -129,7 +129,7 @@ async def test_shared_answers_stay_equal_to_new_ones(
     async with running_envoy() as envoy:
         for step in range(120):
             name, port = random.choice("abcd"), random.randint(1, 2)
-            policy = {"routes": [{"subset": {}}] * random.randint(0, 1)}
+            policy: Any = {"routes": [{"subset": {}}] * random.randint(0, 1)}
             path = f"/services/{name}/policy"
             if random.random() < 0.5:
                 await envoy.add(name, port)

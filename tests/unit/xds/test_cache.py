@@ -137,10 +137,10 @@ async def test_the_routes_for_all_services_have_each_host_once() -> None:
             bed.add(name, 1)
         resource = await bed.resource(Kind.ROUTE, ALL_ROUTES)
 
-        hosts = resource.document["virtual_hosts"]
+        hosts = list(resource.document["virtual_hosts"])
         domains = [domain for host in hosts for domain in host["domains"]]
         assert len(domains) == len(set(domains)) == 2 * 52 + 1
         by_domain = {host["domains"][0]: host["name"] for host in hosts}
         assert (by_domain["shop"], by_domain["billing"]) == ("shop", "Billing")
-        assert orjson.loads(b"".join(resource.pieces)) == resource.document
+        assert orjson.loads(b"".join(resource.pieces))["virtual_hosts"] == hosts
         assert bed.cache.service_of(Kind.ROUTE, ALL_ROUTES) == "*"

@@ -86,7 +86,7 @@ async def test_envoy_speaks_http2_only_if_all_instances_do() -> None:
 
 async def test_routes_match_by_headers_and_splits_have_no_empty_share() -> None:
     async with running_bed() as bed:
-        shares = [{"subset": {}, "pct": pct} for pct in (0, 0.5, 99.5)]
+        shares: list[Document] = [{"subset": {}, "pct": pct} for pct in (0, 0.5, 99.5)]
         bed.set_policy(
             "shop",
             routes=[
