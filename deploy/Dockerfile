@@ -16,7 +16,7 @@ RUN python -m venv /opt/sbom && /opt/sbom/bin/pip install --require-hashes -r sb
 RUN pip install --require-hashes -r build.lock
 RUN pip install --require-hashes --no-build-isolation --use-pep517 -r runtime.lock
 RUN pip install --require-hashes --only-binary :all: -r grpc.lock \
- || echo "WARNING: no grpcio for this platform; all but health checks over gRPC works" >&2
+ || echo "WARNING: no grpcio for this platform; all but checks and xDS over gRPC works" >&2
 # The licence of SAP's driver forbids redistribution: build an image to publish with
 # --build-arg HDBCLI=0.
 ARG HDBCLI=1

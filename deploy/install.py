@@ -39,10 +39,13 @@ LINES_SHOWN = 15
 # pysyncobj is published as source. Its build tools are locked, too, so it uses those.
 WITH_LOCKED_TOOLS = ("--no-build-isolation", "--use-pep517")
 # Python compiles these when it first needs them, if ever.
-RARELY_USED = r"site-packages/(pip|setuptools)/|pygments/(lexers|styles)/"
+RARELY_USED = (
+    r"site-packages/(pip|setuptools|envoy/extensions|google/api)/"
+    r"|pygments/(lexers|styles)/"
+)
 # Not every platform has these, and most of the product works without them.
 OPTIONAL = {
-    "grpc": "no grpcio for this platform; all but health checks over gRPC works",
+    "grpc": "no grpcio for this platform; all but checks and xDS over gRPC works",
     "hana": "no hdbcli for this platform; all but the HANA sink works",
 }
 

@@ -234,6 +234,14 @@ groups:
           summary: Calls to every healthy instance of a service fail; they are listed all the same
           try: Look at what its instances have in common, such as a new version or a slow database; `registry breakers` lists them.
           runbook: docs/operations.md#every-healthy-instance-is-cut-off
+      - alert: RegistryXdsRejected
+        expr: sum by (job, type) (increase(registry_xds_rejections_total{job="service-registry"}[10m])) > 0
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Envoy or a gRPC client has rejected a configuration ({{ $labels.type }}), and goes on with an older one"
+          try: The log of the replicas names the client and its reason.
+          runbook: docs/operations.md#an-xds-client-rejects-its-configuration
       - alert: RegistryMemoryGrows
         expr: deriv(process_resident_memory_bytes{job="service-registry"}[6h]) * 86400 > 1e8 and deriv(registry_registrations{job="service-registry"}[6h]) <= 0
         for: 6h

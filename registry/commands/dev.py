@@ -16,6 +16,7 @@ from rich.table import Table
 from rich.text import Text
 
 from registry.commands.dev_cluster import (
+    HOST,
     NODE_IDS,
     PORT_STEP,
     DevCluster,
@@ -65,16 +66,24 @@ LogTail = Callable[[str, int], list[str]]
     type=click.Path(path_type=Path, file_okay=False),
     help="Default: service-registry/dev in the XDG state folder.",
 )
-def dev(fresh: bool, base_port: int, data_dir: Path | None) -> None:
+@click.option(
+    "--xds", is_flag=True, help="Serve xDS over gRPC, two above each HTTP port."
+)
+def dev(fresh: bool, base_port: int, data_dir: Path | None, xds: bool) -> None:
     """Run three durable replicas on this machine until ctrl-C."""
     if unused := unused_settings(os.environ):
         text = f"the local cluster does not use {', '.join(unused)}"
         say(f"warning: {text}; `registry serve` takes all settings", err=True)
-    members = plan(base_port)
+    if xds and base_port == LAST_BASE_PORT:
+        raise CommandFailed("--xds needs a lower --base-port")
+    members = plan(base_port, xds=xds)
     taken = taken_ports(members)
     if taken:
-        lines = [f"the ports are not free; {_other_ports(base_port)}", *taken]
+        lines = [f"the ports are not free; {_other_ports(base_port, xds)}", *taken]
         raise CommandFailed("\n  ".join(lines))
+    if xds:
+        places = (f"{HOST}:{member.xds_port}" for member in members)
+        say(f"xDS over gRPC: {', '.join(places)}")
     try:
         path = data_dir or state_directory(os.environ) / "dev"
         directory = DevDirectory(path.absolute(), NODE_IDS)
@@ -89,11 +98,12 @@ def dev(fresh: bool, base_port: int, data_dir: Path | None) -> None:
         raise CommandFailed("all replicas have ended")
 
 
-def _other_ports(base_port: int) -> str:
+def _other_ports(base_port: int, xds: bool) -> str:
     """Say what to type instead, with the next base port that is free."""
     bases = range(base_port + BASE_PORT_STEP, LAST_BASE_PORT, BASE_PORT_STEP)
-    free = (b for b in bases[:MAX_BASE_PORTS_TRIED] if not taken_ports(plan(b)))
-    option = f"--base-port {next(free, DEFAULT_BASE_PORT)}"
+    tried = bases[:MAX_BASE_PORTS_TRIED]
+    free = (base for base in tried if not taken_ports(plan(base, xds=xds)))
+    option = f"--base-port {next(free, DEFAULT_BASE_PORT)}{' --xds' if xds else ''}"
     return f'choose others: make run ARGS="{option}" (registry dev {option})'
 
 

@@ -129,6 +129,8 @@ class Member:
 
     node_id: str
     http_port: int
+    # None: it serves no xDS over gRPC.
+    xds_port: int | None = None
 
     @property
     def raft_port(self) -> int:
@@ -171,16 +173,22 @@ def _exit_text(code: int) -> str:
         return f"signal {-code}"
 
 
-def plan(base_port: int) -> tuple[Member, ...]:
-    """Lay out the members: HTTP at base, +10, +20; Raft one above each."""
-    return tuple(Member(n, base_port + PORT_STEP * i) for i, n in enumerate(NODE_IDS))
+def plan(base_port: int, *, xds: bool = False) -> tuple[Member, ...]:
+    """Lay out the members: HTTP at base, +10, +20; Raft one above each, xDS two."""
+    ports = {name: base_port + PORT_STEP * i for i, name in enumerate(NODE_IDS)}
+    return tuple(
+        Member(n, port, port + 2 if xds else None) for n, port in ports.items()
+    )
 
 
 def taken_ports(members: tuple[Member, ...]) -> list[str]:
     """Describe each port that is already in use."""
     taken = []
     for member in members:
-        for port, use in ((member.http_port, "HTTP"), (member.raft_port, "Raft")):
+        uses = {member.http_port: "HTTP", member.raft_port: "Raft"}
+        if member.xds_port is not None:
+            uses[member.xds_port] = "xDS"
+        for port, use in uses.items():
             with socket.socket() as probe:
                 probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
                 try:
@@ -253,6 +261,8 @@ def child_environment(
         "cluster.raft_bind": f"{HOST}:{member.raft_port}",
         "cluster.advertise": member.url,
     }
+    if member.xds_port is not None:
+        settings["xds.bind_address"] = f"{HOST}:{member.xds_port}"
     child |= {BY_NAME[name].env: value for name, value in settings.items()}
     if child.get("PYTHONPATH") and not _is_run_from_here():
         child["PYTHONPATH"] = _safe_path(child["PYTHONPATH"])

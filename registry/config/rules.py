@@ -44,6 +44,7 @@ def find_mistakes(
         mistakes += hana.mistakes(config.hana)
     if not failed & {"bind_address", "cluster.raft_bind"}:
         mistakes += _dns_mistakes(config, origins)
+        mistakes += _xds_mistakes(config, origins)
     return mistakes
 
 
@@ -55,6 +56,21 @@ def _dns_mistakes(config: Config, origins: Mapping[str, str]) -> list[str]:
         f" share port {dns.port}: DNS uses TCP, too"
         for name, other in others.items()
         if dns is not None and other is not None and _overlap(dns, other)
+    ]
+
+
+def _xds_mistakes(config: Config, origins: Mapping[str, str]) -> list[str]:
+    xds = config.xds.bind_address
+    others = {
+        "HTTP": config.bind_address,
+        "Raft": _raft_bind(config.cluster),
+        "DNS": config.dns.bind_address,
+    }
+    return [
+        f"{_named('xds.bind_address', origins)} = '{xds}' and {name} ({other}) cannot"
+        f" share port {xds.port}: gRPC needs one of its own, such as 18000"
+        for name, other in others.items()
+        if xds is not None and other is not None and _overlap(xds, other)
     ]
 
 

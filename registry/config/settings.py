@@ -135,6 +135,12 @@ class DnsConfig(msgspec.Struct, frozen=True):
     ttl_seconds: int = 0
 
 
+class XdsConfig(msgspec.Struct, frozen=True):
+    """xDS over gRPC; off without an address."""
+
+    bind_address: Address | None = None
+
+
 class Config(msgspec.Struct, frozen=True):
     """All settings of one replica."""
 
@@ -149,6 +155,7 @@ class Config(msgspec.Struct, frozen=True):
     registration: RegistrationConfig = RegistrationConfig()
     load_balancing: LoadBalancingConfig = LoadBalancingConfig()
     dns: DnsConfig = DnsConfig()
+    xds: XdsConfig = XdsConfig()
     cluster: ClusterSettings = ClusterSettings()
     auth: AuthConfig = AuthConfig()
     tls: TlsConfig = TlsConfig()

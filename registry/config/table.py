@@ -184,6 +184,12 @@ SETTINGS: tuple[Setting, ...] = (
         "how long resolvers may keep an answer, also an empty one",
     ),
     Setting(
+        "xds.bind_address",
+        "SERVICE_REGISTRY_XDS_BIND",
+        address(is_own=True),
+        "where xDS is served over gRPC, such as 0.0.0.0:18000; default: nowhere",
+    ),
+    Setting(
         "cluster.node_id",
         "SERVICE_REGISTRY_NODE_ID",
         parse_node_id,

@@ -408,6 +408,8 @@ class RegistryNode:
             view=self.consensus.view,
             clock=self._clock,
             metrics=self._metrics,
+            gate=self.protection.gate,
+            certificates=self.protection.certificates,
         )
 
     def _make_registrar(self) -> Registrar:

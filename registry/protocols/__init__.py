@@ -10,9 +10,11 @@ from registry.protocols.consul.frontend import ConsulFrontend
 from registry.protocols.dns.frontend import DnsFrontend
 from registry.protocols.eureka.frontend import EurekaFrontend
 from registry.protocols.frontend import Frontend, UseCases
+from registry.protocols.xds.frontend import XdsFrontend
 
 PROTOCOLS: tuple[Callable[[UseCases], Frontend], ...] = (
     ConsulFrontend,
     DnsFrontend,
     EurekaFrontend,
+    XdsFrontend,
 )

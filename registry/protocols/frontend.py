@@ -3,6 +3,8 @@
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from registry.api.access.certificates import Certificates
+from registry.api.access.gate import Gate
 from registry.api.mounts import Hold, Mount
 from registry.catalog.machine import Listener
 from registry.catalog.views import Catalog
@@ -31,6 +33,9 @@ class UseCases:
     view: Callable[[], ClusterView]
     clock: Clock
     metrics: Metrics
+    # For a port of its own. Paths on the HTTP port are protected already.
+    gate: Gate
+    certificates: Certificates | None
 
 
 class Frontend:

@@ -62,6 +62,8 @@ GROUPS: dict[str, dict[str, Row]] = {
             " resolves, for DNS and xDS"),
         "registry_host_names_unresolved": (GAUGE, "Host names without an address: they"
             " do not exist, or the name server is silent"),
+        "registry_xds_rejections_total": (COUNTER, "Configurations that clients of xDS"
+            " rejected, over REST or gRPC", "type"),
         "registry_watch_streams": (GAUGE, "Open streams of events"),
         "registry_watch_events_total": (COUNTER, "Events sent to all streams together"),
         "registry_watch_resets_total": (COUNTER, "Streams that had to send the whole"
@@ -81,6 +83,13 @@ GROUPS: dict[str, dict[str, Row]] = {
             " because they were idle, or to make room"),
         "registry_dns_cache_bytes": (GAUGE, "Memory of the records that are kept"
             " rendered"),
+    },
+    "xDS over gRPC, where it is served": {
+        "registry_xds_streams": (GAUGE, "Open streams"),
+        "registry_xds_responses_total": (COUNTER, "Responses sent to all streams"
+            " together", "type"),
+        "registry_xds_streams_cut_off_total": (COUNTER, "Streams ended because the"
+            " client sent no request, or did not answer a response"),
     },
     "Certificates": {
         "registry_certificate_ends_timestamp_seconds": (GAUGE, "When the current"

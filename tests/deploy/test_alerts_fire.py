@@ -60,6 +60,7 @@ WELL: Series = {
     "registry_connections_refused_total": _for_ever("0"),
     'registry_breaker_state{state="open"}': _for_ever("0"),
     "registry_panic": _for_ever("0"),
+    'registry_xds_rejections_total{type="cluster"}': _for_ever("0"),
     "process_resident_memory_bytes": _for_ever("1e8"),
     "registry_registrations": _for_ever("100"),
     "hana_log_oldest_unsent_seconds": _for_ever("0"),
@@ -209,6 +210,10 @@ TROUBLES: dict[str, tuple[Series, set[str]]] = {
         {"RegistryBreakersStayOpen"},
     ),
     "a panic": ({"registry_panic": _for_ever("1")}, {"RegistryPanics"}),
+    "Envoy rejects a cluster": (
+        {'registry_xds_rejections_total{type="cluster"}@b': _lately("0", "1")},
+        {"RegistryXdsRejected"},
+    ),
     "a leak": (
         {"process_resident_memory_bytes@c": _for_ever("1e8+1e5")},
         {"RegistryMemoryGrows"},

@@ -98,7 +98,7 @@ def test_first_make_says_what_it_installs_and_the_second_nothing(project: Path) 
     assert said[0] == "Installing into .venv: about a minute, once"
     assert "  downloading 3 packages" in said
     assert [line for line in said if "WARNING" in line] == [
-        "WARNING: no grpcio for this platform; all but health checks over gRPC works"
+        "WARNING: no grpcio for this platform; all but checks and xDS over gRPC works"
     ]
     assert len(said) < 10
     assert second == (0, [])

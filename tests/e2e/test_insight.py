@@ -27,7 +27,11 @@ from tests.support.processes.waiting import wait_until
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 _FAMILY = re.compile(r"^# HELP (\S+) (.*)\n# TYPE \S+ (\S+)$", re.MULTILINE)
-SWITCHED_OFF = {*GROUPS["Logs in SAP HANA"], *GROUPS["DNS, where it is served"]}
+SWITCHED_OFF = {
+    *GROUPS["Logs in SAP HANA"],
+    *GROUPS["DNS, where it is served"],
+    *GROUPS["xDS over gRPC, where it is served"],
+}
 
 
 @pytest.fixture(scope="module")

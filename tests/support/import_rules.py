@@ -81,7 +81,9 @@ OWNERS = {
     "click": "registry/commands/",
     "cryptography": "cluster/links/",
     "dns": "registry/protocols/dns/",
-    "grpc": "registry/health/probes/",
+    "envoy": "registry/protocols/xds/grpc/",
+    "google": "registry/protocols/xds/grpc/",
+    "grpc": "registry/health/probes/ or registry/protocols/xds/grpc/",
     "hdbcli": "registry/telemetry/sinks/",
     "prometheus_client": "registry/telemetry/",
     "pysyncobj": "cluster/raft/library.py",
@@ -251,7 +253,7 @@ def libraries_have_one_owner(module: Module) -> list[str]:
     return [
         f"{module.path} must not import {name}; only {owner} may"
         for library, owner in OWNERS.items()
-        if not module.within((owner,))
+        if not module.within(owner.split(" or "))
         for name in imports(module)
         if under(name, (library,))
     ] + [

@@ -36,6 +36,27 @@ class Audit:
 
     def refused(self, request: web.Request, path: str, client: str, code: str) -> None:
         """Log a refused request."""
+        if (more := self._count(code)) is not None:
+            self._write(request, path, client, code, more)
+
+    def refused_call(
+        self, remote: str, method: str, client: str, code: str, service: str = ""
+    ) -> None:
+        """Log a refused call of gRPC, or one of the services that it asks for."""
+        if (more := self._count(code)) is not None:
+            subject = {"of_name": service} if service else {}
+            _log.info(
+                "Audit",
+                who=client or "unknown",
+                remote=remote,
+                request=f"gRPC {method}",
+                result=code,
+                **subject,
+                **more,
+            )
+
+    def _count(self, code: str) -> dict[str, int | str] | None:
+        """Return what the line of a refusal adds; None: it is left out."""
         second = int(self._clock.now_s())
         if second != self._second:
             self._second = second
@@ -43,10 +64,9 @@ class Audit:
         self._refused[code] += 1
         if self._refused[code] > MOST_REFUSALS:
             self._left_out[code] += 1
-            return
+            return None
         left_out = self._left_out.pop(code, 0)
-        more: dict[str, int | str] = {"untold": left_out} if left_out else {}
-        self._write(request, path, client, code, more)
+        return {"untold": left_out} if left_out else {}
 
     def _write(
         self,

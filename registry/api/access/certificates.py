@@ -6,7 +6,7 @@ which OpenSSL allows in the callback for the client's server name (SNI).
 
 import ssl
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import cast
 
@@ -29,6 +29,15 @@ class TlsFiles:
         return tuple(Path(file) for file in given if file)
 
 
+@dataclass(frozen=True, slots=True)
+class Pem:
+    """What these files hold, for a library that takes no context of ``ssl``."""
+
+    certificate: bytes
+    key: bytes = field(repr=False)
+    client_ca: bytes | None
+
+
 class Certificates:
     """Invariant: the context of new connections was read whole, and its files match."""
 
@@ -45,6 +54,7 @@ class Certificates:
         self._is_optional = are_clients_known_otherwise
         self._host = host
         self._newest, self._content = self._load()
+        self.pem = self._read_pem()
         self.context = self._newest
         self.context.sni_callback = self._switch_context
 
@@ -62,6 +72,7 @@ class Certificates:
                 raise ValueError(
                     f"clients would refuse the certificate {file}: {worse}"
                 )
+        self.pem = self._read_pem()
         self._newest, self._content = context, content
 
     def flaws(self) -> Flaws:
@@ -75,6 +86,13 @@ class Certificates:
         self, connection: ssl.SSLObject, _name: str | None, _context: ssl.SSLContext
     ) -> None:
         connection.context = self._newest
+
+    def _read_pem(self) -> Pem:
+        try:
+            certificate, key, *authority = (p.read_bytes() for p in self._files.paths)
+        except OSError as error:
+            raise ValueError(f"{error.filename}: {error.strerror}") from error
+        return Pem(certificate, key, authority[0] if authority else None)
 
     def _load(self) -> tuple[ssl.SSLContext, str]:
         """Return the context, and what the file of the certificate holds."""

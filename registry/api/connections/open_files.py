@@ -6,7 +6,7 @@ connection. Clients get the rest.
 
     all = RESERVED_DESCRIPTORS + for_checks + connections_allowed
 
-Where DNS is served, ``for_dns`` of the connections are its own.
+Where DNS is served, ``for_dns`` of the connections are its own; likewise ``for_xds``.
 """
 
 import resource
@@ -22,6 +22,7 @@ RESERVED_DESCRIPTORS = 256
 # for second tries on a new connection and for name servers.
 MOST_FOR_CHECKS = 4_096
 MOST_FOR_DNS = 256
+MOST_FOR_XDS = 4_096
 LEAST_CONNECTIONS = 64
 # What a replica without clients has open, with a snapshot under way. If hardly more is
 # allowed, clients get less than LEAST_CONNECTIONS.
@@ -69,6 +70,11 @@ def connections_allowed(soft_limit: int) -> int:
 def for_dns(soft_limit: int) -> int:
     """Return how many of the clients may be those of DNS: at most an eighth."""
     return max(1, min(MOST_FOR_DNS, connections_allowed(soft_limit) // 8))
+
+
+def for_xds(soft_limit: int) -> int:
+    """Return how many of the clients may be those of xDS: at most a third."""
+    return max(1, min(MOST_FOR_XDS, connections_allowed(soft_limit) // 3))
 
 
 def _not_reserved(soft_limit: int) -> int:

@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Any
 
+from registry.api.access.gate import Gate
 from registry.config.settings import Config
 from registry.protocols import frontend
 from registry.protocols.host_addresses import HostAddresses
@@ -34,6 +35,8 @@ def uses_of(
         view=cases.consensus.view,
         clock=cases.clock,
         metrics=cases.metrics,
+        gate=Gate(),
+        certificates=None,
     )
 
 

@@ -5,7 +5,9 @@ from math import inf
 
 from registry.api.connections.request_queue import SHARES
 from registry.errors import OutcomeUnknown
+from registry.protocols.xds.frontend import XdsFrontend
 from registry.telemetry.metric_table import COUNTER, KNOWN_VALUES, METRICS, labels_of
+from tests.support.api.protocols import uses_of
 from tests.support.api.use_cases import UseCases
 from tests.support.pages import TOP
 
@@ -14,13 +16,19 @@ _COUNTER = re.compile(r"(?:increase|rate)\((\w+)\{")
 
 
 def test_the_counters_of_all_alerts_are_there_before_the_first_event() -> None:
-    exposition = UseCases().metrics.exposition().decode()
+    cases = UseCases()
+    XdsFrontend(uses_of(cases))
+    exposition = cases.metrics.exposition().decode()
     used = set(_COUNTER.findall(_ALERTS))
     ours = {name for name in used if name.startswith("registry_")}
     labelled = {name for name in ours if labels_of(name)}
 
     assert {METRICS[name][0] for name in used} == {COUNTER}
-    assert labelled == {"registry_proposals_total", "registry_requests_shed_total"}
+    assert labelled == {
+        "registry_proposals_total",
+        "registry_requests_shed_total",
+        "registry_xds_rejections_total",
+    }
     for name in labelled:
         assert re.search(rf"^{name}\{{.+\}} 0\.0$", exposition, re.MULTILINE), name
     unknown = f'registry_proposals_total{{result="{OutcomeUnknown.code}"}} 0.0'

@@ -1,0 +1,95 @@
+"""Runs xDS: REST on the HTTP port, and gRPC on a replica with ``xds.bind_address``."""
+
+import asyncio
+import os
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+import structlog
+
+from registry.api.connections.open_files import for_xds, read_limit
+from registry.api.mounts import Hold, Mount
+from registry.protocols.frontend import CannotListen, Frontend, UseCases
+from registry.protocols.xds.rejections import Rejections
+from registry.protocols.xds.resource_cache import ResourceCache
+from registry.protocols.xds.rest import RestDiscovery
+
+if TYPE_CHECKING:
+    from registry.protocols.xds.grpc.discovery import GrpcDiscovery
+    from registry.protocols.xds.grpc.stream import Bounds
+
+# gRPC reads them at its import. Its own lines on stderr are no JSON, and any client
+# could cause them. A replica never forks.
+_GRPC_ENVIRONMENT = {"GRPC_VERBOSITY": "NONE", "GRPC_ENABLE_FORK_SUPPORT": "0"}
+
+log = structlog.get_logger()
+
+
+class XdsFrontend(Frontend):
+    def __init__(self, uses: UseCases, bounds: "Bounds | None" = None) -> None:
+        self._uses = uses
+        self._bounds = bounds
+        self._cache = ResourceCache(uses)
+        self._rejections = Rejections()
+        self._grpc: GrpcDiscovery | None = None
+        # Of gRPC, once it listens.
+        self.port = 0
+        uses.metrics.register_families(self._rejections.families)
+        if uses.config.xds.bind_address is not None:
+            self.most_connections = for_xds(read_limit()[0])
+
+    def mount(self, hold: Hold) -> Mount:
+        rest = RestDiscovery(self._uses, self._cache, self._rejections, hold).mount()
+
+        def end_watches() -> None:
+            rest.end_watches()
+            if self._grpc is not None:
+                self._grpc.streams.stop()
+
+        return replace(rest, end_watches=end_watches)
+
+    async def start(self) -> None:
+        where = self._uses.config.xds.bind_address
+        if where is None:
+            return
+        discovery = await asyncio.to_thread(_import_grpc)
+        self._grpc = discovery(self._uses, self._cache, self._rejections, self._bounds)
+        self.port = await self._grpc.server.listen(
+            where, most_connections=self.most_connections
+        )
+        tls = self._uses.config.tls
+        log.info(
+            "Serving xDS over gRPC",
+            xds=str(where),
+            tls=bool(tls.cert_file),
+            needs_certificate=bool(tls.client_ca_file),
+        )
+
+    async def run(self) -> None:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._cache.run())
+            if self._grpc is not None:
+                group.create_task(self._grpc.streams.run())
+
+    def restored(self) -> None:
+        self._cache.restored()
+
+    async def stop(self) -> None:
+        if self._grpc is not None:
+            self._grpc.streams.stop()
+            await self._grpc.server.close()
+
+
+def _import_grpc() -> "type[GrpcDiscovery]":
+    """Only if it is used: it is optional, and takes some tenths of a second."""
+    for name, value in _GRPC_ENVIRONMENT.items():
+        os.environ.setdefault(name, value)
+    try:
+        from registry.protocols.xds.grpc.discovery import GrpcDiscovery
+    except ImportError as error:
+        raise CannotListen(
+            f"SERVICE_REGISTRY_XDS_BIND needs the package extra grpc ({error}): pip"
+            " install 'raft-service-registry[server,grpc]'; xDS over REST works without"
+            " this setting"
+        ) from error
+    return GrpcDiscovery

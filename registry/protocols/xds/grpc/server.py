@@ -1,0 +1,169 @@
+"""The port of xDS: gRPC's server, its TLS, and the methods that it offers."""
+
+import socket
+from functools import partial
+from typing import Any
+from urllib.parse import unquote
+
+import grpc
+import structlog
+
+from registry.addresses import canonical_host
+from registry.api.access.certificates import Certificates, Pem
+from registry.api.access.gate import Caller
+from registry.config.settings import Address
+from registry.errors import RegistryError, TooManyWatchers
+from registry.protocols import listening
+from registry.protocols.frontend import CannotListen
+from registry.protocols.xds.grpc.stream import Call
+from registry.protocols.xds.grpc.streams import Streams
+from registry.protocols.xds.resources import Kind
+
+VARIABLE = "SERVICE_REGISTRY_XDS_BIND"
+MOST_REQUEST_BYTES = 4 * 1024 * 1024
+STOP_WITHIN_S = 1.0
+OPTIONS = {
+    # Otherwise two replicas could share the port, and each would get half the clients.
+    "grpc.so_reuseport": 0,
+    "grpc.max_receive_message_length": MOST_REQUEST_BYTES,
+    "grpc.server_handshake_timeout_ms": 10_000,
+    "grpc.max_connection_idle_ms": 60_000,
+    # Finds clients that have vanished.
+    "grpc.keepalive_time_ms": 30_000,
+    "grpc.keepalive_timeout_ms": 20_000,
+    "grpc.http2.ping_timeout_ms": 20_000,
+    "grpc.http2.max_pings_without_data": 0,
+    # By default a client that pings more often than every five minutes is cut off.
+    "grpc.keepalive_permit_without_calls": 1,
+    "grpc.http2.min_ping_interval_without_data_ms": 500,
+}
+
+# Each service has the methods Stream… and Delta….
+_SERVICES = (
+    ("discovery.v3.AggregatedDiscoveryService", "AggregatedResources", None),
+    ("cluster.v3.ClusterDiscoveryService", "Clusters", Kind.CLUSTER),
+    ("endpoint.v3.EndpointDiscoveryService", "Endpoints", Kind.ENDPOINTS),
+    ("listener.v3.ListenerDiscoveryService", "Listeners", Kind.LISTENER),
+    ("route.v3.RouteDiscoveryService", "Routes", Kind.ROUTE),
+)
+# By the status of HTTP.
+_CODES = {
+    400: grpc.StatusCode.INVALID_ARGUMENT,
+    401: grpc.StatusCode.UNAUTHENTICATED,
+    408: grpc.StatusCode.DEADLINE_EXCEEDED,
+    429: grpc.StatusCode.RESOURCE_EXHAUSTED,
+}
+
+log = structlog.get_logger()
+
+
+class Server:
+    def __init__(self, streams: Streams, certificates: Certificates | None) -> None:
+        self._streams = streams
+        self._certificates = certificates
+        self._server: Any = None
+
+    async def listen(self, where: Address, *, most_connections: int) -> int:
+        """Return the port. Raises CannotListen."""
+        with listening.explained(where, VARIABLE, usual_port=18000):
+            family, address = await listening.look_up(where)
+            # gRPC does not say why it cannot bind.
+            with socket.socket(family) as trial:
+                trial.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                trial.bind(address)
+        options = {**OPTIONS, "grpc.max_allowed_incoming_connections": most_connections}
+        server = grpc.aio.server(handlers=self._handlers(), options=[*options.items()])
+        target = str(Address(address[0], where.port))
+        try:
+            if self._certificates is None:
+                port: int = server.add_insecure_port(target)
+            else:
+                port = server.add_secure_port(target, _tls(self._certificates))
+        except RuntimeError as error:
+            cause = "the port was just taken"
+            if self._certificates is not None:
+                cause = "gRPC cannot use the certificate; its key must be RSA or ECDSA"
+            raise CannotListen(
+                f"cannot listen on {where} ({VARIABLE}): {cause}"
+            ) from error
+        await server.start()
+        self._server = server
+        return port
+
+    async def close(self) -> None:
+        server, self._server = self._server, None
+        if server is not None:
+            await server.stop(STOP_WITHIN_S)
+
+    def _handlers(self) -> list[Any]:
+        return [
+            grpc.method_handlers_generic_handler(
+                f"envoy.service.{service}",
+                {
+                    method: grpc.stream_stream_rpc_method_handler(
+                        partial(self._serve, method, kind)
+                    )
+                    for method in (f"Stream{what}", f"Delta{what}")
+                },
+            )
+            for service, what, kind in _SERVICES
+        ]
+
+    async def _serve(
+        self, method: str, kind: Kind | None, _requests: object, context: Any
+    ) -> None:
+        sent = dict(context.invocation_metadata() or ())
+        call = Call(
+            method=method,
+            is_delta=method.startswith("Delta"),
+            kind=kind,
+            caller=_caller(context),
+            authorization=sent.get("x-registry-token") or sent.get("authorization", ""),
+        )
+        try:
+            await self._streams.serve(call, context)
+        except RegistryError as error:
+            code = _CODES.get(error.status, grpc.StatusCode.UNAVAILABLE)
+            if isinstance(error, TooManyWatchers):
+                code = grpc.StatusCode.RESOURCE_EXHAUSTED
+            context.set_code(code)
+            context.set_details(error.detail)
+        except grpc.aio.BaseError:
+            pass  # The client has gone.
+        except Exception:
+            log.exception("An xDS stream failed", remote=call.caller.address)
+            context.set_code(grpc.StatusCode.INTERNAL)
+            context.set_details("the registry failed; its log says why")
+
+
+def _caller(context: Any) -> Caller:
+    """A peer is written as ``ipv4:10.0.0.1:4711`` or ``ipv6:%5B::1%5D:4711``."""
+    host = unquote(context.peer()).partition(":")[2].rpartition(":")[0]
+    known = context.auth_context()
+    names = [*known.get("peer_dns", ()), *known.get("peer_uri", ())]
+    return Caller(
+        canonical_host(host), names=[name.decode(errors="replace") for name in names]
+    )
+
+
+def _tls(certificates: Certificates) -> Any:
+    """gRPC cannot make the certificates of clients optional, as the HTTP port does."""
+    in_use = certificates.pem
+
+    def renewed() -> Any:
+        # gRPC calls this for each new connection, in a thread of its own.
+        nonlocal in_use
+        former, in_use = in_use, certificates.pem
+        return None if in_use is former else _configuration(in_use)
+
+    return grpc.dynamic_ssl_server_credentials(
+        _configuration(in_use),
+        renewed,
+        require_client_authentication=in_use.client_ca is not None,
+    )
+
+
+def _configuration(pem: Pem) -> Any:
+    return grpc.ssl_server_certificate_configuration(
+        [(pem.key, pem.certificate)], root_certificates=pem.client_ca
+    )

@@ -1,0 +1,344 @@
+"""One stream of a client: takes its requests, looks resources up, and responds."""
+
+import asyncio
+from collections import Counter
+from collections.abc import Sequence
+from collections.abc import Set as AbstractSet
+from dataclasses import dataclass, field
+from typing import Any, Protocol
+
+import structlog
+from envoy.service.discovery.v3.discovery_pb2 import (
+    DeltaDiscoveryRequest,
+    DiscoveryRequest,
+)
+from google.protobuf.message import DecodeError
+
+from registry.api.access.audit import Audit
+from registry.api.access.gate import Caller
+from registry.api.access.grants import EVERY
+from registry.errors import BadRequest, NotCaughtUp, RegistryError, TooManyWatchers
+from registry.protocols.frontend import UseCases
+from registry.protocols.xds import resources
+from registry.protocols.xds.grpc.access import Access
+from registry.protocols.xds.grpc.conversation import Conversation
+from registry.protocols.xds.grpc.encoding import Encoded, Encoder, response_bytes
+from registry.protocols.xds.grpc.subscription import Subscription
+from registry.protocols.xds.rejections import Rejections
+from registry.protocols.xds.resource_cache import ResourceCache
+from registry.protocols.xds.resources import ANY_CALLER, Client, Kind
+
+_KINDS = {kind.value: kind for kind in Kind}
+_MOST_UNKNOWN_TYPES = 32
+_SHOWN_CHARS = 200
+
+log = structlog.get_logger()
+
+
+@dataclass(frozen=True, slots=True)
+class Bounds:
+    streams: int = 10_000
+    # In one request, and of one type in one stream; a wildcard counts as one.
+    names: int = 20_000
+    # That all streams together keep in mind, with those that wildcards stand for.
+    names_in_all: int = 2_000_000
+    first_request_s: float = 10.0
+    # For a response to be read and answered. Envoy answers clusters when they are warm.
+    answer_s: float = 60.0
+    # Without a word from the leader. Then clients are sent to the other replicas.
+    silence_s: float = 15.0
+    # How often times and tokens are checked.
+    check_every_s: float = 0.5
+
+
+class Wire(Protocol):
+    """The transport of a stream."""
+
+    async def read(self) -> object:
+        """Return the bytes of a request; anything else at the end."""
+
+    async def write(self, message: bytes) -> None: ...
+
+
+@dataclass(frozen=True, slots=True)
+class Call:
+    """What is known of a stream before its first request."""
+
+    method: str
+    is_delta: bool
+    # None: ADS, where each request names its type.
+    kind: Kind | None
+    caller: Caller
+    authorization: str = field(repr=False)
+
+
+class Shared:
+    """What all streams of a replica use."""
+
+    def __init__(
+        self,
+        uses: UseCases,
+        cache: ResourceCache,
+        rejections: Rejections,
+        bounds: Bounds,
+    ) -> None:
+        self.uses = uses
+        self.cache = cache
+        self.rejections = rejections
+        self.bounds = bounds
+        self.audit = Audit(uses.clock)
+        self.pacer = cache.pacer
+        self.encoder = Encoder(self.pacer)
+        self.responses: Counter[Kind] = Counter()
+        self.names = 0
+        self.unknown_types: set[str] = set()
+        self._listed: dict[Kind, tuple[Sequence[str], frozenset[str]]] = {}
+
+    async def listed(self, kind: Kind, client: Client) -> frozenset[str]:
+        """Return what a wildcard stands for. The streams share this set."""
+        names = await self.cache.names(kind, client)
+        if kind not in self._listed or self._listed[kind][0] is not names:
+            self._listed[kind] = (names, frozenset(names))
+        return self._listed[kind][1]
+
+    def is_cut_off(self) -> bool:
+        """Return True if other replicas may have known better for a long time."""
+        return (self.uses.view().contact_age_s or 0.0) > self.bounds.silence_s
+
+
+class CutOff(NotCaughtUp):
+    def __init__(self) -> None:
+        super().__init__("this replica has lost its leader; ask another one")
+
+
+class TooSlow(RegistryError):
+    """The client does not send, read or answer in time."""
+
+    status = 408
+
+
+class Stream:
+    """Only ``run`` waits. The other methods leave a note for it."""
+
+    def __init__(self, shared: Shared, call: Call, wire: Wire) -> None:
+        self._shared = shared
+        self._call = call
+        self._wire = wire
+        self._conversation: Conversation[Encoded] = Conversation(is_delta=call.is_delta)
+        self._wake = asyncio.Event()
+        self._began_s = shared.uses.clock.now_s()
+        # These come with the first request.
+        self._access: Access | None = None
+        self._client = Client.ENVOY
+        self._caller = ANY_CALLER
+        self._node_id = ""
+        # When the unanswered responses were sent, and their versions.
+        self._sent_s: dict[Kind, float] = {}
+        self._versions: dict[Kind, str] = {}
+        # The service of each resource that has another name than it.
+        self._services: dict[Kind, dict[str, str]] = {kind: {} for kind in Kind}
+        self._names = 0
+
+    def touch(self, services: AbstractSet[str]) -> None:
+        """Their resources may have changed. With ``EVERY``: also which ones exist."""
+        for kind, subscription in self._conversation.subscriptions.items():
+            others = self._services[kind].items()
+            subscription.touch(services)
+            subscription.touch({name for name, its in others if its in services})
+            if EVERY in services:
+                subscription.needs_listing = subscription.is_wildcard
+                if kind is Kind.LISTENER:  # Its name may now mean another service.
+                    subscription.touch_all()
+            if subscription.is_stale:
+                self._wake.set()
+
+    def touch_all(self) -> None:
+        for subscription in self._conversation.subscriptions.values():
+            subscription.touch_all()
+        self._wake.set()
+
+    def check(self, now_s: float, *, is_cut_off: bool) -> None:
+        """Raise a RegistryError if the stream must end."""
+        bounds, age_s = self._shared.bounds, now_s - self._began_s
+        if self._access is None:
+            if age_s > bounds.first_request_s:
+                raise TooSlow(f"no request within {bounds.first_request_s:g} s")
+            return
+        if now_s - min(self._sent_s.values(), default=now_s) > bounds.answer_s:
+            raise TooSlow(f"no ACK or NACK within {bounds.answer_s:g} s")
+        if is_cut_off and age_s > bounds.silence_s:
+            raise CutOff
+        if self._access.is_outdated and self._access.admit():
+            self.touch_all()
+
+    async def run(self) -> None:
+        """Serve until the client ends the stream. Raises RegistryError."""
+        reading = self._read()
+        try:
+            while True:
+                await self._wake.wait()
+                await self._shared.pacer.pause()
+                self._wake.clear()
+                if reading.done():
+                    message = reading.result()
+                    if not isinstance(message, bytes):
+                        return
+                    self._take(message)
+                    reading = self._read()
+                await self._respond()
+        finally:
+            self._shared.names -= self._names
+            if not reading.cancel() and not reading.cancelled():
+                reading.exception()  # Otherwise asyncio would log it.
+
+    def _read(self) -> asyncio.Task[object]:
+        reading = asyncio.create_task(self._wire.read())
+        reading.add_done_callback(lambda _: self._wake.set())
+        return reading
+
+    # Requests.
+
+    def _take(self, message: bytes) -> None:
+        is_delta = self._call.is_delta
+        kind_of_request = DeltaDiscoveryRequest if is_delta else DiscoveryRequest
+        try:
+            request = kind_of_request.FromString(message)
+        except DecodeError:
+            raise BadRequest(f"this is no {kind_of_request.__name__}") from None
+        if self._access is None:
+            self._greet(request.node)
+        has_state = (
+            request.initial_resource_versions if is_delta else request.version_info
+        )
+        kind = self._kind_of(request.type_url)
+        if kind is None:
+            return
+        is_first = kind not in self._conversation.subscriptions
+        # What it has may be newer. A client that has nothing gets the last known state.
+        if is_first and has_state and self._shared.is_cut_off():
+            raise CutOff
+        subscription = self._conversation.of(kind)
+        is_rejection = request.HasField("error_detail")
+        if subscription.answer(request.response_nonce, is_rejection=is_rejection):
+            del self._sent_s[kind]
+            if is_rejection:
+                self._shared.rejections.note(
+                    self._node_id,
+                    kind,
+                    self._versions[kind],
+                    request.error_detail.message,
+                    "grpc",
+                )
+        self._take_names(request, subscription)
+        others = self._services[kind].items()
+        self._services[kind] = {n: its for n, its in others if subscription.wants(n)}
+
+    def _take_names(self, request: Any, subscription: Subscription[Encoded]) -> None:
+        if not self._call.is_delta:
+            self._bound(len(request.resource_names))
+            subscription.replace_names(request.resource_names)
+            return
+        lists = (
+            request.resource_names_subscribe,
+            request.resource_names_unsubscribe,
+            request.initial_resource_versions,
+        )
+        self._bound(max(map(len, lists)))
+        subscription.change_names(*lists)
+        self._bound(len(subscription.names))
+
+    def _bound(self, names: int) -> None:
+        if names > (most := self._shared.bounds.names):
+            raise TooManyWatchers(f"a stream may name {most} resources of a type")
+
+    def _greet(self, node: Any) -> None:
+        """Only the first request need say who the client is."""
+        shared, call = self._shared, self._call
+        token = node.metadata.fields.get("token")
+        authorization = call.authorization or (token and token.string_value) or ""
+        access = Access(
+            shared.uses.gate, shared.audit, call.caller, call.method, authorization
+        )
+        access.admit()
+        access.count(shared.uses.clock.now_s())
+        self._access = access
+        self._client = Client.of(node.user_agent_name)
+        self._caller = resources.Caller(zone=node.locality.zone[:_SHOWN_CHARS])
+        self._node_id = node.id[:_SHOWN_CHARS]
+
+    def _kind_of(self, type_url: str) -> Kind | None:
+        only, seen = self._call.kind, self._shared.unknown_types
+        if only is not None:
+            if type_url not in ("", only.value):
+                raise BadRequest(f"this method serves only {only.value}")
+            return only
+        if not type_url:
+            raise BadRequest("each request of ADS needs a type_url")
+        if type_url in _KINDS:
+            return _KINDS[type_url]
+        # No response: an empty one would be false, and an error would end the others.
+        shown = type_url[:_SHOWN_CHARS]
+        if shown not in seen and len(seen) < _MOST_UNKNOWN_TYPES:
+            seen.add(shown)
+            log.warning(
+                "An xDS client asks for a type that is not served",
+                type=shown,
+                node=self._node_id,
+            )
+        return None
+
+    # Responses.
+
+    async def _respond(self) -> None:
+        shared = self._shared
+        while True:
+            for kind, subscription in self._conversation.subscriptions.items():
+                await self._look_up(kind, subscription)
+            self._count_names()
+            await shared.pacer.pause()
+            if (found := self._conversation.respond()) is None:
+                return
+            kind, response = found
+            version = self._versions[kind] = str(shared.uses.catalog.index)
+            self._sent_s[kind] = shared.uses.clock.now_s()
+            shared.responses[kind] += 1
+            await self._wire.write(
+                response_bytes(kind, response, version, is_delta=self._call.is_delta)
+            )
+
+    async def _look_up(self, kind: Kind, subscription: Subscription[Encoded]) -> None:
+        shared, access = self._shared, self._access
+        assert access is not None
+        if subscription.needs_listing:
+            subscription.needs_listing = False
+            subscription.set_listed(await shared.listed(kind, self._client))
+        for name in subscription.take_stale():
+            await shared.pacer.pause()
+            service = shared.cache.service_of(kind, name)
+            self._services[kind].pop(name, None)
+            if not subscription.wants(name):
+                subscription.learn(name, None)
+                continue
+            if service != name:
+                self._services[kind][name] = service
+            if not access.allows(service):
+                if name in subscription.names and subscription.is_owed(name):
+                    access.refuse(service)
+                subscription.learn(name, None)
+            elif found := await shared.cache.get(
+                kind, name, self._client, self._caller
+            ):
+                subscription.learn(name, await shared.encoder.encode(kind, found))
+            # Endpoints are not known until their hosts are resolved.
+            elif kind is not Kind.ENDPOINTS:
+                subscription.learn(name, None)
+
+    def _count_names(self) -> None:
+        shared, names = self._shared, len(self._conversation)
+        added, self._names = names - self._names, names
+        shared.names += added
+        if added > 0 and shared.names > shared.bounds.names_in_all:
+            raise TooManyWatchers(
+                f"the streams of this replica follow {shared.bounds.names_in_all}"
+                " resources already; ask another one"
+            )

@@ -1,0 +1,101 @@
+"""All open streams: admits them, tells them of changes, and ends them."""
+
+import asyncio
+
+from registry.errors import NotCaughtUp, RegistryError, Stopping, TooManyWatchers
+from registry.protocols.xds.grpc.stream import Call, Shared, Stream, TooSlow, Wire
+
+# Between two rounds through all streams. The changes of that time go out together.
+PAUSE_S = 0.02
+_STOPPING = "this replica is shutting down; ask another one"
+
+
+class Streams:
+    def __init__(self, shared: Shared) -> None:
+        self._shared = shared
+        self._open: dict[Stream, asyncio.Task[None]] = {}
+        # Why a stream was ended from outside.
+        self._reasons: dict[Stream, RegistryError] = {}
+        # The services that the streams have not been told of; None: all.
+        self._changes: set[str] | None = set()
+        self._has_changes = asyncio.Event()
+        self._is_stopping = False
+        self.cut_off = 0
+
+    def __len__(self) -> int:
+        return len(self._open)
+
+    async def serve(self, call: Call, wire: Wire) -> None:
+        """Serve one stream until its client ends it. Raises RegistryError."""
+        shared = self._shared
+        await shared.pacer.pause()
+        if self._is_stopping:
+            raise Stopping(_STOPPING)
+        if not shared.uses.view().caught_up:
+            raise NotCaughtUp("this replica has not caught up; ask another one")
+        if len(self._open) >= (most := shared.bounds.streams):
+            raise TooManyWatchers(f"this replica has {most} streams; ask another one")
+        stream = Stream(shared, call, wire)
+        self._open[stream] = task = asyncio.create_task(stream.run())
+        try:
+            await asyncio.wait([task])
+        finally:
+            task.cancel()
+            del self._open[stream]
+            reason = self._reasons.pop(stream, None)
+        if reason is not None and task.cancelled():
+            raise reason
+        task.result()
+
+    def changed(self, services: set[str] | None) -> None:
+        """Their resources may have changed; None: all."""
+        if not self._open:
+            return
+        if services is None:
+            self._changes = None
+        elif self._changes is not None:
+            self._changes |= services
+        self._has_changes.set()
+
+    def stop(self) -> None:
+        """End all streams and take no new ones, so that the clients go elsewhere."""
+        self._is_stopping = True
+        for stream in self._open:
+            self._end(stream, Stopping(_STOPPING))
+
+    async def run(self) -> None:
+        """Until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._pass_changes_on())
+            group.create_task(self._check())
+
+    async def _pass_changes_on(self) -> None:
+        while True:
+            await self._has_changes.wait()
+            self._has_changes.clear()
+            changes, self._changes = self._changes, set()
+            for stream in list(self._open):
+                await self._shared.pacer.pause()
+                if changes is None:
+                    stream.touch_all()
+                else:
+                    stream.touch(changes)
+            await asyncio.sleep(PAUSE_S)
+
+    async def _check(self) -> None:
+        shared = self._shared
+        while True:
+            await asyncio.sleep(shared.bounds.check_every_s)
+            is_cut_off = bool(self._open) and shared.is_cut_off()
+            for stream in list(self._open):
+                await shared.pacer.pause()
+                try:
+                    stream.check(shared.uses.clock.now_s(), is_cut_off=is_cut_off)
+                except RegistryError as error:
+                    self.cut_off += isinstance(error, TooSlow)
+                    self._end(stream, error)
+
+    def _end(self, stream: Stream, reason: RegistryError) -> None:
+        if stream in self._open:
+            self._reasons[stream] = reason
+            self._open[stream].cancel()

@@ -1,0 +1,244 @@
+"""What one stream wants of one type of resources, and what it has been sent. Pure.
+
+The rules are those of Envoy's "xDS REST and gRPC protocol", in both variants.
+
+    a request, or ``touch`` -> ``take_stale`` -> ``learn`` -> ``respond`` -> ACK or NACK
+
+1. At most one response is unanswered. What changes meanwhile is sent after the answer,
+   as it is then. So nothing is queued for a slow client.
+2. A rejected resource counts as sent, or it would be sent again and again. A client may
+   drop the whole response, so all of it is repeated when one of its resources changes.
+3. A request with an old nonce answers nothing, but its names count: a client forgets
+   a resource as soon as it unsubscribes.
+"""
+
+from collections.abc import Iterable, Mapping
+from collections.abc import Set as AbstractSet
+from dataclasses import dataclass
+from typing import Generic, Protocol, TypeVar
+
+WILDCARD = "*"
+
+
+class Versioned(Protocol):
+    @property
+    def version(self) -> str: ...
+
+
+R = TypeVar("R", bound=Versioned)
+
+
+@dataclass(frozen=True, slots=True)
+class Response(Generic[R]):
+    nonce: str
+    # By name.
+    resources: Mapping[str, R]
+    # Only delta names them.
+    removed: list[str]
+    # The resources that are not only there to complete the state.
+    changed: list[str]
+
+
+class Subscription(Generic[R]):
+    """Learn all stale names before ``respond``: what is left out counts as gone."""
+
+    def __init__(self, *, is_delta: bool, is_root: bool) -> None:
+        """``is_root``: listeners and clusters have wildcards and a full state."""
+        self._is_delta = is_delta
+        self._is_root = is_root
+        self.names: set[str] = set()
+        self.is_wildcard = False
+        # The caller must reset this, and call ``set_listed``.
+        self.needs_listing = False
+        # What the wildcard stands for.
+        self._listed: AbstractSet[str] = frozenset()
+        self.is_unanswered = False
+        self._has_named = False
+        self._is_new = True
+        self._nonce = 0
+        self._stale: set[str] = set()
+        self._sent: dict[str, R] = {}
+        # None: it does not exist.
+        self._unsent: dict[str, R | None] = {}
+        # These are sent even if they have not changed.
+        self._owed: set[str] = set()
+        # A new wildcard gets a response even if there is nothing.
+        self._owes_response = False
+        # The versions that the client has from an earlier stream.
+        self._claimed: dict[str, str] = {}
+        self._last_changed: set[str] = set()
+        self._rejected: set[str] = set()
+
+    def __len__(self) -> int:
+        """Return how many names it keeps in mind."""
+        return max(len(self.names), len(self._sent), len(self._unsent))
+
+    # What the client says.
+
+    def answer(self, nonce: str, *, is_rejection: bool) -> bool:
+        """Take an ACK or a NACK. Return False if it is none for the last response."""
+        if not self.is_unanswered or nonce != str(self._nonce):
+            return False
+        self.is_unanswered = False
+        if is_rejection:
+            self._rejected |= self._last_changed
+        self._last_changed = set()
+        return True
+
+    def replace_names(self, names: Iterable[str]) -> None:
+        """Take the names of a request for the state of the world."""
+        wanted = set(names)
+        self._has_named |= bool(wanted)
+        is_wildcard = WILDCARD in wanted or not self._has_named
+        wanted.discard(WILDCARD)
+        self._subscribe(wanted - self.names)
+        self._unsubscribe(self.names - wanted, is_wildcard)
+
+    def change_names(
+        self, add: Iterable[str], drop: Iterable[str], versions: Mapping[str, str]
+    ) -> None:
+        """Take the names of a delta request; ``versions`` count only in the first."""
+        added, dropped = set(add), set(drop)
+        is_new, self._is_new = self._is_new, False
+        is_wildcard = WILDCARD in added or (is_new and not added)
+        is_wildcard |= self.is_wildcard and WILDCARD not in dropped
+        dropped &= self.names
+        self._unsubscribe(dropped, is_wildcard)
+        # The client cannot know if the wildcard covers what it drops, and it may have
+        # forgotten what it asks for again.
+        if self.is_wildcard:
+            self._owe(dropped)
+        self._subscribe(added - {WILDCARD})
+        if is_new:
+            self._claimed = {
+                name: version
+                for name, version in versions.items()
+                if self.is_wildcard or name in self.names
+            }
+            self._owe(self._claimed.keys())
+
+    def _subscribe(self, names: set[str]) -> None:
+        self.names |= names
+        self._owe(names)
+
+    def _unsubscribe(self, names: set[str], is_wildcard: bool) -> None:
+        self.names -= names
+        was_wildcard, self.is_wildcard = self.is_wildcard, is_wildcard and self._is_root
+        if self.is_wildcard:
+            if not was_wildcard:
+                self.needs_listing = self._owes_response = True
+                # The client takes what is still under way, even if it is gone by now.
+                self._owe(self._last_changed)
+            self._stale |= names  # They end unless they are listed.
+            return
+        if was_wildcard:
+            self.needs_listing = self._owes_response = False
+            self._listed = frozenset()
+            names = {*self._sent, *self._unsent, *self._stale} - self.names
+        for name in names:
+            self._sent.pop(name, None)
+            self._unsent.pop(name, None)
+            self._claimed.pop(name, None)
+        for each in (self._stale, self._owed, self._rejected):
+            each.difference_update(names)
+
+    # What the registry says.
+
+    def wants(self, name: str) -> bool:
+        """Return False if ``learn`` must be told that it does not exist."""
+        return name in self.names or name in self._listed
+
+    def set_listed(self, names: AbstractSet[str]) -> None:
+        """The wildcard stands for these from now on."""
+        self._stale |= self._listed ^ names
+        self._listed = names
+
+    def touch(self, names: AbstractSet[str]) -> None:
+        """These may have changed."""
+        self._stale.update(self.names & names, self._listed & names)
+
+    def touch_all(self) -> None:
+        """Everything may have changed."""
+        self._stale.update(self.names, self._listed)
+        self.needs_listing = self.is_wildcard
+
+    def repeat(self, names: Iterable[str]) -> None:
+        """Send those that are wanted, whether they have changed or not."""
+        self._owe({name for name in names if self.wants(name)})
+
+    def _owe(self, names: AbstractSet[str]) -> None:
+        self._owed |= names
+        self._stale |= names
+
+    @property
+    def is_stale(self) -> bool:
+        return self.needs_listing or bool(self._stale)
+
+    def is_owed(self, name: str) -> bool:
+        """Return True if the client has asked for it, and has no answer yet."""
+        return name in self._owed
+
+    def take_stale(self) -> set[str]:
+        """Return the names that the caller must look up and pass to ``learn``."""
+        stale, self._stale = self._stale, set()
+        return stale
+
+    def learn(self, name: str, resource: R | None) -> None:
+        """Take the present state of a resource; None: it does not exist."""
+        claimed = self._claimed.pop(name, None)
+        if resource is not None and resource.version == claimed:
+            self._sent[name] = resource
+            self._owed.discard(name)
+        is_same = _version(self._sent.get(name)) == _version(resource)
+        if resource is None and not (self._is_delta or self._is_root):
+            # Such a response has no way to say that something is gone.
+            self._sent.pop(name, None)
+            self._unsent.pop(name, None)
+            self._owed.discard(name)
+        elif is_same and name not in self._owed:
+            self._unsent.pop(name, None)
+        else:
+            self._unsent[name] = resource
+
+    # What the client is told.
+
+    @property
+    def has_news(self) -> bool:
+        return self._owes_response or bool(self._unsent)
+
+    @property
+    def has_additions(self) -> bool:
+        """True if there is more to say than that resources are gone."""
+        return self._owes_response or any(
+            resource is not None for resource in self._unsent.values()
+        )
+
+    def respond(self, *, with_removals: bool = True) -> Response[R] | None:
+        """Return the response to send now, if there is one."""
+        is_due = self.has_news if with_removals else self.has_additions
+        if self.is_unanswered or not is_due:
+            return None
+        is_full = self._is_root and not self._is_delta
+        news, self._unsent = self._unsent, {}
+        if not with_removals:
+            self._unsent = {n: None for n, found in news.items() if found is None}
+            news = {n: found for n, found in news.items() if found is not None}
+        if not self._rejected.isdisjoint(news):
+            again = self._rejected - self._unsent.keys()
+            news = {name: self._sent.get(name) for name in again} | news
+            self._rejected = set()
+        changed = {name: found for name, found in news.items() if found is not None}
+        removed = [name for name, found in news.items() if found is None]
+        self._sent |= changed
+        for name in removed:
+            self._sent.pop(name, None)
+        self._owed.difference_update(news)
+        self._last_changed = set(news)
+        self._nonce += 1
+        self.is_unanswered, self._owes_response = True, False
+        resources = dict(self._sent) if is_full else changed
+        return Response(str(self._nonce), resources, removed, list(changed))
+
+
+def _version(resource: Versioned | None) -> str | None:
+    return None if resource is None else resource.version

@@ -1,0 +1,1 @@
+"""xDS over gRPC: the protocol alone, and over real sockets."""

@@ -1,0 +1,70 @@
+"""A replica in this process that serves xDS over gRPC."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, replace
+from typing import Any
+
+import grpc
+
+from registry.api.access.certificates import Certificates
+from registry.api.access.gate import Gate
+from registry.config.settings import Address, Config, XdsConfig
+from registry.protocols.xds.frontend import XdsFrontend
+from registry.protocols.xds.grpc.stream import Bounds
+from tests.support.api.harness import LOOPBACK, Harness, running
+from tests.support.api.protocols import uses_of
+from tests.support.api.use_cases import UseCases
+from tests.support.xds_client import OPTIONS, XdsStream
+
+
+@dataclass(frozen=True, slots=True)
+class Served:
+    api: Harness
+    frontend: XdsFrontend
+    channel: Any
+
+    @property
+    def cases(self) -> UseCases:
+        return self.api.cases
+
+    def stream(self, **options: Any) -> XdsStream:
+        return XdsStream(self.channel, **options)
+
+    def has_metric(self, line: str) -> bool:
+        return f"\n{line}\n" in self.cases.metrics.exposition().decode()
+
+
+def frontend_of(
+    cases: UseCases,
+    port: int = 0,
+    gate: Gate | None = None,
+    certificates: Certificates | None = None,
+    **bounds: Any,
+) -> XdsFrontend:
+    config = Config(xds=XdsConfig(Address(LOOPBACK, port)))
+    uses = replace(
+        uses_of(cases, config), gate=gate or Gate(), certificates=certificates
+    )
+    return XdsFrontend(uses, Bounds(check_every_s=0.01, **bounds))
+
+
+@asynccontextmanager
+async def serving(**options: Any) -> AsyncIterator[Served]:
+    """Takes the options of ``frontend_of``."""
+    async with running(frontends=lambda cases: [frontend_of(cases, **options)]) as api:
+        (frontend,) = api.frontends
+        assert isinstance(frontend, XdsFrontend)
+        await frontend.start()
+        background = asyncio.create_task(frontend.run())
+        try:
+            target = f"{LOOPBACK}:{frontend.port}"
+            async with grpc.aio.insecure_channel(target, OPTIONS) as channel:
+                yield Served(api, frontend, channel)
+        finally:
+            await frontend.stop()
+            background.cancel()
+            await asyncio.wait([background])
+        if not background.cancelled():
+            background.result()

@@ -1,0 +1,236 @@
+"""The rules of a stream, without a transport."""
+
+from collections import deque
+from dataclasses import dataclass
+from random import Random
+
+import pytest
+
+from registry.protocols.xds.grpc.conversation import Conversation
+from registry.protocols.xds.grpc.subscription import Response
+from registry.protocols.xds.resources import Kind
+
+CLUSTER, ENDPOINTS, ROUTE = Kind.CLUSTER, Kind.ENDPOINTS, Kind.ROUTE
+variants = pytest.mark.parametrize("is_delta", [False, True], ids=["state", "delta"])
+
+
+@dataclass(frozen=True)
+class Item:
+    version: str
+
+
+class Server:
+    """Drives a conversation as a stream does."""
+
+    def __init__(self, *, is_delta: bool) -> None:
+        self.is_delta = is_delta
+        self.world: dict[Kind, dict[str, Item]] = {kind: {} for kind in Kind}
+        self.conversation: Conversation[Item] = Conversation(is_delta=is_delta)
+
+    def put(self, kind: Kind, **versions: str | None) -> None:
+        for name, version in versions.items():
+            self.world[kind].pop(name, None)
+            if version is not None:
+                self.world[kind][name] = Item(version)
+        if kind in self.conversation.subscriptions:
+            subscription = self.conversation.of(kind)
+            subscription.touch(set(versions))
+            subscription.needs_listing = subscription.is_wildcard
+
+    def subscribe(self, kind: Kind, *names: str, **versions: str) -> None:
+        """The state of the world takes all names, delta the new ones."""
+        if self.is_delta:
+            self.conversation.of(kind).change_names(names, (), versions)
+        else:
+            self.conversation.of(kind).replace_names(names)
+
+    def responses(self) -> list[tuple[Kind, Response[Item]]]:
+        found = []
+        while True:
+            for kind, subscription in self.conversation.subscriptions.items():
+                if subscription.needs_listing:
+                    subscription.needs_listing = False
+                    subscription.set_listed(set(self.world[kind]))
+                for name in sorted(subscription.take_stale()):
+                    item = self.world[kind].get(name)
+                    subscription.learn(name, item if subscription.wants(name) else None)
+            if (response := self.conversation.respond()) is None:
+                return found
+            found.append(response)
+
+    def told(self, *, rejects: bool = False) -> list[tuple[Kind, list[str]]]:
+        """Answer all responses; return their names, with ``-`` for removed ones."""
+        found = []
+        while responses := self.responses():
+            for kind, response in responses:
+                assert self.conversation.of(kind).answer(
+                    response.nonce, is_rejection=rejects
+                )
+                gone = [f"-{name}" for name in response.removed if self.is_delta]
+                found.append((kind, sorted([*response.resources, *gone])))
+        return found
+
+
+@variants
+def test_wildcard_is_answered_also_if_nothing_exists(is_delta: bool) -> None:
+    server = Server(is_delta=is_delta)
+    server.subscribe(CLUSTER)
+    assert server.told() == [(CLUSTER, [])]
+
+
+def test_no_names_mean_all_only_until_a_name_was_given() -> None:
+    server = Server(is_delta=False)
+    server.put(CLUSTER, a="1", b="1")
+    server.subscribe(CLUSTER, "a")
+    assert server.told() == [(CLUSTER, ["a"])]
+    server.subscribe(CLUSTER)
+    assert server.told() == []
+    server.subscribe(CLUSTER, "*")
+    assert server.told() == [(CLUSTER, ["a", "b"])]
+
+
+@variants
+def test_slow_client_gets_only_the_last_state(is_delta: bool) -> None:
+    server = Server(is_delta=is_delta)
+    server.put(ENDPOINTS, a="1")
+    server.subscribe(ENDPOINTS, "a")
+    ((_, first),) = server.responses()
+    subscription = server.conversation.of(ENDPOINTS)
+    for version in "234":
+        server.put(ENDPOINTS, a=version)
+        assert not subscription.answer("old", is_rejection=False)
+        assert server.responses() == []
+    subscription.answer(first.nonce, is_rejection=False)
+    ((_, second),) = server.responses()
+    assert second.resources == {"a": Item("4")}
+
+
+@variants
+def test_rejected_response_is_repeated_only_with_a_change_of_it(is_delta: bool) -> None:
+    server = Server(is_delta=is_delta)
+    server.put(ENDPOINTS, bad="1", good="1")
+    server.subscribe(ENDPOINTS, "bad", "good", "other")
+    assert len(server.told(rejects=True)) == 1
+    server.put(ENDPOINTS, bad="1")
+    assert server.told() == []
+    server.put(ENDPOINTS, bad="2")
+    ((_, names),) = server.told()
+    assert {"bad", "good"} <= set(names)
+
+
+def test_delta_sends_what_differs_from_the_initial_versions() -> None:
+    server = Server(is_delta=True)
+    server.put(CLUSTER, same="1", changed="2", new="1")
+    server.subscribe(CLUSTER, same="1", changed="1", gone="1")
+    assert server.told() == [(CLUSTER, ["-gone", "changed", "new"])]
+
+
+@variants
+def test_routes_change_between_new_and_ending_clusters(is_delta: bool) -> None:
+    server = Server(is_delta=is_delta)
+    server.put(CLUSTER, old="1")
+    server.put(ROUTE, shop="old")
+    server.subscribe(ROUTE, "shop")
+    server.subscribe(CLUSTER)
+    server.told()
+    server.put(ROUTE, shop="new")
+    server.put(CLUSTER, old=None, new="1")
+    assert server.told() == [
+        (CLUSTER, ["new"] if is_delta else ["new", "old"]),
+        (ROUTE, ["shop"]),
+        (CLUSTER, ["-old"] if is_delta else ["new"]),
+    ]
+
+
+@variants
+def test_changed_cluster_gets_its_endpoints_before_its_ack(is_delta: bool) -> None:
+    server = Server(is_delta=is_delta)
+    for kind in (CLUSTER, ENDPOINTS):
+        server.put(kind, a="1", b="1")
+        server.subscribe(kind, "a", "b")
+    server.told()
+    server.put(CLUSTER, a="2")
+    (first, _), (second, endpoints) = server.responses()
+    assert (first, second, list(endpoints.resources)) == (CLUSTER, ENDPOINTS, ["a"])
+
+
+class ModelClient:
+    """Follows the protocol; its messages and the server's are under way for a while."""
+
+    def __init__(self, server: Server) -> None:
+        self.server = server
+        self.wanted: dict[Kind, set[str]] = {}
+        self.has: dict[Kind, dict[str, Item]] = {kind: {} for kind in Kind}
+        self.nonces = dict.fromkeys(Kind, "")
+        self.requests: deque[tuple[Kind, str, set[str], set[str], set[str]]] = deque()
+        self.responses: deque[tuple[Kind, Response[Item]]] = deque()
+
+    def wants(self, kind: Kind, name: str) -> bool:
+        return not self.wanted[kind].isdisjoint((name, "*"))
+
+    def toggle(self, kind: Kind, name: str) -> None:
+        before = self.wanted.get(kind, set())
+        now = self.wanted[kind] = before ^ {name}
+        self.has[kind] = {
+            n: i for n, i in self.has[kind].items() if self.wants(kind, n)
+        }
+        nonce = "" if self.server.is_delta else self.nonces[kind]
+        self.requests.append((kind, nonce, now, now - before, before - now))
+
+    def deliver_request(self) -> None:
+        kind, nonce, names, added, dropped = self.requests.popleft()
+        subscription = self.server.conversation.of(kind)
+        subscription.answer(nonce, is_rejection=False)
+        if self.server.is_delta:
+            subscription.change_names(added, dropped, {})
+        else:
+            subscription.replace_names(names)
+
+    def deliver_response(self) -> None:
+        kind, response = self.responses.popleft()
+        if self.server.is_delta:
+            for name in response.removed:
+                self.has[kind].pop(name, None)
+        elif kind in (CLUSTER, Kind.LISTENER):
+            self.has[kind] = {}
+        for name, item in response.resources.items():
+            if self.wants(kind, name):
+                self.has[kind][name] = item
+        self.nonces[kind] = response.nonce
+        self.requests.append((kind, response.nonce, self.wanted[kind], set(), set()))
+
+    def step(self, random: Random) -> None:
+        if self.requests and random.random() < 0.6:
+            self.deliver_request()
+        if self.responses and random.random() < 0.6:
+            self.deliver_response()
+        self.responses += self.server.responses()
+        kinds = [kind for kind, _ in self.responses]
+        assert len(kinds) == len(set(kinds))
+
+
+@variants
+def test_client_ends_with_the_present_state_whatever_crosses(is_delta: bool) -> None:
+    for seed in range(150):
+        random, server = Random(seed), Server(is_delta=is_delta)
+        client = ModelClient(server)
+        for _ in range(80):
+            kind, name = random.choice(list(Kind)), random.choice("abc")
+            if random.random() < 0.5:
+                server.put(kind, **{name: random.choice(["1", "2", None])})
+            else:
+                is_wild = kind in (CLUSTER, Kind.LISTENER) and random.random() < 0.3
+                client.toggle(kind, "*" if is_wild else name)
+            client.step(random)
+        for _ in range(500):
+            if client.requests or client.responses:
+                client.step(random)
+
+        assert not client.requests, seed
+        assert not client.responses, seed
+        for kind in client.wanted:
+            world, has = server.world[kind], client.has[kind]
+            if not is_delta and kind in (ENDPOINTS, ROUTE):  # Nothing removes these.
+                has = {name: item for name, item in has.items() if name in world}
+            expected = {n: item for n, item in world.items() if client.wants(kind, n)}
+            assert has == expected, (seed, kind)
