@@ -118,6 +118,10 @@ async def test_a_request_that_may_have_had_an_effect_is_not_retried() -> None:
             (only,) = await routes(bed, client)
             assert only["route"]["retry_policy"]["num_retries"] == 2
 
+        bed.set_policy("shop", retry={"idempotent_only": False, "attempts": 10})
+        (only,) = await routes(bed, Client.GRPC)
+        assert only["route"]["retry_policy"]["num_retries"] == 4
+
         # gRPC rejects 0 retries.
         bed.set_policy("shop", retry={"idempotent_only": False, "attempts": 1})
         for client in Client:
