@@ -99,10 +99,10 @@ class Answers:
             task.cancel()
 
     def _stamp(self, query: Query) -> Hashable:
-        revision = self._mirror.revision(query.term)
+        stamp = self._mirror.stamp(query.term)
         if not query.is_delta:
-            return revision
-        return revision, self._mirror.is_complete, self._clock.now_s() // DELTA_STEP_S
+            return stamp
+        return stamp, self._mirror.is_complete, self._clock.now_s() // DELTA_STEP_S
 
     def _begin(self, query: Query) -> asyncio.Task[Answer]:
         if len(self._renderings) >= MOST_RENDERINGS:
@@ -151,10 +151,10 @@ class Answers:
 
 def _steps(query: Query, state: State, pieces: list[bytes]) -> Iterator[None]:
     listing = yield from query.select(state, _may_read(query.readable))
-    if query.term is None or query.term[0] != By.APP:
+    if query.term is None or not query.term.startswith(By.APP):
         texts = documents.applications_document(query.form, listing)
-    elif listing.applications:
-        texts = documents.application_document(query.form, listing)
+    elif application := next(listing.applications, None):
+        texts = documents.application_document(query.form, application)
     else:
         return
     piece = bytearray()

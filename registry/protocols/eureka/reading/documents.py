@@ -13,7 +13,13 @@ import orjson
 
 from registry.model import Registration
 from registry.protocols.eureka.reading.entries import Entry, described
-from registry.protocols.eureka.reading.lists import Action, Listing, Run, parts
+from registry.protocols.eureka.reading.lists import (
+    Action,
+    Application,
+    Listing,
+    Run,
+    parts,
+)
 from registry.protocols.eureka.stored import ANNOTATION, EurekaStatus, Original
 from registry.services.discovery import as_text
 
@@ -120,11 +126,11 @@ def instance_document(form: Format, entry: Entry, heartbeat_ms: int) -> bytes:
     return start + text + form.instance_end(Action.ADDED) + end
 
 
-def application_document(form: Format, listing: Listing) -> Iterator[bytes]:
-    """Return the answer about the one application of a listing, in small parts."""
+def application_document(form: Format, application: Application) -> Iterator[bytes]:
+    """Return the answer about one application, in small parts."""
     start, end = form.root("application")
     yield start
-    yield from _application(form, *listing.applications[0])
+    yield from _application(form, *application)
     yield end
 
 

@@ -48,7 +48,7 @@ class Names(msgspec.Struct, frozen=True, gc=False):
 
 
 class Entry(msgspec.Struct, gc=False):
-    """Only its texts are set later. A change of the instance makes a new entry."""
+    """In the mirror only its texts are set. A change makes a new entry."""
 
     sighting: Sighting
     names: Names
@@ -57,6 +57,8 @@ class Entry(msgspec.Struct, gc=False):
     changed_s: float
     # True if no client can know it in another state.
     is_new: bool = False
+    # That of the mirror when it got this entry.
+    revision: int = 0
     # As rendered for lists; empty until a client asks.
     json: bytes = b""
     xml: bytes = b""

@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Callable, Generator, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
+from itertools import chain
 from operator import attrgetter
 from typing import TypeVar
 
@@ -14,7 +15,7 @@ from registry.protocols.eureka.reading.entries import Entry, Identity
 from registry.protocols.eureka.reading.mirror import State
 
 # Between two yields.
-STEP = 100
+STEP = 50
 # Makes a hash that no client can arrive at, so that it reads everything. An error would
 # not do: py-eureka-client takes it for a failed server.
 FETCH_ALL = "FETCH_ALL_1_"
@@ -35,6 +36,7 @@ class Action(StrEnum):
 
 # Instances of one application, with one action.
 Run = tuple[Action, list[Entry]]
+Application = tuple[str, list[Run]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,19 +45,16 @@ class Listing:
 
     version: int
     hashcode: str
-    applications: list[tuple[str, list[Run]]]
+    # Each is put together when it is rendered, which spares the garbage collector.
+    applications: Iterator[Application]
 
 
 def whole(state: State, may_read: MayRead) -> Steps[Listing]:
     """List all instances."""
     shown, _ = yield from _shown(state.entries, may_read)
     hashcode = yield from _hashcode(shown)
-    by_app = yield from _by_app(list(shown.values()))
-    applications: list[tuple[str, list[Run]]] = []
-    for app, entries in by_app.items():
-        applications.append((app, [(Action.ADDED, _by_address(entries))]))
-        yield
-    return Listing(state.version, hashcode, applications)
+    by_app = yield from _by_app(shown)
+    return Listing(state.version, hashcode, _sorted(Action.ADDED, by_app))
 
 
 def delta(state: State, may_read: MayRead) -> Steps[Listing]:
@@ -74,7 +73,7 @@ def delta(state: State, may_read: MayRead) -> Steps[Listing]:
         vacated.update([entry.names.address for entry in part])
         yield
     runs: dict[str, tuple[list[Entry], ...]] = {}
-    for part in parts(list(shown.values())):
+    for part in parts(shown):
         for entry in part:
             names = entry.names
             was_gone = gone.pop(names.identity, None) is not None
@@ -90,10 +89,7 @@ def delta(state: State, may_read: MayRead) -> Steps[Listing]:
             _runs_of(runs, entry)[2].append(entry)
         yield
     actions = (Action.ADDED, Action.MODIFIED, Action.DELETED, Action.MODIFIED)
-    applications: list[tuple[str, list[Run]]] = []
-    for app, lists in runs.items():
-        applications.append((app, list(zip(actions, lists, strict=True))))
-        yield
+    applications = ((app, list(zip(actions, runs[app], strict=True))) for app in runs)
     suffix = "" if state.is_complete else FETCH_ALL
     return Listing(state.version, hashcode + suffix, applications)
 
@@ -108,29 +104,25 @@ def replacing_delta(state: State, may_read: MayRead) -> Steps[Listing]:
     """
     shown, hidden = yield from _shown(state.entries, may_read)
     hashcode = yield from _hashcode(shown)
-    present = yield from _by_app(list(shown.values()))
+    present = yield from _by_app(shown)
     former = yield from _by_app(hidden + (yield from _deleted(state, may_read)))
-    deleted: list[tuple[str, list[Run]]] = []
-    added: list[tuple[str, list[Run]]] = []
-    for app in present | former:
-        entries = present.get(app, [])
+    added: ByApp = {}
+    for app, entries in present.items():
         if (
             app in former
             or not state.is_complete
             or any(entry.changed_s >= state.since_s for entry in entries)
         ):
-            known = _by_address(entries + former.get(app, []))
-            deleted.append((app, [(Action.DELETED, known)]))
-            yield
-            if entries:
-                added.append((app, [(Action.ADDED, _by_address(entries))]))
+            added[app] = entries
+            former[app] = former[app] + entries if app in former else entries
         yield
     suffix = "" if state.is_complete else FETCH_ALL
-    return Listing(state.version, hashcode + suffix, deleted + added)
+    applications = chain(_sorted(Action.DELETED, former), _sorted(Action.ADDED, added))
+    return Listing(state.version, hashcode + suffix, applications)
 
 
 def parts(items: Sequence[T]) -> Iterator[Sequence[T]]:
-    """Return the items in parts that take a fraction of a millisecond."""
+    """Return the items in parts, of which the slowest is rendered in 3 ms."""
     return (items[start : start + STEP] for start in range(0, len(items), STEP))
 
 
@@ -141,7 +133,7 @@ def generation_of(entry: Entry) -> int:
 
 def _shown(
     entries: list[Entry], may_read: MayRead
-) -> Steps[tuple[dict[Identity, Entry], list[Entry]]]:
+) -> Steps[tuple[list[Entry], list[Entry]]]:
     """Return one entry for each identity, and those that these hide.
 
     Two APIs can register the same identity. Clients would count it once.
@@ -157,7 +149,7 @@ def _shown(
                     shown[entry.names.identity] = newer
                     hidden.append(older)
         yield
-    return shown, hidden
+    return list(shown.values()), hidden
 
 
 def _deleted(state: State, may_read: MayRead) -> Steps[list[Entry]]:
@@ -169,9 +161,9 @@ def _deleted(state: State, may_read: MayRead) -> Steps[list[Entry]]:
     return found
 
 
-def _hashcode(shown: dict[Identity, Entry]) -> Steps[str]:
+def _hashcode(shown: list[Entry]) -> Steps[str]:
     counts: Counter[str] = Counter()
-    for part in parts(list(shown.values())):
+    for part in parts(shown):
         counts.update([entry.status for entry in part])
         yield
     return "".join(f"{status}_{count}_" for status, count in sorted(counts.items()))
@@ -186,8 +178,9 @@ def _by_app(entries: list[Entry]) -> Steps[ByApp]:
     return found
 
 
-def _by_address(entries: list[Entry]) -> list[Entry]:
-    return sorted(entries, key=attrgetter("names.address"))
+def _sorted(action: Action, by_app: ByApp) -> Iterator[Application]:
+    for app, entries in by_app.items():
+        yield app, [(action, sorted(entries, key=attrgetter("names.address")))]
 
 
 def _runs_of(

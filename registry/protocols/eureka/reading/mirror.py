@@ -7,7 +7,7 @@ state from another replica.
 
 import asyncio
 from collections import OrderedDict, deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from math import inf
@@ -35,7 +35,7 @@ MOST_DELETED = 20_000
 # Changes that wait to be mirrored. With more, the mirror reads the catalog again.
 MOST_WAITING = 100_000
 # Instances in one turn of the loop: a few milliseconds.
-PER_TURN = 200
+PER_TURN = 100
 # How far back the catalog's history is searched for deleted instances. Its times come
 # from other clocks, so this is well beyond ``DELTA_S``.
 RECALLED_MS = 900_000
@@ -50,8 +50,8 @@ class By(StrEnum):
     SECURE_VIP = "secure VIP address"
 
 
-# The text is in upper case.
-Term = tuple[str, str]
+# What ``term_of`` returns.
+Term = str
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,19 +82,19 @@ class Mirror(Listener):
         self._most_deleted = most_deleted
         self._is_used = False
         self._entries: dict[Key, Entry] = {}
-        self._found: dict[Term, dict[Key, Entry]] = {}
-        # The revision of the last change of each of ``_found``.
-        self._revisions: dict[Term, int] = {}
+        # By term and revision, the oldest first. With a tuple as their key the garbage
+        # collector would visit all these maps.
+        self._found: dict[Term, dict[int, Entry]] = {}
         # By the names that they had, the oldest first. They may live on under others.
         self._deleted: OrderedDict[Names, Entry] = OrderedDict()
         # Of the listed instances, by service in lower case: how many have a weight, and
         # which have none. As in DNS, these are a reserve.
         self._weighted: dict[str, int] = {}
-        self._reserves: dict[str, dict[Key, None]] = {}
+        self._reserves: dict[str, set[Key]] = {}
         # The work that is left, in the order in which it is done.
         self._waiting: deque[tuple[Key, Sighting | None]] = deque()
         self._scan: Iterator[None] | None = None
-        self._reserves_due: dict[Key, None] = {}
+        self._reserves_due: set[Key] = set()
         self._has_work = asyncio.Event()
         self._is_settled = asyncio.Event()
         # Changes before this time may be unknown.
@@ -117,9 +117,12 @@ class Mirror(Listener):
         """True if it knows all changes of the last ``DELTA_S``."""
         return self._known_since_s <= self._clock.now_s() - DELTA_S
 
-    def revision(self, term: Term | None = None) -> int:
-        """Return a number that differs whenever ``state`` does; 0: nothing is found."""
-        return self._revision if term is None else self._revisions.get(term, 0)
+    def stamp(self, term: Term | None) -> Hashable:
+        """Return what differs whenever ``find`` does; None: whenever ``state`` does."""
+        if term is None:
+            return self._revision
+        found = self._found.get(term, {})
+        return len(found), next(reversed(found), 0)
 
     def size(self, term: Term | None) -> int:
         """Return how many entries have this term; None: how many there are."""
@@ -176,7 +179,7 @@ class Mirror(Listener):
                 if next(self._scan, True):
                     self._scan = None
             elif self._reserves_due:
-                key, _ = self._reserves_due.popitem()
+                key = self._reserves_due.pop()
                 if (entry := self._entries.get(key)) is not None:
                     self._put(key, entry.sighting, self._clock.now_s())
             else:
@@ -228,41 +231,45 @@ class Mirror(Listener):
         service = key[0].lower()
         had_weighted = service in self._weighted
         if former is not None:
-            self._remove(key, service, former)
+            self._count(key, former, -1)
         entry = None
         if sighting is not None:
             is_spare = _is_reserve(sighting) and service in self._weighted
             entry = entry_of(sighting, changed_s, is_spare=is_spare)
             entry.is_new = former is None and changed_s > -inf
-            self._add(key, service, entry)
+            entry.revision = self._revision
+            self._count(key, entry, 1)
+            self._add(key, entry)
+        if former is not None:
+            self._remove(key, former)
         if former is not None and (entry is None or entry.names != former.names):
             self._delete(former)
         if had_weighted != (service in self._weighted):
-            self._reserves_due |= self._reserves.get(service, {})
+            self._reserves_due.update(self._reserves.get(service, ()))
 
-    def _add(self, key: Key, service: str, entry: Entry) -> None:
+    def _add(self, key: Key, entry: Entry) -> None:
         self._entries[key] = entry
         for term in _terms(entry.names):
-            self._found.setdefault(term, {})[key] = entry
-            self._revisions[term] = self._revision
-        if _is_reserve(entry.sighting):
-            self._reserves.setdefault(service, {})[key] = None
-        elif entry.sighting.is_listed:
-            self._weighted[service] = self._weighted.get(service, 0) + 1
+            self._found.setdefault(term, {})[entry.revision] = entry
 
-    def _remove(self, key: Key, service: str, entry: Entry) -> None:
-        del self._entries[key]
+    def _remove(self, key: Key, entry: Entry) -> None:
+        if self._entries[key] is entry:
+            del self._entries[key]
         for term in _terms(entry.names):
-            del self._found[term][key]
-            self._revisions[term] = self._revision
+            del self._found[term][entry.revision]
             if not self._found[term]:
-                del self._found[term], self._revisions[term]
+                del self._found[term]
+
+    def _count(self, key: Key, entry: Entry, change: int) -> None:
+        """Add an entry to the weighted ones or the reserves (1), or take it out (-1)."""
+        service = key[0].lower()
         if _is_reserve(entry.sighting):
-            del self._reserves[service][key]
-            if not self._reserves[service]:
+            reserves = self._reserves.setdefault(service, set())
+            reserves ^= {key}
+            if not reserves:
                 del self._reserves[service]
         elif entry.sighting.is_listed:
-            self._weighted[service] -= 1
+            self._weighted[service] = self._weighted.get(service, 0) + change
             if not self._weighted[service]:
                 del self._weighted[service]
 
@@ -280,7 +287,7 @@ class Mirror(Listener):
 
 def term_of(by: By, text: str) -> Term:
     """Return what to look up. Letter case does not count."""
-    return by.value, text.upper()
+    return f"{by}:{text.upper()}"
 
 
 def _terms(names: Names) -> set[Term]:

@@ -93,13 +93,14 @@ class Reads:
 
     async def _some(self, by: By, part: str, request: web.Request) -> web.Response:
         term = term_of(by, request.match_info[part])
-        return await self._list(replace(_query(request), term=term))
+        return await self._list(
+            replace(_query(request), term=term), request.match_info[part]
+        )
 
-    async def _list(self, query: Query) -> web.Response:
+    async def _list(self, query: Query, name: str = "") -> web.Response:
         answer = await self._answers.get(query)
         if answer.pieces is None:
-            assert query.term is not None
-            raise _not_found(By.APP, query.term[1])
+            raise _not_found(By.APP, name)
         headers = {"Content-Encoding": "gzip"} if query.is_gzip else {}
         return pieces_response(answer.pieces, headers)
 

@@ -1,0 +1,83 @@
+"""One catalog, and the readers of several replicas over it, without HTTP."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from typing import Any
+
+import msgspec
+import orjson
+
+from registry.catalog.commands import Register, needing
+from registry.model import ServiceId, ServiceName
+from registry.protocols.eureka.reading import lists
+from registry.protocols.eureka.reading.answers import Answers, Query
+from registry.protocols.eureka.reading.documents import JSON
+from registry.protocols.eureka.reading.mirror import MOST_DELETED, Mirror
+from registry.services.watch import Watch
+from tests.support.catalog_driver import CatalogDriver
+from tests.support.fakes.clock import FakeClock
+from tests.support.fakes.consensus import FakeConsensus
+
+WHOLE = Query(lists.whole, False, None, None, JSON, False)
+DELTA = replace(WHOLE, select=lists.delta, is_delta=True)
+JS_DELTA = replace(DELTA, select=lists.replacing_delta)
+
+
+class Replica:
+    def __init__(self, mirror: Mirror, clock: FakeClock) -> None:
+        self.mirror = mirror
+        self.answers = Answers(mirror, clock)
+
+    async def read(self, query: Query) -> Any:
+        pieces = (await self.answers.get(query)).pieces
+        assert pieces is not None
+        return orjson.loads(b"".join(pieces))["applications"]
+
+
+class Cluster:
+    def __init__(self) -> None:
+        self.driver, self.clock = CatalogDriver(), FakeClock()
+        self.driver.index = 1
+        machine = self.driver.machine
+        self.catalog, self.listeners = machine.catalog, machine.listeners
+        self.watch = Watch(machine, FakeConsensus(machine, self.clock), self.clock)
+        self.tasks: list[asyncio.Task[None]] = []
+
+    def replica(self, most_deleted: int = MOST_DELETED) -> Replica:
+        mirror = Mirror(self.catalog, self.watch, self.clock, most_deleted)
+        self.listeners.append(mirror)
+        self.tasks.append(asyncio.create_task(mirror.run()))
+        return Replica(mirror, self.clock)
+
+    def register(self, own: str, name: str, host: str, **more: Any) -> None:
+        command = Register(
+            service_id=ServiceId(own),
+            name=ServiceName(name),
+            host=host,
+            port=80,
+            at_ms=self.clock.wall_ms(),
+            ttl_seconds=300.0,
+            **more,
+        )
+        self.driver.apply(msgspec.structs.replace(command, schema=needing(command)))
+
+    def deregister(self, own: str) -> None:
+        self.driver.deregister(own, at_ms=self.clock.wall_ms())
+
+
+@asynccontextmanager
+async def cluster() -> AsyncIterator[Cluster]:
+    made = Cluster()
+    try:
+        yield made
+    finally:
+        for task in made.tasks:
+            task.cancel()
+        for result in await asyncio.gather(*made.tasks, return_exceptions=True):
+            assert isinstance(result, asyncio.CancelledError)
+
+
+def instances_of(applications: Any) -> list[dict[str, Any]]:
+    return [each for app in applications["application"] for each in app["instance"]]
