@@ -8,8 +8,8 @@ from xml.etree import ElementTree
 import orjson
 import pytest
 
-from registry.catalog.commands import Renew
-from registry.model import ServiceId, Status
+from registry.catalog.commands import Drain, Renew
+from registry.model import ServiceId, ServiceName, Status
 from tests.integration.eureka_reads.replicas import instances_of
 from tests.support.api.eureka import instance_body, running_eureka
 from tests.support.api.harness import Harness
@@ -30,7 +30,7 @@ async def read(api: Harness, path: str, headers: dict[str, str] | None = None) -
 async def read_xml(api: Harness, path: str) -> ElementTree.Element:
     answer = await api.get(f"/eureka/{path}")
     assert answer.headers["Content-Type"] == "application/xml"
-    return ElementTree.fromstring(answer.body)  # noqa: S314
+    return ElementTree.fromstring(answer.body)
 
 
 async def register(api: Harness, **fields: Any) -> None:
@@ -64,8 +64,10 @@ async def test_callers_get_back_what_an_instance_said() -> None:
         assert instance["overriddenStatus"] == "UNKNOWN"
         assert await read(api, "instances/shop-1") == instance
         assert await read(api, "apps/Shop") == {"name": "SHOP", "instance": [instance]}
-        for path in ("apps/", "v2/apps/delta", "vips/store", "vips/ALL", "svips/safe"):
+        for path in ("apps/", "v2/apps", "vips/store", "vips/ALL", "svips/safe"):
             assert instances_of(await read(api, path)) == [instance]
+        delta = instances_of(await read(api, "apps/delta"))
+        assert delta == [instance | {"actionType": "MODIFIED"}]
         assert instances_of(await read(api, "svips/store")) == []
         for path in ("apps/store", "apps/other/shop-1", "instances/shop-2"):
             assert (await api.get(f"/eureka/{path}")).status == 404
@@ -110,7 +112,9 @@ async def test_no_text_breaks_the_xml() -> None:
         "\U0001f600": "_.d83d_.de00",
     }
     async with running_eureka() as api:
-        await api.cases.register(metadata=dict.fromkeys([*names, ""], "<&]]>\0\r\uffff"))
+        await api.cases.register(
+            metadata=dict.fromkeys([*names, ""], "<&]]>\0\r\uffff")
+        )
         found = (await read_xml(api, "apps")).findall(".//metadata/*")
         assert {each.tag for each in found} == set(names.values())
         assert {each.text for each in found} == {"<&]]>\ufffd\r\ufffd"}
@@ -133,7 +137,8 @@ async def test_status_names_the_reason() -> None:
         assert await status() == ("UP", "UNKNOWN")
         await api.cases.report(ServiceId("shop~shop-1"), Status.UNHEALTHY)
         assert await status() == ("DOWN", "UNKNOWN")
-        assert (await api.request("POST", "/drain/shop~shop-1")).status == 200
+        key = (ServiceName("shop"), "10.0.0.1", 8080)
+        await api.cases.propose(Drain(keys=(key,), reason="upgrade", at_ms=0))
         assert await status() == ("OUT_OF_SERVICE", "UNKNOWN")
 
 
@@ -166,7 +171,7 @@ async def test_token_sees_only_its_services_with_their_hash() -> None:
 
 async def test_replica_that_has_not_caught_up_does_not_answer() -> None:
     async with running_eureka() as api:
-        api.consensus.caught_up = False
+        api.consensus.not_caught_up()
         for path in ("apps", "apps/delta", "apps/WEB", "instances/a", "vips/web"):
             assert (await api.get(f"/eureka/{path}")).status == 503
 

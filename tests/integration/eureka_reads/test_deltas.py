@@ -161,6 +161,5 @@ async def test_too_many_different_lists_at_once_are_refused(
     async with cluster() as world:
         replica = world.replica()
         reads = replica.read(WHOLE), replica.read(DELTA)
-        whole, refused = await asyncio.gather(*reads, return_exceptions=True)
-        assert isinstance(whole, dict)
-        assert isinstance(refused, Overloaded)
+        results = await asyncio.gather(*reads, return_exceptions=True)
+        assert [type(result) for result in results] == [dict, Overloaded]

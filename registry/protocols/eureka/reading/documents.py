@@ -195,7 +195,7 @@ def _fields(entry: Entry, heartbeat_ms: int, overridden: str) -> dict[str, Any]:
         "metadata": _metadata(registration) or _EMPTY_MAP,
         **{name: text for name, text in optional.items() if text},
         "isCoordinatingDiscoveryServer": "false",
-        "lastUpdatedTimestamp": str(max(registered_ms, instance.since_ms)),
+        "lastUpdatedTimestamp": str(entry.sighting.changed_ms),
         "lastDirtyTimestamp": str(said.last_dirty_ms or registered_ms),
     }
 

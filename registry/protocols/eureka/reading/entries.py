@@ -33,6 +33,11 @@ class Sighting(msgspec.Struct, frozen=True, gc=False):
     is_drained: bool = False
     override: EurekaStatus | None = None
 
+    @property
+    def changed_ms(self) -> int:
+        """The wall time of its registration or of its status, whichever is later."""
+        return max(self.instance.registration.registered_at_ms, self.instance.since_ms)
+
 
 class Names(msgspec.Struct, frozen=True, gc=False):
     """All by which some client finds an instance, or tells it from others."""
@@ -53,7 +58,7 @@ class Entry(msgspec.Struct, gc=False):
     sighting: Sighting
     names: Names
     status: EurekaStatus
-    # Monotonic; minus infinity if it has not changed since the mirror began.
+    # By this replica's monotonic clock.
     changed_s: float
     # True if no client can know it in another state.
     is_new: bool = False

@@ -196,7 +196,8 @@ class Mirror(Listener):
                 self._put(key, None, self._clock.now_s())
             yield
         for key in catalog.keys():  # noqa: SIM118
-            self._put(key, sighting_at(catalog, key), -inf)
+            sighting = sighting_at(catalog, key)
+            self._put(key, sighting, self._changed_s(sighting))
             self._version = max(self._version, catalog.service_index(key[0]))
             yield
         # Only eureka-js-client needs these, as it never reads everything again.
@@ -206,6 +207,11 @@ class Mirror(Listener):
                 if line.port and not line.after and line.at_ms > after_ms:
                     self._delete(entry_of(self._departed(name, line), -inf))
                 yield
+
+    def _changed_s(self, sighting: Sighting | None) -> float:
+        """Guess when an instance changed, by another clock. No client depends on it."""
+        age_ms = self._clock.wall_ms() - sighting.changed_ms if sighting else 0
+        return self._clock.now_s() - max(0, age_ms) / 1000
 
     def _departed(self, name: ServiceName, line: Transition) -> Sighting:
         gone = self._catalog.gone(line.service_id)
@@ -236,7 +242,7 @@ class Mirror(Listener):
         if sighting is not None:
             is_spare = _is_reserve(sighting) and service in self._weighted
             entry = entry_of(sighting, changed_s, is_spare=is_spare)
-            entry.is_new = former is None and changed_s > -inf
+            entry.is_new = former is None and self._scan is None
             entry.revision = self._revision
             self._count(key, entry, 1)
             self._add(key, entry)
@@ -261,7 +267,7 @@ class Mirror(Listener):
                 del self._found[term]
 
     def _count(self, key: Key, entry: Entry, change: int) -> None:
-        """Add an entry to the weighted ones or the reserves (1), or take it out (-1)."""
+        """Count an entry as weighted or as a reserve (1), or no longer (-1)."""
         service = key[0].lower()
         if _is_reserve(entry.sighting):
             reserves = self._reserves.setdefault(service, set())
