@@ -1,4 +1,4 @@
-"""What `registry import` does: it repeats here what happens at the earlier registry.
+"""`registry import` from the earlier registry: it repeats here what happens there.
 
     look: copy new services, end those that left     renew: keep copied leases alive
 
@@ -8,6 +8,7 @@ forgotten it, but then for ten minutes at most.
 """
 
 import asyncio
+import ssl
 from collections.abc import Callable
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass
@@ -240,13 +241,15 @@ async def move(
     is_followed: bool,
     report: Report,
     warn: Warn,
+    tls: ssl.SSLContext | None = None,
 ) -> int:
     """Copy everything, then follow changes if wanted; return how many are missing.
 
     Raises RegistryError.
     """
     here = HttpTransport(AGENT, authorization=token)
-    there = HttpTransport(AGENT)  # Without our token, which is for our registry only.
+    # Without our token, which is for our registry only.
+    there = HttpTransport(AGENT, tls=tls)
     try:
         arrivals = Arrivals(urls, here, health_endpoint=health_endpoint)
         moving = Move(Earlier(earlier, there), arrivals, report)

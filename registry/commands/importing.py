@@ -2,16 +2,30 @@
 
 import asyncio
 from collections import Counter
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 import click
 
 from registry.addresses import host_port
 from registry.commands import failures
+from registry.commands.import_source import (
+    ARGUMENT,
+    CONSUL,
+    EARLIER,
+    EUREKA,
+    SAME_CLUSTER,
+    TOKEN_SETTING,
+    authorities,
+    parse_source,
+)
 from registry.commands.output import json_text, plain, say
 from registry.commands.replicas import authorization_for, parse_urls, target_options
 
 if TYPE_CHECKING:
+    from registry.commands.import_kind import News
     from registry.commands.import_moving import Arrival
 
 # Of more services, only those with a note get a line.
@@ -23,11 +37,31 @@ RESULTS = {
     "refused": "NOT COPIED",
     "left": "has left",
 }
+# Only a Eureka or Consul server has these.
+MORE_RESULTS = {
+    "moved": "has moved here",
+    "exported": "registered at the source",
+    "withdrawn": "removed at the source",
+}
 
 
 @click.command(name="import")
-@click.argument("earlier", metavar="EARLIER_URL")
+@click.argument("earlier", metavar=ARGUMENT)
 @click.option("--follow", is_flag=True, help="Go on until ctrl-C, after the switch.")
+@click.option(
+    "--from",
+    "kind",
+    type=click.Choice([EARLIER, EUREKA, CONSUL], case_sensitive=False),
+    help="What runs there. By default its URL or its answers tell.",
+)
+@click.option(
+    "--both-ways",
+    is_flag=True,
+    help="With --follow: also register our instances at Eureka or Consul.",
+)
+@click.option(
+    "--ca-file", default="", help="The authorities of the source's certificate (PEM)."
+)
 @click.option(
     "--health-endpoint",
     default="/health",
@@ -36,38 +70,73 @@ RESULTS = {
 )
 @target_options
 def import_(
-    earlier: str, follow: bool, health_endpoint: str, url: str, output: str
+    *,
+    earlier: str,
+    follow: bool,
+    kind: str | None,
+    both_ways: bool,
+    ca_file: str,
+    health_endpoint: str,
+    url: str,
+    output: str,
 ) -> None:
-    """Copy what is registered at an earlier registry, with its ids.
+    """Copy what is registered at an earlier registry, Eureka or Consul, with its ids.
 
     After the switch, clients go on here with their heartbeats. With --follow, services
-    that come and leave there do so here, too. If the earlier registry cannot be
-    reached, or has lost its list, no service ends. Ends with 1 if something could not
-    be copied.
+    that come and leave there do so here, too. If the source cannot be reached, or has
+    lost its list, no service ends. Ends with 1 if something could not be copied.
+
+    Eureka's login belongs into its URL, and Consul's token into CONSUL_HTTP_TOKEN or
+    the file CONSUL_HTTP_TOKEN_FILE.
     """
-    sources, urls = parse_urls(earlier, "EARLIER_URL"), parse_urls(url)
-    if len(sources) != 1:
-        raise failures.WrongSetting("name one address of the earlier registry")
-    if sources[0] in urls:
-        raise failures.WrongSetting("both are the same registry; --url names this one")
-    token = authorization_for(urls)
+    source, urls = parse_source(earlier, kind or ""), parse_urls(url)
+    if source.root in urls:
+        raise failures.WrongSetting(SAME_CLUSTER)
+    if both_ways and not follow:
+        raise failures.WrongSetting("--both-ways needs --follow")
+    tls, token = authorities(ca_file), authorization_for(urls)
     # Imported here, as they bring aiohttp, which other commands do not need.
     from registry.client import RegistryError, Unavailable
+    from registry.commands import import_following
     from registry.commands.import_moving import move
 
-    refused = 0
-    try:
-        refused = asyncio.run(
-            move(
-                sources[0],
-                urls,
-                token,
-                health_endpoint=health_endpoint,
-                is_followed=follow,
-                report=_print_json if output == "json" else _print_lines,
-                warn=lambda text: say(f"registry: {text}", err=True),
-            )
+    def warn(text: str) -> None:
+        say(f"registry: {text}", err=True)
+
+    if not source.kind:
+        kind = asyncio.run(import_following.recognise(source, tls))
+        source = replace(source, kind=kind)
+    if source.kind == EARLIER:  # It takes no login.
+        source = parse_source(earlier, EARLIER)
+    elif source.kind == CONSUL and source.login:
+        raise failures.WrongSetting(f"Consul's token belongs into {TOKEN_SETTING}")
+    results = RESULTS if source.kind == EARLIER else RESULTS | MORE_RESULTS
+    report = partial(_print_json, results) if output == "json" else _print_lines
+    if source.kind != EARLIER:
+        options = import_following.Options(
+            source=source,
+            tls=tls,
+            urls=urls,
+            token=token,
+            is_followed=follow,
+            is_both_ways=both_ways,
         )
+        work = import_following.follow(options, report, warn)
+    elif both_ways:
+        raise failures.WrongSetting(
+            "--both-ways is for Eureka and Consul: name one with --from"
+        )
+    else:
+        work = move(
+            *(source.url, urls, token),
+            health_endpoint=health_endpoint,
+            is_followed=follow,
+            report=report,
+            warn=warn,
+            tls=tls,
+        )
+    try:
+        refused = asyncio.run(work)
     except KeyboardInterrupt:
         if not follow:  # It is incomplete.
             raise
@@ -80,25 +149,26 @@ def import_(
         raise failures.CommandFailed(f"{refused} could not be copied")
 
 
-def _print_lines(news: "list[Arrival]") -> None:
+def _print_lines(news: "Sequence[Arrival | News]") -> None:
     """Print a line for each service, and the number of each result."""
     if not news:
         say("nothing is registered there")
         return
+    words = RESULTS | MORE_RESULTS
     for one in news:
         if one.note or len(news) <= MAX_LINES:
             found, note = one.found, f": {plain(one.note)}" if one.note else ""
             where = (
                 f"{plain(found.name)} {host_port(plain(found.host), plain(found.port))}"
             )
-            say(f"{where} ({plain(found.service_id)}) {RESULTS[one.result]}{note}")
-    counts = Counter(RESULTS[one.result] for one in news)
+            say(f"{where} ({plain(found.service_id)}) {words[one.result]}{note}")
+    counts = Counter(words[one.result] for one in news)
     say(", ".join(f"{count} {word}" for word, count in counts.items()))
 
 
-def _print_json(news: "list[Arrival]") -> None:
+def _print_json(results: Iterable[str], news: "Sequence[Arrival | News]") -> None:
     """Print one line of JSON with the services by result."""
-    document: dict[str, list[dict[str, object]]] = {result: [] for result in RESULTS}
+    document: dict[str, list[dict[str, object]]] = {result: [] for result in results}
     for one in news:
         found = one.found
         fields: dict[str, object] = {

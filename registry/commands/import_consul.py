@@ -1,0 +1,469 @@
+"""Consul's API for `registry import`.
+
+A copy is registered as its service would do it, and in the name of the service's node
+(`X-Forwarded-For`). So several nodes may use one id, and each finds its own copy.
+
+Consul does not show how a check is defined. So each becomes a TTL check under its id,
+and the import reports the results. Its outputs begin with ``SAID``: any other output
+comes from the service, which has moved.
+"""
+
+import ipaddress
+import re
+from collections import Counter
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from hashlib import sha256
+from typing import Any
+from urllib.parse import quote
+
+import msgspec
+
+from registry.addresses import canonical_host, is_wildcard
+from registry.catalog.limits import MAX_OUTPUT_LENGTH
+from registry.catalog.named_checks import NOT_REPORTED, no_report_for
+from registry.client import Refused
+from registry.commands.import_earlier import CONCURRENT_QUESTIONS, NOT_FOUND, for_each
+from registry.commands.import_http import Side
+from registry.commands.import_kind import (
+    COPY_MARK,
+    EXPORT_MARK,
+    MAX_INSTANCES,
+    Entry,
+    Key,
+    Listing,
+)
+from registry.protocols.consul.writing.ids import plain_id
+
+API = "Consul"
+# Of the checks of a copy. Its service's own reports must fit into it, too.
+TTL_S = 300.0
+# A copy that nobody reports on ends so long after its checks have failed.
+REMOVE_AFTER_S = 3600.0
+SAID = "at the source"
+# The notes of a copy's checks: of those that its service reports, and of the others.
+REPORTED = "Reported by `registry import` until the service does it"
+STANDS_IN = "Stands in for a check at the source of `registry import`"
+PASSING, WARNING, CRITICAL = "passing", "warning", "critical"
+FILTERED = "the source's ACLs hide some services or nodes from this token"
+
+_OUR_OUTPUTS = (SAID, NOT_REPORTED, no_report_for(TTL_S))
+_MAINTENANCE = "_service_maintenance:"
+# Our own `/v1/` shows a drain or a breaker so.
+_OUR_STATUS = "_registry_status:"
+# Consul's servers. They are not copied, as the replicas take their place.
+_SERVERS = "consul"
+# The answers of `agent/health/service/id`.
+_FOUND_OR_NOT = (NOT_FOUND, 429, 503)
+
+
+class _Node(msgspec.Struct, rename="pascal"):
+    node: str = ""
+    address: str = ""
+    id: str = msgspec.field(default="", name="ID")
+
+
+class _Service(msgspec.Struct, rename="pascal"):
+    service: str
+    id: str = msgspec.field(name="ID")
+    kind: str = ""
+    address: str = ""
+    port: int = 0
+    tags: list[str] | None = None
+    meta: dict[str, str] | None = None
+    weights: dict[str, int] | None = None
+    tagged_addresses: dict[str, Any] | None = None
+    enable_tag_override: bool = False
+    create_index: int = 0
+
+
+class _Check(msgspec.Struct, rename="pascal"):
+    check_id: str = msgspec.field(name="CheckID")
+    status: str
+    service_id: str = msgspec.field(default="", name="ServiceID")
+    name: str = ""
+    notes: str = ""
+    output: str = ""
+    type: str = ""
+
+
+class _Health(msgspec.Struct, rename="pascal"):
+    """An element of `health/service`. The agent's paths show no node."""
+
+    service: _Service
+    node: _Node = msgspec.field(default_factory=_Node)
+    checks: list[_Check] | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Check:
+    """A check of a service, or all that concern its node."""
+
+    id: str
+    name: str
+    status: str
+    # False if Consul's agent finds the result.
+    is_reported: bool
+    # An output often has the time of day. It is copied with the next renewal.
+    output: str = field(compare=False)
+    notes: str = field(default="", compare=False)
+
+
+@dataclass(frozen=True, slots=True)
+class Details:
+    """All that is mirrored of a service."""
+
+    # As `agent/service/register` takes it, without checks and marks.
+    service: dict[str, Any]
+    checks: tuple[Check, ...]
+    # Its reason; None if there is none.
+    maintenance: str | None
+    # The address of the client that its copy belongs to.
+    origin: str = field(compare=False)
+
+
+class Consul:
+    """See ``Kind``."""
+
+    def __init__(self, there: Side, here: Side, source: str) -> None:
+        """``source`` names the source in the marks of copies."""
+        self._there, self._here, self._source = there, here, source
+        # The ids that services have registered here themselves.
+        self._own_ids: set[str] = set()
+        # A copy stays with the client in whose name it was made.
+        self._origins: dict[Key, str] = {}
+
+    async def read_source(self) -> Listing[Details]:
+        """See Kind."""
+        listing = await _read(self._there, is_source=True)
+        # Nodes may share an address, but then one's service would replace the other's.
+        entries = listing.entries
+        uses = Counter((e.details.origin, e.service_id) for e in entries.values())
+        for key, entry in entries.items():
+            if uses[entry.details.origin, entry.service_id] > 1:
+                details = replace(entry.details, origin=_made_up_address(key))
+                entries[key] = replace(entry, details=details)
+        return listing
+
+    async def read_here(self) -> Listing[Details]:
+        """See Kind."""
+        listing = await _read(self._here, is_source=False)
+        entries = listing.entries.values()
+        self._own_ids = {one.service_id for one in entries if not one.copy_mark}
+        self._origins = {e.key: e.details.origin for e in entries if e.copy_mark}
+        return listing
+
+    def is_from_source(self, copy: Entry[Details]) -> bool:
+        """See Kind."""
+        return copy.copy_mark.partition(" ")[0] == self._source
+
+    async def find(self, entry: Entry[Details]) -> Entry[Details] | None:
+        """See Kind. A service that was restarted here may have another port."""
+        found = await self._with_id(entry)
+        if found is None or found.key == entry.key:
+            return found
+        if found.copy_mark or found.host != entry.host:
+            return None
+        if found.name != entry.name:
+            raise Refused(f"the id belongs to {found.name} on that host here")
+        return found
+
+    async def _with_id(self, entry: Entry[Details]) -> Entry[Details] | None:
+        """Return what the entry's id means to its node; it may be of another node."""
+        path = f"/v1/agent/health/service/id/{_quoted(entry.service_id)}"
+        headers = _as(self._origins.get(entry.key, entry.details.origin))
+        reply = await self._here.ask("GET", path, headers=headers, also=_FOUND_OR_NOT)
+        if reply.status == NOT_FOUND:
+            return None
+        return _entry(reply.decoded(_Health, API), is_source=False)
+
+    async def write(self, entry: Entry[Details], copy: Entry[Details] | None) -> int:
+        """See Kind."""
+        if copy is None:
+            await self._refuse_to_replace(entry)
+        details = entry.details
+        origin = (copy or entry).details.origin
+        meta = details.service["Meta"] | {COPY_MARK: f"{self._source} {origin}"}
+        checks = [
+            _definition(check)
+            | {"DeregisterCriticalServiceAfter": f"{REMOVE_AFTER_S:g}s"}
+            for check in details.checks
+        ]
+        if copy is None and details.maintenance is not None:
+            checks = [check | {"Status": CRITICAL} for check in checks]
+        await self._register(details.service | {"Meta": meta, "Checks": checks}, origin)
+        if details.maintenance != (copy and copy.details.maintenance):
+            await self._set_maintenance(entry, details.maintenance, origin)
+        await self._report(details.checks, origin)
+        return 0
+
+    async def _refuse_to_replace(self, entry: Entry[Details]) -> None:
+        """A registration without checks gives way to any other with its id."""
+        if entry.service_id not in self._own_ids:
+            return
+        path = f"/instances/{_quoted(plain_id(entry.service_id))}"
+        reply = await self._here.ask("GET", path, also=(NOT_FOUND,))
+        holder = reply.decoded(dict[str, Any], "a service registry")
+        is_there = holder.get("service_name") == entry.name and "lease" in holder
+        if is_there and not holder.get("checks"):
+            raise Refused(
+                f"it would replace the instance at {holder.get('host')}, which has this"
+                " id here and no check"
+            )
+
+    async def renew(self, entry: Entry[Details], copy: Entry[Details]) -> int:
+        """See Kind."""
+        if any(check.status == CRITICAL for check in entry.details.checks):
+            return await self.write(entry, copy)  # So REMOVE_AFTER_S begins again.
+        await self._report(entry.details.checks, copy.details.origin)
+        return 0
+
+    async def remove(self, copy: Entry[Details]) -> None:
+        """See Kind. Without a copy, its id could mean another node's service."""
+        found = await self.find(copy)
+        if found is None or not found.copy_mark:
+            return
+        path = f"/v1/agent/service/deregister/{_quoted(copy.service_id)}"
+        headers = _as(found.details.origin)
+        await self._here.ask("PUT", path, headers=headers, also=(NOT_FOUND,))
+
+    async def release(self, entry: Entry[Details], *, is_listed: bool) -> str:
+        """See Kind."""
+        found = await self._with_id(entry)
+        if found is None or found.name != entry.name:
+            return ""
+        if not found.copy_mark:
+            return await self._tidy(entry, found, is_listed=is_listed)
+        if found.key != entry.key:
+            return ""
+        if not found.is_claimed:  # Its service has registered from another address.
+            await self.remove(found)
+            return ""
+        checks = found.details.checks
+        kept = [_definition(c) | {"Notes": ""} for c in checks if c.is_reported]
+        body = found.details.service | {"Checks": kept}
+        await self._register(body, found.details.origin)
+        node_check = _node_check_id(entry.service_id)
+        lost = [c.id for c in checks if not c.is_reported and c.id != node_check]
+        return f"without {', '.join(lost)} until it registers again" if lost else ""
+
+    async def _tidy(
+        self, entry: Entry[Details], own: Entry[Details], *, is_listed: bool
+    ) -> str:
+        """Remove what a service's own registration has inherited from its copy."""
+        inherited = [
+            check
+            for check in own.details.checks
+            if check.notes == STANDS_IN
+            or (check.notes == REPORTED and check.output.startswith(_OUR_OUTPUTS))
+        ]
+        for check in inherited:
+            # By its node, as only the service knows the address that it came from.
+            body = {"Node": own.host, "CheckID": check.id}
+            await self._here.ask("PUT", "/v1/catalog/deregister", body)
+        reason = entry.details.maintenance
+        if reason is None or own.details.maintenance is None or own.key != entry.key:
+            return ""
+        if not is_listed:  # At the source it has ended with the registration.
+            for origin in (entry.details.origin, own.host):
+                with suppress(Refused):
+                    await self._set_maintenance(own, None, origin)
+                    return ""
+        return "it is still in maintenance, as at the source"
+
+    async def _register(self, body: dict[str, Any], origin: str) -> None:
+        path = "/v1/agent/service/register?replace-existing-checks=true"
+        await self._here.ask("PUT", path, body, headers=_as(origin))
+
+    async def _set_maintenance(
+        self, entry: Entry[Details], reason: str | None, origin: str
+    ) -> None:
+        query = "false" if reason is None else f"true&reason={_quoted(reason)}"
+        path = f"/v1/agent/service/maintenance/{_quoted(entry.service_id)}"
+        await self._here.ask("PUT", f"{path}?enable={query}", headers=_as(origin))
+
+    async def _report(self, checks: Iterable[Check], origin: str) -> None:
+        for check in checks:
+            output = f"{SAID}: {check.output}" if check.output else SAID
+            await self._here.ask(
+                "PUT",
+                f"/v1/agent/check/update/{_quoted(check.id)}",
+                {"Status": check.status, "Output": output},
+                headers=_as(origin),
+            )
+
+    def export_key(self, entry: Entry[Details]) -> Key:
+        """A node of its own: an agent removes from its node what it does not know."""
+        host = re.sub("[^A-Za-z0-9]", "-", entry.host)[:40]
+        return (f"registry-{host}-{_digest(entry.key).hex()[:12]}",)
+
+    async def export(self, entry: Entry[Details], mark: str) -> None:
+        """See Kind."""
+        (node,), details = self.export_key(entry), entry.details
+        service = dict(details.service)
+        service["Service"] = service.pop("Name")
+        service["Meta"] = service["Meta"] | {EXPORT_MARK: mark}
+        # Consul refuses a weight of 0.
+        passing = max(1, service["Weights"].get("Passing", 1))
+        service["Weights"] = service["Weights"] | {"Passing": passing}
+        status = _worst(check.status for check in details.checks)
+        check = {
+            "Node": node,
+            "ServiceID": entry.service_id,
+            "CheckID": f"{EXPORT_MARK}:{entry.service_id}",
+            "Name": "Status in the registry",
+            "Status": status if details.maintenance is None else CRITICAL,
+        }
+        body = {"Node": node, "Address": entry.host, "Service": service, "Check": check}
+        await self._there.ask("PUT", "/v1/catalog/register", body)
+
+    async def renew_export(self, key: Key, *, is_listed: bool) -> bool:
+        """What is in Consul's catalog needs no renewal."""
+        return is_listed
+
+    async def withdraw(self, key: Key) -> None:
+        """See Kind."""
+        await self._there.ask("PUT", "/v1/catalog/deregister", {"Node": key[0]})
+
+
+async def _read(side: Side, *, is_source: bool) -> Listing[Details]:
+    listing: Listing[Details] = Listing()
+
+    async def get(path: str, shape: Any) -> Any:
+        reply = await side.listing(path)
+        if reply.headers.get("X-Consul-Results-Filtered-By-ACLs") == "true":
+            listing.gaps = [FILTERED]
+        return reply.decoded(shape, API)
+
+    async def read_service(name: str) -> None:
+        found = await get(f"/v1/health/service/{_quoted(name)}", list[_Health] | None)
+        entries = [_entry(health, is_source=is_source) for health in found or ()]
+        if is_source and name == _SERVERS:
+            listing.witnesses += [entry.stamp for entry in entries]
+        else:
+            listing.add(entries)
+
+    names = await get("/v1/catalog/services", dict[str, list[str] | None])
+    if len(names) > MAX_INSTANCES:
+        raise Refused(f"an import takes at most {MAX_INSTANCES} services")
+    await for_each(names, read_service, at_once=CONCURRENT_QUESTIONS)
+    return listing
+
+
+def _entry(health: _Health, *, is_source: bool) -> Entry[Details]:
+    service, node = health.service, health.node
+    has_address = service.address and not is_wildcard(service.address)
+    host = canonical_host(service.address if has_address else node.address)
+    meta = dict(service.meta or {})
+    copy_mark, export_mark = meta.pop(COPY_MARK, ""), meta.pop(EXPORT_MARK, "")
+    key: Key = (service.service, service.id, host, str(service.port))
+    origins = (node.address, host) if is_source else (copy_mark.partition(" ")[2], host)
+    checks = health.checks or []
+    maintenance = [c for c in checks if c.check_id.startswith(_MAINTENANCE)]
+    details = Details(
+        service={
+            "ID": service.id,
+            "Name": service.service,
+            "Kind": service.kind,
+            "Address": host,
+            "Port": service.port,
+            "Tags": service.tags or [],
+            "Meta": meta,
+            "Weights": service.weights or {},
+            "TaggedAddresses": service.tagged_addresses or {},
+            "EnableTagOverride": service.enable_tag_override,
+        },
+        checks=_checks(service.id, [c for c in checks if c not in maintenance]),
+        maintenance=maintenance[0].notes[:MAX_OUTPUT_LENGTH] if maintenance else None,
+        origin=next(filter(_is_ip_address, origins), "") or _made_up_address(key),
+    )
+    return Entry(
+        key=(node.node,) if is_source and export_mark else key,
+        address=(service.service, host, str(service.port)) if service.port else key,
+        name=service.service,
+        service_id=service.id,
+        host=host,
+        port=service.port,
+        details=details,
+        stamp=f"{node.id} {service.create_index}",
+        copy_mark=copy_mark,
+        export_mark=export_mark,
+        lease_s=TTL_S,
+        is_claimed=bool(copy_mark)
+        and any(
+            check.notes == REPORTED and not check.output.startswith(_OUR_OUTPUTS)
+            for check in checks
+        ),
+    )
+
+
+def _checks(service_id: str, shown: list[_Check]) -> tuple[Check, ...]:
+    """Return a service's own checks, and one for its node if that is needed.
+
+    Without any check, a copy would outlive its instance.
+    """
+    own: list[Check] = []
+    of_node: list[_Check] = []
+    for one in shown:
+        if not one.service_id or one.check_id.startswith(_OUR_STATUS):
+            of_node.append(one)
+            continue
+        is_reported = one.type in ("ttl", "") and one.notes != STANDS_IN
+        status, output = _worst([one.status]), one.output[:MAX_OUTPUT_LENGTH]
+        own.append(
+            Check(one.check_id, one.name, status, is_reported, output, one.notes)
+        )
+    failing = [one for one in of_node if one.status != PASSING]
+    if failing or not own:
+        causes = "; ".join(f"{c.name}: {c.output or c.notes}" for c in failing)
+        status, output = _worst(c.status for c in failing), causes[:MAX_OUTPUT_LENGTH]
+        check_id = _node_check_id(service_id)
+        own.append(Check(check_id, "Its node", status, False, output))
+    return tuple(sorted(own, key=lambda check: check.id))
+
+
+def _node_check_id(service_id: str) -> str:
+    """A registration with checks of its own drops a former one with such an id."""
+    return f"service:{service_id}:0"
+
+
+def _definition(check: Check) -> dict[str, str]:
+    """A check that began as passing would have no output, as after a bare report."""
+    return {
+        "CheckID": check.id,
+        "Name": check.name,
+        "TTL": f"{TTL_S:g}s",
+        "Notes": REPORTED if check.is_reported else STANDS_IN,
+        "Status": CRITICAL if check.is_reported else check.status,
+    }
+
+
+def _worst(statuses: Iterable[str]) -> str:
+    found = set(statuses) - {PASSING}
+    return CRITICAL if found - {WARNING} else WARNING if found else PASSING
+
+
+def _as(origin: str) -> dict[str, str]:
+    return {"X-Forwarded-For": origin}
+
+
+def _is_ip_address(text: str) -> bool:
+    try:
+        ipaddress.ip_address(text)
+    except ValueError:
+        return False
+    return "%" not in text
+
+
+def _made_up_address(key: Key) -> str:
+    """Return an address that no client has (RFC 6666); nothing is ever sent to it."""
+    return str(ipaddress.IPv6Address(b"\x01".ljust(8, b"\0") + _digest(key)[:8]))
+
+
+def _digest(key: Key) -> bytes:
+    return sha256(msgspec.json.encode(key)).digest()
+
+
+def _quoted(text: str) -> str:
+    return quote(text, safe=":")

@@ -1,0 +1,1 @@
+"""`registry import` from Eureka and Consul."""

@@ -1,0 +1,95 @@
+"""Two registries in this process, and an import between them that goes step by step."""
+
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager
+from typing import Any
+
+import orjson
+
+from registry.client.credentials import Authorization
+from registry.commands.import_following import Options, Run, connected
+from registry.commands.import_kind import News
+from registry.commands.import_source import CONSUL, Source
+from tests.support.api.consul import running_consul
+from tests.support.api.eureka import running_eureka
+from tests.support.api.harness import Harness
+
+# Longer than a look takes, so that the next one is due.
+STEP_S = 2.0
+
+
+class Rig:
+    """The import's clock stands still between its steps."""
+
+    run: Run[Any]
+
+    def __init__(
+        self, kind: str, there: Harness, here: Harness, stack: AsyncExitStack
+    ) -> None:
+        self.kind, self.there, self.here = kind, there, here
+        self.news: list[News] = []
+        self.warnings: list[str] = []
+        self.time_s = 0.0
+        self._stack = stack
+
+    async def start(self, *, is_both_ways: bool = False, url: str = "") -> None:
+        """Begin a run that knows nothing of the one before, and look once."""
+        options = Options(
+            source=Source(url or self.there.url, self.kind),
+            tls=None,
+            urls=[self.here.url],
+            token=Authorization([self.here.url]),
+            is_followed=True,
+            is_both_ways=is_both_ways,
+        )
+        self.run = await self._stack.enter_async_context(
+            connected(
+                options, self.news.extend, self.warnings.append, lambda: self.time_s
+            )
+        )
+        await self.look(1)
+
+    async def look(self, times: int = 2, *, after_s: float = STEP_S) -> None:
+        """An instance must be missing in two lists before it has left."""
+        for _ in range(times):
+            self.time_s += after_s
+            await self.run.read()
+            await self.run.copy()
+            await self.run.export()
+
+    def told(self) -> list[tuple[str, str]]:
+        """Return the ids and results that were reported since the last call."""
+        told = sorted((one.found.service_id, one.result) for one in self.news)
+        self.news.clear()
+        return told
+
+
+@asynccontextmanager
+async def rig_of(kind: str, **options: Any) -> AsyncIterator[Rig]:
+    """``options`` are those of ``running``, for both registries."""
+    running = running_consul if kind == CONSUL else running_eureka
+    async with (
+        running(**options) as there,
+        running(**options) as here,
+        AsyncExitStack() as stack,
+    ):
+        there.consensus.refound("old")
+        yield Rig(kind, there, here, stack)
+
+
+async def read(api: Harness, path: str) -> Any:
+    answer = await api.get(path, {"Accept": "application/json"})
+    assert answer.status == 200, answer
+    return orjson.loads(answer.body)
+
+
+async def listed(api: Harness, name: str) -> list[str]:
+    """Return the addresses that callers get."""
+    instances = (await read(api, f"/services/{name}"))["instances"]
+    return sorted(f"{one['host']}:{one['port']}" for one in instances)
+
+
+def registrations(api: Harness) -> int:
+    catalog = api.cases.machine.catalog
+    slots = map(catalog.slot, catalog.keys())
+    return sum(len(slot.ids) for slot in slots if slot is not None)
