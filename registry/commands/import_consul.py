@@ -54,6 +54,9 @@ _MAINTENANCE = "_service_maintenance:"
 _OUR_STATUS = "_registry_status:"
 # Consul's servers. They are not copied, as the replicas take their place.
 _SERVERS = "consul"
+# What Consul takes as metadata.
+_META_KEY = re.compile("(?!consul-)[A-Za-z0-9_-]{1,128}")
+_MAX_META_BYTES = 512
 # The answers of `agent/health/service/id`.
 _FOUND_OR_NOT = (NOT_FOUND, 429, 503)
 
@@ -303,7 +306,7 @@ class Consul:
         (node,), details = self.export_key(entry), entry.details
         service = dict(details.service)
         service["Service"] = service.pop("Name")
-        service["Meta"] = service["Meta"] | {EXPORT_MARK: mark}
+        service["Meta"] = _allowed(service["Meta"]) | {EXPORT_MARK: mark}
         # Consul refuses a weight of 0.
         passing = max(1, service["Weights"].get("Passing", 1))
         service["Weights"] = service["Weights"] | {"Passing": passing}
@@ -436,6 +439,14 @@ def _definition(check: Check) -> dict[str, str]:
         "TTL": f"{TTL_S:g}s",
         "Notes": REPORTED if check.is_reported else STANDS_IN,
         "Status": CRITICAL if check.is_reported else check.status,
+    }
+
+
+def _allowed(meta: dict[str, str]) -> dict[str, str]:
+    return {
+        key: value
+        for key, value in meta.items()
+        if _META_KEY.fullmatch(key) and len(value.encode()) <= _MAX_META_BYTES
     }
 
 

@@ -28,8 +28,9 @@ ANSWER_S = 10.0
 PAUSE_S = 0.5
 MAX_SHOWN_CHARS = 300
 OK = range(200, 300)
-# Consul says "no leader" with 500.
-_TRY_AGAIN = (500, *TRY_ANOTHER)
+# Consul answers 500 both when it refuses a write and when it has no leader.
+_SERVER_ERROR = 500
+_CANNOT_WRITE = (b"leader", b"Consul servers", b"connection")
 
 T = TypeVar("T")
 
@@ -38,6 +39,7 @@ T = TypeVar("T")
 class Reply:
     """One answer, read whole."""
 
+    address: str
     # Without the query.
     url: str
     status: int
@@ -121,7 +123,7 @@ class Side:
                 except FAILURES as error:
                     reasons[url] = self._shown(reason(error, url))
                     continue
-                is_busy = reply.status in _TRY_AGAIN
+                is_busy = _is_busy(method, reply)
                 if reply.status in also and (reply.is_json or not is_busy):
                     return self._from(url, reply)
                 if reply.status in OK:
@@ -136,12 +138,12 @@ class Side:
 
     async def listing(self, path: str, *, within_s: float = ANSWER_S) -> Reply:
         """GET a list. Raises Unavailable, too, if it may be old."""
-        reply = await self.ask("GET", path, within_s=within_s)
-        if reply.is_leaderless:
-            url = next(url for url in self._urls if reply.url.startswith(url))
-            self._urls.sort(key=url.__eq__)
-            raise Unavailable(f"{url}: it has no leader")
-        return reply
+        for _ in range(len(self._urls)):
+            reply = await self.ask("GET", path, within_s=within_s)
+            if not reply.is_leaderless:
+                return reply
+            self._urls.sort(key=reply.address.__eq__)
+        raise Unavailable(f"{reply.address}: it has no leader")
 
     def _from(self, url: str, reply: Reply) -> Reply:
         """Stay with an address that answers: only there our own writes are certain."""
@@ -177,7 +179,7 @@ class Side:
                         f"the answer is larger than {MAX_ANSWER_BYTES} bytes"
                     )
             where = url + path.partition("?")[0]
-            return Reply(where, response.status, response.headers, bytes(content))
+            return Reply(url, where, response.status, response.headers, bytes(content))
 
     def _problem(self, reply: Reply) -> str:
         text = reply.body.decode(errors="replace").strip()
@@ -190,3 +192,10 @@ class Side:
         for secret in filter(None, self._secrets):
             text = text.replace(secret, "***")
         return visible(" ".join(text[:MAX_SHOWN_CHARS].split()))
+
+
+def _is_busy(method: str, reply: Reply) -> bool:
+    """True if an error concerns the server, and not the request."""
+    if reply.status != _SERVER_ERROR:
+        return reply.status in TRY_ANOTHER
+    return method == "GET" or any(word in reply.body for word in _CANNOT_WRITE)

@@ -304,3 +304,25 @@ async def test_nothing_is_written_to_the_source_without_the_option() -> None:
         await rig.run.end()
 
         assert rig.there.cases.machine.catalog.index == index
+
+
+async def test_instance_that_consul_refuses_holds_up_no_other() -> None:
+    taken = []
+
+    def answer(method: str, _path: str, body: bytes) -> tuple[int, str]:
+        if method == "GET":
+            return 200, "{}"
+        service = json.loads(body)["Service"]
+        if service["Address"] == A:
+            return 500, "Invalid service"
+        taken.append(sorted(service["Meta"]))
+        return 200, "true"
+
+    async with rig_of("consul") as rig:
+        for host in (A, B):
+            await register(rig.here, host, ID=host, Meta={"a.b": "", "k": "v"})
+        with web_server(answer) as url:
+            await rig.start(url=url, is_both_ways=True)
+
+    assert rig.told() == [(A, "refused"), (B, "exported")]
+    assert taken == [["k", "registry-export"]]
