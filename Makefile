@@ -67,7 +67,8 @@ install-lowest: $(VENV)/lowest-client/.installed $(VENV)/lowest-server/.installe
 test-lowest: install-lowest
 	$(VENV)/lowest-client/bin/python -m pytest -q tests/unit/client --ignore tests/unit/client/test_cost.py $(ARGS)
 	$(VENV)/lowest-server/bin/python -m pytest -q tests/unit/api/test_aiohttp_private.py \
-	  tests/integration/api/test_fast_path.py tests/integration/probes/test_resolver.py tests/e2e/test_client_examples.py $(ARGS)
+	  tests/integration/api/test_fast_path.py tests/integration/probes/test_resolver.py tests/e2e/test_client_examples.py \
+	  tests/integration/xds_grpc/test_access.py tests/integration/xds_grpc/test_streams.py $(ARGS)
 
 test-browser: $(VENV)/.installed-dev
 	$(PY) -m pytest tests -m browser $(ARGS)
@@ -223,7 +224,7 @@ LOWEST = $(PYTHON) -c 'import re, sys, tomllib; \
 
 $(VENV)/lowest-%/.installed: $(VENV)/.created pyproject.toml
 	rm -rf $(@D) && $(PYTHON) -m venv $(@D)
-	$(LOWEST) $(filter server,$*) > $(@D)/lowest.txt
+	$(LOWEST) $(if $(filter server,$*),server grpc) > $(@D)/lowest.txt
 	$(@D)/bin/python -m pip --disable-pip-version-check --quiet install --requirement $(@D)/lowest.txt \
 	  httpx hypothesis pytest pytest-xdist pyyaml requests starlette
 	@touch $@

@@ -57,6 +57,7 @@ def check(config_file: Path | None, *, allow_warnings: bool) -> None:
     # Imported here: other commands do not need the server.
     from registry.node import health_checks, tls_and_tokens
     from registry.node.replica import unusable_files
+    from registry.protocols.xds.frontend import missing_libraries
 
     mistakes = [
         *(() if allow_warnings else loaded.warnings),
@@ -64,6 +65,7 @@ def check(config_file: Path | None, *, allow_warnings: bool) -> None:
         *health_checks.unusable_files(loaded.config.health_check),
         *tls_and_tokens.unusable_files(loaded.config),
         *_unusable_authorities(loaded.config.hana.tls_ca_file),
+        *missing_libraries(loaded.config),
     ]
     if mistakes:
         raise WrongSetting(_listed(mistakes, []))

@@ -9,6 +9,7 @@ import structlog
 
 from registry.api.connections.open_files import for_xds, read_limit
 from registry.api.mounts import Hold, Mount
+from registry.config.settings import Config
 from registry.protocols.frontend import CannotListen, Frontend, UseCases
 from registry.protocols.xds.rejections import Rejections
 from registry.protocols.xds.resource_cache import ResourceCache
@@ -78,6 +79,16 @@ class XdsFrontend(Frontend):
         if self._grpc is not None:
             self._grpc.streams.stop()
             await self._grpc.server.close()
+
+
+def missing_libraries(config: Config) -> list[str]:
+    """Describe why these settings could not be served."""
+    try:
+        if config.xds.bind_address is not None:
+            _import_grpc()
+    except CannotListen as error:
+        return [str(error)]
+    return []
 
 
 def _import_grpc() -> "type[GrpcDiscovery]":

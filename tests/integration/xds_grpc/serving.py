@@ -41,13 +41,16 @@ def frontend_of(
     port: int = 0,
     gate: Gate | None = None,
     certificates: Certificates | None = None,
+    most_connections: int = 100,
     **bounds: Any,
 ) -> XdsFrontend:
     config = Config(xds=XdsConfig(Address(LOOPBACK, port)))
     uses = replace(
         uses_of(cases, config), gate=gate or Gate(), certificates=certificates
     )
-    return XdsFrontend(uses, Bounds(check_every_s=0.01, **bounds))
+    frontend = XdsFrontend(uses, Bounds(check_every_s=0.01, **bounds))
+    frontend.most_connections = most_connections
+    return frontend
 
 
 @asynccontextmanager

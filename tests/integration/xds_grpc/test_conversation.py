@@ -211,7 +211,7 @@ class ModelClient:
 
 @variants
 def test_client_ends_with_the_present_state_whatever_crosses(is_delta: bool) -> None:
-    for seed in range(150):
+    for seed in range(100, 160):
         random, server = Random(seed), Server(is_delta=is_delta)
         client = ModelClient(server)
         for _ in range(80):

@@ -2,6 +2,7 @@
 
 import socket
 
+import grpc
 import pytest
 from envoy.config.listener.v3.listener_pb2 import Listener
 from structlog.testing import capture_logs
@@ -11,7 +12,14 @@ from registry.protocols.xds.resources import ALL_ROUTES, TYPE_PREFIX, Kind
 from tests.integration.xds_grpc.serving import frontend_of, serving
 from tests.support.api.harness import LOOPBACK
 from tests.support.api.use_cases import UseCases
-from tests.support.xds_client import clusters_of, ports_of, values_of
+from tests.support.until import until
+from tests.support.xds_client import (
+    OPTIONS,
+    XdsStream,
+    clusters_of,
+    ports_of,
+    values_of,
+)
 
 variants = pytest.mark.parametrize("is_delta", [False, True], ids=["state", "delta"])
 EDS = "envoy.service.endpoint.v3.EndpointDiscoveryService/{}Endpoints"
@@ -189,6 +197,34 @@ async def test_wrong_request_ends_its_stream(message: bytes, code: str) -> None:
         stream = xds.stream()
         await stream.send(message)
         assert (await stream.end())[0] == code
+
+
+async def test_connection_beyond_the_limit_is_closed() -> None:
+    async with serving(most_connections=1) as xds:
+        first = xds.stream()
+        await first.ask(Kind.CLUSTER)
+        await first.take()
+        target = f"{LOOPBACK}:{xds.frontend.port}"
+        async with grpc.aio.insecure_channel(target, OPTIONS) as channel:
+            assert (await XdsStream(channel).end())[0] == "UNAVAILABLE"
+
+
+async def test_client_that_does_not_read_is_cut_off() -> None:
+    small_window = (("grpc.http2.bdp_probe", 0), ("grpc.http2.lookahead_bytes", 1024))
+    async with serving(answer_s=0.2) as xds:
+        target = f"{LOOPBACK}:{xds.frontend.port}"
+        async with grpc.aio.insecure_channel(target, OPTIONS + small_window) as channel:
+            stream = XdsStream(channel)
+            with capture_logs() as lines:
+                await stream.ask(Kind.ENDPOINTS, *(f"{n:0250}" for n in range(400)))
+                await until(
+                    lambda: xds.has_metric("registry_xds_streams_cut_off_total 1.0")
+                )
+                await until(lambda: xds.has_metric("registry_xds_streams 0.0"))
+                await stream.read()
+                assert (await stream.end())[0] == "DEADLINE_EXCEEDED"
+
+    assert lines == []
 
 
 async def test_port_is_never_shared() -> None:

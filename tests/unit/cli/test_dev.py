@@ -46,6 +46,18 @@ def test_ports_are_those_of_the_documentation() -> None:
     assert [m.raft_port for m in MEMBERS] == [8101, 8111, 8121]
 
 
+def test_xds_is_served_only_on_request(tmp_path: Path) -> None:
+    directory = DevDirectory(tmp_path, NODE_IDS)
+    found = [
+        child_environment(members[1], members, directory, {}).get(
+            "SERVICE_REGISTRY_XDS_BIND"
+        )
+        for members in (MEMBERS, plan(8100, xds=True))
+    ]
+
+    assert found == [None, "127.0.0.1:8112"]
+
+
 def test_replicas_get_a_valid_configuration_of_their_own(tmp_path: Path) -> None:
     directory = DevDirectory(tmp_path, NODE_IDS)
     outside = {

@@ -134,6 +134,11 @@ def test_a_key_and_certificates_may_both_be_given(tmp_path: Path) -> None:
             MEMBER | {"SERVICE_REGISTRY_BIND": "127.0.0.1:8101"},
             "cannot share port 8101",
         ),
+        ({"SERVICE_REGISTRY_XDS_BIND": "8100"}, "gRPC needs one of its own"),
+        (
+            {"SERVICE_REGISTRY_XDS_BIND": "8600", "SERVICE_REGISTRY_DNS_BIND": "8600"},
+            "and DNS (0.0.0.0:8600) cannot share",
+        ),
         (MEMBER | {"SERVICE_REGISTRY_SINGLE": "1"}, "which one is meant?"),
         ({"HANA_ODATA_URL": "https://h"}, "HANA_USERNAME and HANA_PASSWORD"),
     ],

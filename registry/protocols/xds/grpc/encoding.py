@@ -86,7 +86,6 @@ class Encoder:
         key = (kind, resource.name, resource.version)
         while key in self._building:
             await self._building[key].wait()
-            known = self._known.get(key)  # Keeps it during the pause.
             await self._pacer.pause()
         if (known := self._known.get(key)) is None:
             self._building[key] = asyncio.Event()

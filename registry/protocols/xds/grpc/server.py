@@ -22,6 +22,8 @@ from registry.protocols.xds.resources import Kind
 VARIABLE = "SERVICE_REGISTRY_XDS_BIND"
 MOST_REQUEST_BYTES = 4 * 1024 * 1024
 STOP_WITHIN_S = 1.0
+# With streams that were cut off: gRPC keeps them until their client has read the end.
+MOST_CALLS = 20_000
 OPTIONS = {
     # Otherwise two replicas could share the port, and each would get half the clients.
     "grpc.so_reuseport": 0,
@@ -72,7 +74,11 @@ class Server:
                 trial.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
                 trial.bind(address)
         options = {**OPTIONS, "grpc.max_allowed_incoming_connections": most_connections}
-        server = grpc.aio.server(handlers=self._handlers(), options=[*options.items()])
+        server = grpc.aio.server(
+            handlers=self._handlers(),
+            options=[*options.items()],
+            maximum_concurrent_rpcs=MOST_CALLS,
+        )
         target = str(Address(address[0], where.port))
         try:
             if self._certificates is None:
@@ -121,6 +127,9 @@ class Server:
             authorization=sent.get("x-registry-token") or sent.get("authorization", ""),
         )
         try:
+            # Otherwise they go with the first response, and if that one is stuck, gRPC
+            # tries to send them again with the status, and fails.
+            await context.send_initial_metadata(())
             await self._streams.serve(call, context)
         except RegistryError as error:
             code = _CODES.get(error.status, grpc.StatusCode.UNAVAILABLE)

@@ -27,6 +27,7 @@ from registry.protocols.xds.grpc.subscription import Subscription
 from registry.protocols.xds.rejections import Rejections
 from registry.protocols.xds.resource_cache import ResourceCache
 from registry.protocols.xds.resources import ANY_CALLER, Client, Kind
+from registry.replication.readiness import answer_age_ms
 
 _KINDS = {kind.value: kind for kind in Kind}
 _MOST_UNKNOWN_TYPES = 32
@@ -215,7 +216,7 @@ class Stream:
             return
         is_first = kind not in self._conversation.subscriptions
         # What it has may be newer. A client that has nothing gets the last known state.
-        if is_first and has_state and self._shared.is_cut_off():
+        if is_first and has_state and answer_age_ms(self._shared.uses.view()):
             raise CutOff
         subscription = self._conversation.of(kind)
         is_rejection = request.HasField("error_detail")
