@@ -64,11 +64,8 @@ class XdsStream:
     async def _send(self, kind: str, **fields: object) -> None:
         node, self._node = self._node, None
         request = self._request(type_url=str(kind), node=node, **fields)
-        await self.send(request.SerializeToString())
-
-    async def send(self, message: bytes) -> None:
         try:
-            await self.call.write(message)
+            await self.call.write(request.SerializeToString())
         except (grpc.aio.AioRpcError, asyncio.InvalidStateError):
             return  # ``end`` tells why.
 

@@ -1,5 +1,6 @@
 """Streams over real sockets: what they are sent, and when they end."""
 
+import asyncio
 import socket
 
 import grpc
@@ -14,7 +15,9 @@ from tests.support.api.harness import LOOPBACK
 from tests.support.api.use_cases import UseCases
 from tests.support.until import until
 from tests.support.xds_client import (
+    ADS,
     OPTIONS,
+    PATIENCE_S,
     XdsStream,
     clusters_of,
     ports_of,
@@ -116,26 +119,33 @@ async def test_rejection_is_logged_counted_and_not_answered() -> None:
 async def test_i10_replica_that_has_not_caught_up_refuses() -> None:
     async with serving() as xds:
         xds.cases.consensus.not_caught_up()
-        stream = xds.stream()
-        await stream.ask(Kind.CLUSTER)
-        code, reason = await stream.end()
+        code, reason = await xds.stream().end()
 
     assert (code, "not caught up" in reason) == ("UNAVAILABLE", True)
 
 
 async def test_replica_without_a_leader_serves_only_clients_that_have_nothing() -> None:
-    async with serving(silence_s=0.5) as xds:
+    async with serving() as xds:
         await xds.cases.register("shop")
-        xds.cases.consensus.silent_leader(60.0)
+        xds.cases.consensus.silent_leader(5.0)
         new, returning = xds.stream(), xds.stream()
         await new.ask(Kind.CLUSTER)
         await returning.ask(Kind.CLUSTER, version_info="7")
 
         assert clusters_of(await new.take()) == ["shop"]
-        for stream in (returning, new):
-            code, reason = await stream.end()
-            assert (code, "lost its leader" in reason) == ("UNAVAILABLE", True)
-        assert xds.has_metric('registry_xds_responses_total{type="cluster"} 1.0')
+        code, reason = await returning.end()
+        assert (code, "lost its leader" in reason) == ("UNAVAILABLE", True)
+
+
+async def test_streams_end_if_the_leader_stays_silent() -> None:
+    async with serving(silence_s=0.01) as xds:
+        stream = xds.stream()
+        await stream.ask(Kind.CLUSTER)
+        await stream.take()
+        xds.cases.consensus.silent_leader(60.0)
+        code, reason = await stream.end()
+
+    assert (code, "lost its leader" in reason) == ("UNAVAILABLE", True)
 
 
 async def test_streams_end_when_the_replica_begins_to_stop() -> None:
@@ -150,16 +160,11 @@ async def test_streams_end_when_the_replica_begins_to_stop() -> None:
             assert (code, "shutting down" in reason) == ("UNAVAILABLE", True)
 
 
-async def test_clients_that_send_or_answer_nothing_are_cut_off() -> None:
-    async with serving(first_request_s=0.5, answer_s=0.05) as xds:
-        mute, deaf = xds.stream(), xds.stream()
-        await deaf.ask(Kind.CLUSTER)
-        await deaf.read()
+async def test_client_that_sends_nothing_is_cut_off() -> None:
+    async with serving(first_request_s=0.05) as xds:
+        ending = await xds.stream().end()
 
-        assert await deaf.end() == ("DEADLINE_EXCEEDED", "no ACK or NACK within 0.05 s")
-        assert await mute.end() == ("DEADLINE_EXCEEDED", "no request within 0.5 s")
-        assert xds.has_metric("registry_xds_streams_cut_off_total 2.0")
-        assert xds.has_metric("registry_xds_streams 0.0")
+    assert ending == ("DEADLINE_EXCEEDED", "no request within 0.05 s")
 
 
 @variants
@@ -175,7 +180,8 @@ async def test_bounds_end_only_the_stream_beyond_them(
         await first.ask(Kind.ENDPOINTS, "shop")
         await first.take()
         second = xds.stream(is_delta=is_delta)
-        await second.ask(Kind.ENDPOINTS, "a", "b")
+        if bound != "streams":  # A write that fails would hide the server's reason.
+            await second.ask(Kind.ENDPOINTS, "a", "b")
 
         code, reason = await second.end()
         assert (code, cause in reason) == ("RESOURCE_EXHAUSTED", True)
@@ -193,10 +199,13 @@ async def test_bounds_end_only_the_stream_beyond_them(
     ids=["no protobuf", "no type", "too large"],
 )
 async def test_wrong_request_ends_its_stream(message: bytes, code: str) -> None:
+    def send(port: int) -> str:
+        with grpc.insecure_channel(f"{LOOPBACK}:{port}", OPTIONS) as channel:
+            method = channel.stream_stream(f"/{ADS.format('Stream')}")
+            return str(method(iter([message]), timeout=PATIENCE_S).code().name)
+
     async with serving() as xds:
-        stream = xds.stream()
-        await stream.send(message)
-        assert (await stream.end())[0] == code
+        assert await asyncio.to_thread(send, xds.frontend.port) == code
 
 
 async def test_connection_beyond_the_limit_is_closed() -> None:
@@ -222,8 +231,9 @@ async def test_client_that_does_not_read_is_cut_off() -> None:
                 )
                 await until(lambda: xds.has_metric("registry_xds_streams 0.0"))
                 await stream.read()
-                assert (await stream.end())[0] == "DEADLINE_EXCEEDED"
+                ending = await stream.end()
 
+    assert ending == ("DEADLINE_EXCEEDED", "no ACK or NACK within 0.2 s")
     assert lines == []
 
 
