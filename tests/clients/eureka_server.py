@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.clients.running import INSTALLED, Program
+from tests.clients.running import INSTALLED, Program, spring_command
 from tests.support.processes.ports import LOOPBACK, ReservedPorts
 from tests.support.processes.waiting import wait_until
 
@@ -22,21 +22,6 @@ QUICK = {
 }
 # Eureka's own: a cache of 30 s, an eviction every 60 s, self-preservation.
 DEFAULTS: Mapping[str, str] = {}
-
-
-def spring_command(
-    installation: Path, main: str, folder: Path, settings: Mapping[str, str]
-) -> list[str]:
-    """Return the command of a Spring application that runs in ``folder``."""
-    # Spring looks up the name of its machine: Java answers from this file, not by DNS.
-    (folder / "hosts").write_text(f"{LOOPBACK} localhost\n")
-    return [
-        *("java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xms128m"),
-        f"-Djdk.net.hosts.file={folder / 'hosts'}",
-        *("-classpath", f"{installation}/classes:{installation}/lib/*", main),
-        f"--server.address={LOOPBACK}",
-        *(f"--{name}={value}" for name, value in settings.items()),
-    ]
 
 
 @contextmanager

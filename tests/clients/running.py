@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.pages import TOP
+from tests.support.processes.ports import LOOPBACK
 
 INSTALLED = TOP / ".venv" / "clients"
 SOURCES = Path(__file__).parent / "programs"
@@ -24,6 +25,23 @@ def installed(name: str) -> Path:
             pytest.fail(reason)
         pytest.skip(reason)
     return folder
+
+
+def spring_command(
+    installation: Path, main: str, folder: Path, settings: Mapping[str, str]
+) -> list[str]:
+    """Return the command of a Spring application that runs in ``folder``."""
+    # Spring looks up the name of its machine: Java answers from this file, not by DNS.
+    hosts = folder / "hosts"
+    if not hosts.exists():  # Another application may be reading it.
+        hosts.write_text(f"{LOOPBACK} localhost\n")
+    return [
+        *("java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xms128m"),
+        f"-Djdk.net.hosts.file={hosts}",
+        *("-classpath", f"{installation}/classes:{installation}/lib/*", main),
+        f"--server.address={LOOPBACK}",
+        *(f"--{name}={value}" for name, value in settings.items()),
+    ]
 
 
 class Program:

@@ -1,7 +1,8 @@
-"""What surrounds a client of Consul in a test, and the steps that all clients pass.
+"""What surrounds a client in a test, and the steps that all clients pass.
 
 A site has three replicas, instances of the service `shop`, and the client's processes.
-The client knows one follower only. Instances are told apart by their ports.
+A client of Consul knows one follower only.
+Instances are told apart by their ports.
 """
 
 import signal
@@ -93,7 +94,7 @@ class Site:
     def __init__(self, folder: Path, tell: Callable[[str], None]) -> None:
         self.folder = folder
         self.ports = ReservedPorts()
-        self._tell = tell
+        self.tell = tell
         self._programs: list[Program] = []
         self._stack = ExitStack()
 
@@ -231,5 +232,5 @@ class Site:
         bound_s = PROMISED_S + polling_s
         took_s = at_best_s(measure_s, bound_s)
         running = len(self.cluster.urls)
-        self._tell(f"{took_s:.2f} s after the delisting, with {running} replicas")
+        self.tell(f"{took_s:.2f} s after the delisting, with {running} replicas")
         assert took_s <= bound_s, f"it took {took_s:.2f} s"

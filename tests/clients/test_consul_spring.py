@@ -3,7 +3,7 @@
 import pytest
 
 from registry.api.access.grants import Right
-from tests.clients.running import Program, installed
+from tests.clients.running import Program, installed, spring_command
 from tests.clients.site import PAGE, TTL_S, Site, answering
 from tests.support.pages import block_with, replaced
 from tests.support.processes.http import ask
@@ -14,7 +14,6 @@ pytestmark = pytest.mark.clients
 
 # The ttl of the load balancer's cache.
 POLLING_S = 1.0
-QUICK_START = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xms128m")
 DISCOVERY = "--spring.cloud.consul.discovery"
 # A start takes about 7 s of a processor, and a busy machine gives it a small share.
 START_S = 180.0
@@ -32,14 +31,10 @@ def test_spring_registers_and_calls_the_listed_instances(site: Site) -> None:
     ours = {"localhost": host, "8100": port, "TOKEN": token}
     shown = block_with("yaml", "spring:", PAGE)
     (site.folder / "application.yaml").write_text(replaced(shown, ours))
-    # Spring looks up the name of its machine: Java answers from this file, not by DNS.
-    (site.folder / "hosts").write_text(f"{LOOPBACK} localhost\n")
 
     def start(port: int, *options: str) -> Program:
         return site.run(
-            *("java", *QUICK_START, "-Djdk.net.hosts.file=hosts"),
-            *("-classpath", f"{folder}/classes:{folder}/lib/*", "example.Shop"),
-            f"--server.address={LOOPBACK}",
+            *spring_command(folder, "example.Shop", site.folder, {}),
             f"--server.port={port}",
             f"{DISCOVERY}.ip-address={LOOPBACK}",
             *options,

@@ -1,0 +1,256 @@
+"""Eureka's clients for Spring, Python and Node.js, configured as in the docs.
+
+Each runs twice, as two instances of `shop`, with a token and all three replicas in its
+URLs. The first instance is the caller that the test looks at.
+"""
+
+import re
+import sys
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from functools import partial
+
+import pytest
+
+from registry.api.access.grants import Right
+from registry.protocols.eureka.reading.lists import FETCH_ALL
+from tests.clients.running import END_S, Program, installed, spring_command
+from tests.clients.site import Site, Uses, answering
+from tests.support.pages import block_with, replaced
+from tests.support.processes.http import ask
+from tests.support.processes.ports import LOOPBACK
+from tests.support.processes.waiting import wait_until
+
+pytestmark = pytest.mark.clients
+
+PAGE = "docs/eureka-clients.md"
+LEASE_S = 5
+# A start of Spring takes about 7 s of a processor, of which it may get a small share.
+START_S = 180.0
+
+
+class Client(ABC):
+    """How to start a kind of client, and how to read its log."""
+
+    installation: str
+    # The language of its block on the page, and words in that block.
+    block: tuple[str, str]
+    # Patterns in its log.
+    started: str
+    delta: str
+    cancelled: str
+    complaint: str
+    # Its own hash after it applied a delta, and the server's, if it compares them.
+    hashes: str | None = None
+
+    def __init__(self, site: Site) -> None:
+        self.site = site
+        self.folder = installed(self.installation)
+        ours = {"TOKEN": site.start(Right.REGISTER, Right.DISCOVER)}
+        for port, url in zip((8100, 8110, 8120), site.cluster.urls, strict=True):
+            ours[f"localhost:{port}"] = url.removeprefix("http://")
+        self.shown = replaced(block_with(*self.block, PAGE), ours)
+
+    @abstractmethod
+    def start(self, port: int) -> Program: ...
+
+    def uses(self, program: Program, port: int) -> Uses:
+        def printed() -> set[int]:
+            lists = ["", *logged(program, r"^\[[\d, ]*\]")]
+            return set(map(int, re.findall(r"\d+", lists[-1])))
+
+        return printed
+
+
+class Spring(Client):
+    installation = "eureka-spring"
+    block = ("yaml", "spring:")
+    started = "Started Shop"
+    delta = "Got delta update"
+    cancelled = r"current=DOWN(?s:.*)deregister +status: 200"
+    # Not those about the test's calls, nor the supervisor's, which times out at a stop.
+    complaint = r" (ERROR|WARN) (?!.*(dispatcherServlet|LoadBalancer|SupervisorTask))"
+    hashes = r"do not match, client : (\w*), server : (\w*)"
+
+    def start(self, port: int) -> Program:
+        configuration = self.site.folder / f"{port}.yaml"
+        configuration.write_text(self.shown)
+        settings = {
+            "spring.config.location": str(configuration),
+            "server.port": str(port),
+            "eureka.instance.ip-address": LOOPBACK,
+            "logging.level.com.netflix.discovery.DiscoveryClient": "debug",
+            "management.endpoints.web.exposure.include": "serviceregistry",
+        }
+        return self.site.run(
+            *spring_command(self.folder, "example.Shop", self.site.folder, settings)
+        )
+
+    def uses(self, program: Program, port: int) -> Uses:
+        return answering(port, "/call")
+
+
+class Python(Client):
+    """It reads XML."""
+
+    installation = "eureka-python"
+    block = ("python", "import eureka_client")
+    started = "register successfully"
+    delta = "merge delta"
+    cancelled = "Try to do do_cancel"
+    complaint = "WARNING|ERROR|Traceback"
+    hashes = r"local\[(\w*)\], remote\[(\w*)\]"
+
+    def start(self, port: int) -> Program:
+        # Its own logger writes from a thread, which loses the last lines.
+        verbose = (
+            "import logging, py_eureka_client.logger as its\n"
+            "logging.basicConfig(); its.set_level('DEBUG')\n"
+            "its.set_custom_logger(logging.getLogger())\n"
+        )
+        command = (sys.executable, "-c", verbose + self.shown, str(port))
+        # Otherwise it loads all root certificates anew for each request.
+        no_roots = str(self.site.folder)
+        return self.site.run(
+            *command, PYTHONPATH=str(self.folder), SSL_CERT_DIR=no_roots
+        )
+
+
+class Node(Client):
+    installation = "eureka-node"
+    block = ("js", "require(")
+    started = "registered with eureka"
+    delta = "retrieved delta successfully"
+    cancelled = "de-registered with eureka"
+    complaint = "FAILED|Error|Problem|Unknown"
+
+    def start(self, port: int) -> Program:
+        verbose = self.shown + 'client.logger.level("debug");'
+        # With --eval there is no name of a script before the arguments.
+        command = ("node", "--eval", verbose, "shop.js", str(port))
+        return self.site.run(*command, NODE_PATH=str(self.folder / "node_modules"))
+
+
+def logged(program: Program, pattern: str) -> list[str]:
+    """Return each match with the rest of its line."""
+    log = program.log.read_text(errors="replace")
+    return [found[0] for found in re.finditer(f"(?:{pattern}).*", log, re.MULTILINE)]
+
+
+def has_started(client: Client, program: Program) -> bool:
+    program.assert_running()
+    return bool(logged(program, client.started))
+
+
+def assert_deltas_were_right(client: Client, program: Program) -> None:
+    """A young replica asks for a full read after each delta, which hides faults."""
+    assert logged(program, client.delta)
+    if client.hashes is not None:
+        for its, ours in re.findall(client.hashes, program.log.read_text()):
+            assert its == ours.removesuffix(FETCH_ALL)
+
+
+def id_of(site: Site, port: int) -> str:
+    instances = site.ask("GET", "/services/shop?status=all")["instances"]
+    assert isinstance(instances, list)
+    (found,) = [one["service_id"] for one in instances if one["port"] == port]
+    return str(found)
+
+
+def follows_our_own_api(site: Site, uses: Uses, own: set[int]) -> None:
+    def took(change: Callable[[], object], ports: set[int]) -> str:
+        change()
+        changed_s = time.monotonic()
+        site.expect(uses, ports)
+        return f"{time.monotonic() - changed_s:.2f} s"
+
+    port = site.shop().port
+    more = own | {port}
+    body = {
+        "name": "shop",
+        "host": LOOPBACK,
+        "port": port,
+        "health_endpoint": "/health",
+    }
+    new = took(partial(site.ask, "POST", "/register", body), more)
+    its_id = id_of(site, port)
+    drained = took(partial(site.ask, "POST", f"/instances/{its_id}/drain", {}), own)
+    back = took(partial(site.ask, "POST", f"/instances/{its_id}/undrain", {}), more)
+    removed = took(partial(site.ask, "DELETE", f"/deregister/{its_id}"), own)
+    site.tell(
+        f"polling every second: new {new}, drained {drained}, undrained {back}, "
+        f"removed {removed}"
+    )
+
+
+def obeys_overrides(site: Site, uses: Uses, caller: int, other: int) -> None:
+    """Spring's actuator sets and removes a status override."""
+    for status, ports in (
+        ("OUT_OF_SERVICE", {caller}),
+        ("CANCEL_OVERRIDE", {caller, other}),
+    ):
+        reply = ask(
+            f"http://{LOOPBACK}:{other}",
+            "/actuator/serviceregistry",
+            method="POST",
+            body={"status": status},
+            headers={"Content-Type": "application/json"},
+        )
+        assert reply.status < 300, reply.body
+        site.expect(uses, ports)
+
+
+def survives_each_replica(site: Site, uses: Uses, own: set[int]) -> None:
+    """Kill one after another, the leader first: the client's own is among them."""
+    leader = site.cluster.leader()
+    for lost in (leader, *site.cluster.others(leader)):
+        lost.kill()
+        site.replica = site.cluster.leader()
+        shop = site.registered_shop()
+        site.expect(uses, own | {shop.port})
+        site.ask("DELETE", f"/deregister/{id_of(site, shop.port)}")
+        site.cluster.start()
+    site.expect(uses, own)
+
+
+@pytest.mark.parametrize("kind", [Spring, Python, Node])
+def test_a_client_registers_and_follows_the_instances(
+    site: Site, kind: type[Client]
+) -> None:
+    client = kind(site)
+    caller, other = site.ports.take(), site.ports.take()
+    first, second = client.start(caller), client.start(other)
+    wait_until(
+        lambda: has_started(client, first) and has_started(client, second),
+        "the start of both",
+        deadline_s=START_S,
+    )
+    uses, both = client.uses(first, caller), {caller, other}
+    site.expect(uses, both)
+
+    follows_our_own_api(site, uses, both)
+    if kind is Spring:
+        obeys_overrides(site, uses, caller, other)
+
+    second.process.terminate()
+    site.expect(uses, {caller})
+    second.process.wait(END_S)
+    assert logged(second, client.cancelled)
+    site.expect_deregistered(other)
+
+    # What follows makes a client complain, with good reason.
+    assert logged(first, client.complaint) + logged(second, client.complaint) == []
+    assert_deltas_were_right(client, first)
+
+    # Its next heartbeat gets 404, so it registers again.
+    site.ask("DELETE", f"/deregister/{id_of(site, caller)}")
+    site.expect(uses, {caller})
+
+    survives_each_replica(site, uses, {caller})
+
+    first.kill()
+    killed_s = time.monotonic()
+    site.expect(site.listed, set())
+    took_s = time.monotonic() - killed_s
+    site.tell(f"delisted {took_s:.2f} s after its kill, with a lease of {LEASE_S} s")

@@ -1,0 +1,137 @@
+"""The same requests go to Netflix's server and to the registry, and we compare."""
+
+import json
+from collections.abc import Iterator
+from xml.etree import ElementTree
+
+import pytest
+
+from registry.protocols.eureka.reading.lists import FETCH_ALL
+from tests.clients.eureka_server import SERVER, eureka_server
+from tests.clients.running import installed
+from tests.clients.site import Site
+from tests.support.processes.http import ask
+
+pytestmark = pytest.mark.clients
+
+ID = "localhost:shop:9000"
+INSTANCE = f"/apps/SHOP/{ID}"
+JSON = "application/json"
+XML = "application/xml"
+# As Spring Cloud Netflix sends it.
+REGISTRATION = {
+    "instanceId": ID,
+    "app": "SHOP",
+    "appGroupName": None,
+    "ipAddr": "127.0.0.1",
+    "sid": "na",
+    "homePageUrl": "http://127.0.0.1:9000/",
+    "statusPageUrl": "http://127.0.0.1:9000/actuator/info",
+    "healthCheckUrl": "http://127.0.0.1:9000/actuator/health",
+    "secureHealthCheckUrl": None,
+    "vipAddress": "shop",
+    "secureVipAddress": "shop",
+    "countryId": 1,
+    "dataCenterInfo": {
+        "@class": "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo",
+        "name": "MyOwn",
+    },
+    "hostName": "127.0.0.1",
+    "status": "UP",
+    "overriddenStatus": "UNKNOWN",
+    "leaseInfo": {"renewalIntervalInSecs": 30, "durationInSecs": 90},
+    "isCoordinatingDiscoveryServer": False,
+    "lastUpdatedTimestamp": 1798250426274,
+    "lastDirtyTimestamp": 1798250426929,
+    "actionType": None,
+    "asgName": None,
+    "port": {"$": 9000, "@enabled": "true"},
+    "securePort": {"$": 443, "@enabled": "false"},
+    "metadata": {"management.port": "9000", "note": "<a & b>"},
+}
+WRITES = (
+    ("PUT", f"{INSTANCE}?status=UP", None),
+    ("POST", "/apps/SHOP", {"instance": REGISTRATION}),
+    ("PUT", f"{INSTANCE}?status=UP", None),
+    ("PUT", f"{INSTANCE}/metadata?version=2", None),
+    ("PUT", f"{INSTANCE}/status?value=OUT_OF_SERVICE", None),
+    ("DELETE", f"{INSTANCE}/status?value=UP", None),
+    ("DELETE", INSTANCE, None),
+    ("DELETE", INSTANCE, None),
+)
+READS = ("/apps/", "/apps/delta", "/apps/shop", INSTANCE, f"/instances/{ID}")
+READS += ("/vips/shop", "/svips/shop")
+# Only their types are compared. Clients treat ADDED and MODIFIED alike.
+OWN_VALUES = ("Timestamp", "versions__delta", "actionType")
+
+Fields = Iterator[tuple[str, object]]
+
+
+def json_fields(value: object, path: str = "") -> Fields:
+    if isinstance(value, list):
+        value = dict(enumerate(value))
+    if isinstance(value, dict) and value:
+        for name, inner in value.items():
+            yield from json_fields(inner, f"{path}/{name}")
+    else:
+        yield path, value
+
+
+def xml_fields(element: ElementTree.Element, path: str = "") -> Fields:
+    path += f"/{element.tag}"
+    yield path, (element.text or "").strip()
+    for name, value in element.attrib.items():
+        yield f"{path}@{name}", value
+    for child in element:
+        yield from xml_fields(child, path)
+
+
+def answers(url: str) -> dict[str, object]:
+    """Return each field of each read, in both formats."""
+    found: dict[str, object] = {}
+    for path in READS:
+        for accepted in (JSON, XML):
+            # Without a User-Agent we would get the delta for eureka-js-client.
+            headers = {"Accept": accepted, "User-Agent": "Java"}
+            reply = ask(url, f"/eureka{path}", headers=headers)
+            # A young replica adds this to the hash of a delta.
+            body = reply.body.replace(FETCH_ALL.encode(), b"")
+            found[f"{accepted} {path}"] = reply.status
+            if reply.status != 200:
+                continue
+            if accepted == JSON:
+                fields = json_fields(json.loads(body))
+            else:
+                fields = xml_fields(ElementTree.fromstring(body))
+            for name, value in fields:
+                compared = type(value) if name.endswith(OWN_VALUES) else value
+                # In the XML of one instance, Eureka's server writes the statuses of its
+                # first version, which had no OUT_OF_SERVICE.
+                if (accepted, name, value) == (
+                    XML,
+                    "/instance/status",
+                    "OUT_OF_SERVICE",
+                ):
+                    compared = "DOWN"
+                found[f"{accepted} {path} {name}"] = compared
+    return found
+
+
+def test_our_answers_have_the_fields_and_values_of_eurekas(site: Site) -> None:
+    installed(SERVER)
+    site.start()
+    ours = site.replica.url
+    with eureka_server(site.folder) as theirs:
+        for method, path, body in WRITES:
+            our_status, their_status = (
+                ask(
+                    url,
+                    f"/eureka{path}",
+                    method=method,
+                    body=body,
+                    headers={"Content-Type": JSON},
+                ).status
+                for url in (ours, theirs)
+            )
+            assert our_status == their_status, (method, path)
+            assert answers(ours) == answers(theirs), (method, path)
