@@ -31,6 +31,7 @@ SCENARIOS: dict[str, str] = {
     "routing": "bench.scenarios.routing",
     "watch": "bench.scenarios.watch",
     "dns": "bench.scenarios.dns",
+    "eureka": "bench.scenarios.eureka",
 }
 # What runs when nothing is named: about five minutes in all.
 USUAL = ("discovery", "traceparent", "latency", "heartbeats", "registrations")
