@@ -30,6 +30,9 @@ OPTIONS = {
     "grpc.max_receive_message_length": MOST_REQUEST_BYTES,
     "grpc.server_handshake_timeout_ms": 10_000,
     "grpc.max_connection_idle_ms": 60_000,
+    # After a restart all clients come at once. By default 1,000 of them may wait.
+    "grpc.server.max_pending_requests": MOST_CALLS,
+    "grpc.server.max_pending_requests_hard_limit": MOST_CALLS,
     # Finds clients that have vanished.
     "grpc.keepalive_time_ms": 30_000,
     "grpc.keepalive_timeout_ms": 20_000,
