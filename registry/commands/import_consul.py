@@ -185,21 +185,25 @@ class Consul:
         """See Kind."""
         if copy is None:
             await self._refuse_to_replace(entry)
-        details = entry.details
-        origin = (copy or entry).details.origin
-        meta = details.service["Meta"] | {COPY_MARK: f"{self._source} {origin}"}
-        checks = [
-            _definition(check)
-            | {"DeregisterCriticalServiceAfter": f"{REMOVE_AFTER_S:g}s"}
-            for check in details.checks
-        ]
-        if copy is None and details.maintenance is not None:
-            checks = [check | {"Status": CRITICAL} for check in checks]
-        await self._register(details.service | {"Meta": meta, "Checks": checks}, origin)
+        details, origin = entry.details, (copy or entry).details.origin
+        # To register again makes REMOVE_AFTER_S begin again.
+        is_failing = any(check.status == CRITICAL for check in details.checks)
+        if copy is None or is_failing or _defined(copy.details) != _defined(details):
+            await self._register_copy(details, origin, is_new=copy is None)
         if details.maintenance != (copy and copy.details.maintenance):
             await self._set_maintenance(entry, details.maintenance, origin)
         await self._report(details.checks, origin)
         return 0
+
+    async def _register_copy(
+        self, details: Details, origin: str, *, is_new: bool
+    ) -> None:
+        meta = details.service["Meta"] | {COPY_MARK: f"{self._source} {origin}"}
+        more = {"DeregisterCriticalServiceAfter": f"{REMOVE_AFTER_S:g}s"}
+        if is_new and details.maintenance is not None:
+            more["Status"] = CRITICAL  # It must not be listed until that is set.
+        checks = [_definition(check) | more for check in details.checks]
+        await self._register(details.service | {"Meta": meta, "Checks": checks}, origin)
 
     async def _refuse_to_replace(self, entry: Entry[Details]) -> None:
         """A registration without checks gives way to any other with its id."""
@@ -218,7 +222,7 @@ class Consul:
     async def renew(self, entry: Entry[Details], copy: Entry[Details]) -> int:
         """See Kind."""
         if any(check.status == CRITICAL for check in entry.details.checks):
-            return await self.write(entry, copy)  # So REMOVE_AFTER_S begins again.
+            return await self.write(entry, copy)
         await self._report(entry.details.checks, copy.details.origin)
         return 0
 
@@ -424,6 +428,11 @@ def _checks(service_id: str, shown: list[_Check]) -> tuple[Check, ...]:
         check_id = _node_check_id(service_id)
         own.append(Check(check_id, "Its node", status, False, output))
     return tuple(sorted(own, key=lambda check: check.id))
+
+
+def _defined(details: Details) -> object:
+    """Return what only a new registration can change."""
+    return details.service, [(c.id, c.name, c.is_reported) for c in details.checks]
 
 
 def _node_check_id(service_id: str) -> str:

@@ -205,10 +205,15 @@ def _login(source: Source, _url: str = "") -> dict[str, str]:
 
 def _end_at_sigterm() -> None:
     """End as at ctrl-C, so that no export is left behind."""
-    task = asyncio.current_task()
+    task, loop = asyncio.current_task(), asyncio.get_running_loop()
     assert task is not None
+
+    def end() -> None:
+        loop.remove_signal_handler(signal.SIGTERM)  # A second one ends it at once.
+        task.cancel()
+
     with suppress(RuntimeError, ValueError):  # Only the main thread gets signals.
-        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
+        loop.add_signal_handler(signal.SIGTERM, end)
 
 
 class Run(Generic[D]):
