@@ -134,9 +134,10 @@ def test_routes_match_and_split_without_a_failed_call(site: XdsSite) -> None:
     expect_share(site, "one", 0.8)
     site.expect("canary", headers={"x-canary": "1"})
 
-    site.for_both("DELETE", "/services/{}/policy")
-    expect_share(site, "one", 0.5)
-    site.expect("one", "canary", headers={"x-canary": "1"})
+    # This both ends clusters and adds new ones.
+    routes = [{"split": [v1 | {"pct": 20}, v2 | {"pct": 80}]}]
+    site.for_both("PUT", "/services/{}/policy", {"routes": routes})
+    expect_share(site, "one", 0.2)
 
 
 def test_calls_fail_over_to_another_service_and_come_back(site: XdsSite) -> None:

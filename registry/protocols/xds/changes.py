@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 from registry.api.access.grants import EVERY
 from registry.catalog.commands import Key
 from registry.catalog.machine import Listener
+from registry.catalog.policy import DEFAULT, Policy
 from registry.catalog.records import PolicyRecord
 from registry.catalog.views import Catalog
 from registry.protocols.catalog_scan import CatalogScan
@@ -50,6 +51,8 @@ class Changes(Listener):
         self._is_due = False
         # Rises when a service comes or goes, or a policy changes.
         self.outline = 0
+        # Each gets a service, its former policy and its new one, before ``tell``.
+        self.on_policy: list[Callable[[str, Policy, Policy], None]] = []
         hosts.on_change.append(self._hosts_moved)
 
     async def use(self) -> None:
@@ -170,4 +173,7 @@ class Changes(Listener):
             self._policies[name] = record
             for other in record.policy.failover:
                 self._dependents.setdefault(other, set()).add(name)
+        before, after = (each.policy if each else DEFAULT for each in (former, record))
+        for tell in self.on_policy:
+            tell(name, before, after)
         return True

@@ -67,6 +67,7 @@ class ResourceCache:
         # or the routes for all services may have changed.
         self.on_change: list[OnChange] = []
         self._changes = Changes(uses.catalog, uses.hosts, self.pacer, self._tell)
+        self.on_policy = self._changes.on_policy
         self._endpoints = Endpoints(uses.catalog, uses.hosts, self.pacer)
         self._entries: OrderedDict[_Key, _Entry] = OrderedDict()
         self._building: dict[_Key, asyncio.Event] = {}

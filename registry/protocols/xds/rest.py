@@ -105,6 +105,8 @@ class RestDiscovery:
                 await self._wait(request, answer, min(until_s, pause_ends_s))
             if answer.version in (asked.version, unwanted) or self._is_behind(asked):
                 await self._wait(request, answer, until_s)
+            if kind is Kind.ROUTE and asked.version:
+                await self._let_clusters_go_first(request, answer, until_s)
             headers = await self._reach()
             if answer.version in (asked.version, unwanted):
                 return web.Response(status=304, headers=headers)
@@ -115,6 +117,17 @@ class RestDiscovery:
                 )
             self._repeats.sent(request, asked, answer)
             return pieces_response(answer.pieces, headers)
+
+    async def _let_clusters_go_first(
+        self, request: web.Request, answer: Answer, until_s: float
+    ) -> None:
+        loop, due_s = asyncio.get_running_loop(), self._answers.order.routes_due_s
+        # Another change ends a wait early.
+        while (left_s := due_s - loop.time()) > 0:
+            now_s = self._uses.clock.now_s()
+            if now_s >= until_s:
+                return
+            await self._wait(request, answer, min(until_s, now_s + left_s))
 
     def _is_behind(self, asked: DiscoveryRequest) -> bool:
         """Envoy asks the replicas in turn, and must not go back and forth in time."""

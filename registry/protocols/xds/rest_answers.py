@@ -21,6 +21,7 @@ from registry.protocols.xds.resources import (
     encoded,
     version_of,
 )
+from registry.protocols.xds.rest_order import Order
 
 # The resources and names in all answers that no request uses. Beyond it, those that
 # were not used for longest are dropped.
@@ -46,8 +47,9 @@ class Question:
 class Answer:
     """``version`` and ``pieces`` are valid after ``refresh``."""
 
-    def __init__(self, question: Question, cache: ResourceCache) -> None:
+    def __init__(self, question: Question, cache: ResourceCache, order: Order) -> None:
         self.question = question
+        self._order = order
         self._cache = cache
         self._grant = Grant("", {Right.DISCOVER: question.readable})
         self.services = {cache.service_of(question.kind, n) for n in question.names}
@@ -138,6 +140,8 @@ class Answer:
         names = list(question.names)
         if question.readable:
             names += await cache.names(question.kind, question.client)
+            if question.kind is Kind.CLUSTER:
+                names += self._order.former_clusters()
         found: dict[str, list[str]] = {}
         async for part in cache.pacer.slices(names):
             for name in part:
@@ -181,7 +185,9 @@ class Answers:
         # With the size and the time at their last use.
         self._idle: OrderedDict[Answer, tuple[int, float]] = OrderedDict()
         self._idle_size = 0
+        self.order = Order(lambda: self._changed({EVERY}))
         cache.on_change.append(self._changed)
+        cache.on_policy.append(self.order.policy_changed)
 
     def __len__(self) -> int:
         return len(self._answers)
@@ -191,7 +197,7 @@ class Answers:
         """Keep the answer to a question while the block lasts."""
         answer = self._answers.get(question)
         if answer is None:
-            answer = self._answers[question] = Answer(question, self._cache)
+            answer = self._answers[question] = Answer(question, self._cache, self.order)
             for service in _followed(answer):
                 self._by_service.setdefault(service, set()).add(answer)
         self._idle_size -= self._idle.pop(answer, (0, 0.0))[0]

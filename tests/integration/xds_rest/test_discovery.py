@@ -12,7 +12,7 @@ from structlog.testing import capture_logs
 
 from registry.api.mounts import Hold, Mount
 from registry.protocols.frontend import Frontend
-from registry.protocols.xds import rest, rest_answers
+from registry.protocols.xds import rest, rest_answers, rest_order
 from registry.protocols.xds.rejections import Rejections
 from registry.protocols.xds.resource_cache import ResourceCache
 from registry.protocols.xds.resources import ALL_ROUTES
@@ -125,6 +125,7 @@ async def test_shared_answers_stay_equal_to_new_ones(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(rest_answers, "MOST_IDLE_RESOURCES", 20)
+    monkeypatch.setattr(rest_order, "FORMER_CLUSTERS_KEPT_S", 3600.0)
     random = Random(26)
     async with running_envoy() as envoy:
         for step in range(120):
@@ -142,6 +143,42 @@ async def test_shared_answers_stay_equal_to_new_ones(
             shared = await envoy.ask("endpoints", node={})
             new = await envoy.ask("endpoints", node={"locality": {"zone": f"z{step}"}})
             assert document(shared) == document(new)
+
+
+async def test_changed_routes_wait_for_new_clusters_while_the_former_ones_stay(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(rest_order, "FORMER_CLUSTERS_KEPT_S", 3600.0)
+    monkeypatch.setattr(rest_order, "ROUTES_DELAY_S", 3600.0)
+    path, split = "/services/shop/policy", [{"subset": {}, "pct": 100}]
+    async with running_envoy() as envoy:
+        await envoy.add("shop", 1)
+        await envoy.api.request("PUT", path, body={"routes": [{"subset": {}}]})
+        routes = await envoy.watching("routes", ALL_ROUTES)
+        clusters = await envoy.watching("clusters", count=2)
+
+        await envoy.api.request("PUT", path, body={"routes": [{"split": split}]})
+        assert names_in(await clusters) == ["shop", "shop/0", "shop/0.0"]
+        await envoy.add("cafe", 2)
+        # An Envoy that starts has its clusters already.
+        assert b"shop/0.0" in (await envoy.ask("routes", ALL_ROUTES, ms=60_000)).body
+        await envoy.until_held(1)
+        assert not routes.done()
+        routes.cancel()
+
+
+async def test_the_clusters_of_former_routes_end(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(rest_order, "FORMER_CLUSTERS_KEPT_S", 0.05)
+    path = "/services/shop/policy"
+    async with running_envoy() as envoy:
+        await envoy.add("shop", 1)
+        await envoy.api.request("PUT", path, body={"routes": [{"subset": {}}]})
+        clusters = await envoy.watching("clusters")
+
+        await envoy.api.request("DELETE", path)
+        assert names_in(await clusters) == ["shop"]
 
 
 async def test_clusters_name_envoys_own_cluster_for_the_registry() -> None:
