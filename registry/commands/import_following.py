@@ -41,8 +41,6 @@ from registry.commands.import_source import (
 
 # How often the tasks see whether something is due.
 TICK_S = 0.25
-# For the removal of all exports at the end.
-WITHDRAW_S = 60.0
 
 _DENIED = (401, 403)
 _ANY_REFUSAL = range(300, 500)
@@ -301,12 +299,11 @@ class Run(Generic[D]):
                 " its service reports here"
             )
         try:
-            async with asyncio.timeout(WITHDRAW_S):
-                await self._exports.withdraw_all()
-        except (RegistryError, TimeoutError) as error:
+            await self._exports.withdraw_all()
+        except RegistryError as error:
             raise Unavailable(
                 "some of our instances are still registered at the source"
-                f" ({str(error) or 'no answer in time'}): run this again, and end it"
+                f" ({error}): run this again, and end it"
             ) from None
 
     async def _keep_reading(self) -> None:
