@@ -315,6 +315,8 @@ ADVICE = {
     " is it still running, and can it reach the registry? One passing report is enough",
     "reported_failing": "the service itself reported that this check fails: see its"
     " log. One passing report is enough",
+    "last_word": "the service, or the tool that registers it, has said so, and that"
+    " holds until it says otherwise: see its log",
     "check_warning": "a warning does not take it off the list; see its log",
     "check_tls": "does {address} speak TLS, with a certificate for the check's server"
     " name or else its host? health_check.tls_ca_file names the authorities",

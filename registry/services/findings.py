@@ -214,6 +214,8 @@ def _advice_on_check(
 ) -> str:
     if result.state is CheckState.WARNING:
         return ADVICE["check_warning"]
+    if check.is_reported and not check.ttl_seconds:
+        return ADVICE["last_word"]
     if check.is_reported:
         code = {
             NOT_REPORTED: "first_report_missing",
