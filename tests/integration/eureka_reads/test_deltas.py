@@ -8,7 +8,6 @@ import pytest
 
 from registry.errors import Overloaded
 from registry.protocols.eureka.reading import answers, mirror
-from registry.protocols.eureka.reading.lists import FETCH_ALL
 from registry.protocols.eureka.reading.mirror import DELTA_S, By, term_of
 from registry.protocols.eureka.stored import Original, as_annotation
 from tests.integration.eureka_reads.replicas import (
@@ -62,7 +61,7 @@ async def test_delta_has_each_changed_instance_once_for_three_minutes() -> None:
         assert await replica.read(DELTA) == delta | {"application": []}
 
 
-async def test_new_replica_makes_clients_read_everything_for_three_minutes() -> None:
+async def test_delta_of_a_new_replica_has_all_instances_for_three_minutes() -> None:
     async with cluster() as world:
         world.register("old", "web", "old")
         world.deregister("old")
@@ -74,32 +73,39 @@ async def test_new_replica_makes_clients_read_everything_for_three_minutes() -> 
             "ADDED new new",
         ]
         world.clock.advance(DELTA_S - 1)
-        assert (await replica.read(DELTA))["apps__hashcode"] == f"UP_1_{FETCH_ALL}"
-        world.clock.advance(1)
-        assert (await replica.read(DELTA))["apps__hashcode"] == "UP_1_"
+        delta = await replica.read(DELTA)
+        assert "MODIFIED new new" in actions(delta)
+        assert delta["apps__hashcode"] == "UP_1_"
+        world.clock.advance(answers.DELTA_STEP_S + 1)
+        assert actions(await replica.read(DELTA)) == []
 
 
-async def test_forgotten_deletion_makes_clients_read_everything() -> None:
+async def test_delta_has_all_instances_once_a_deletion_is_forgotten() -> None:
     async with cluster() as world:
+        world.register("old", "web", "old")
         replica = await following(world, most_deleted=2)
-        for own, hashcode in (("a", ""), ("b", ""), ("c", FETCH_ALL)):
+        for own, has_all in (("a", False), ("b", False), ("c", True)):
             world.register(own, "web", own)
             world.deregister(own)
-            assert (await replica.read(DELTA))["apps__hashcode"] == hashcode
+            delta = await replica.read(DELTA)
+            assert ("MODIFIED old old" in actions(delta)) is has_all
+            assert delta["apps__hashcode"] == "UP_1_"
         world.clock.advance(DELTA_S)
-        assert (await replica.read(DELTA))["apps__hashcode"] == ""
+        assert "MODIFIED old old" not in actions(await replica.read(DELTA))
 
 
 async def test_mirror_that_falls_behind_reads_the_catalog_again(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async with cluster() as world:
+        world.register("old", "web", "old")
         replica = await following(world)
         monkeypatch.setattr(mirror, "PER_TURN", 1)
         monkeypatch.setattr(mirror, "MOST_WAITING", 2)
         for own in "abcdef":
             world.register(own, "web", own)
-        assert (await replica.read(DELTA))["apps__hashcode"] == f"UP_6_{FETCH_ALL}"
+        delta = await replica.read(DELTA)
+        assert (len(actions(delta)), delta["apps__hashcode"]) == (7, "UP_7_")
 
 
 async def test_identity_that_two_apis_registered_counts_once() -> None:

@@ -16,9 +16,6 @@ from registry.protocols.eureka.reading.mirror import State
 
 # Between two yields.
 STEP = 50
-# Makes a hash that no client can arrive at, so that it reads everything. An error would
-# not do: py-eureka-client takes it for a failed server.
-FETCH_ALL = "FETCH_ALL_1_"
 
 T = TypeVar("T")
 Steps = Generator[None, None, T]
@@ -60,6 +57,9 @@ def whole(state: State, may_read: MayRead) -> Steps[Listing]:
 def delta(state: State, may_read: MayRead) -> Steps[Listing]:
     """List each instance that changed lately once, as it is now.
 
+    If some changes are unknown, it lists all instances. A client can then be wrong only
+    by having more, which the hash shows, and it reads everything.
+
     The deleted ones come late: a Java client that meets an application that it lacks
     takes all of its instances, also deleted ones that it has passed. But an instance at
     a deleted one's address comes after it, for clients that go by the address.
@@ -77,7 +77,7 @@ def delta(state: State, may_read: MayRead) -> Steps[Listing]:
         for entry in part:
             names = entry.names
             was_gone = gone.pop(names.identity, None) is not None
-            if was_gone or entry.changed_s >= state.since_s:
+            if was_gone or not state.is_complete or entry.changed_s >= state.since_s:
                 added, modified, _, last = _runs_of(runs, entry)
                 if names.address in vacated:
                     last.append(entry)
@@ -90,8 +90,7 @@ def delta(state: State, may_read: MayRead) -> Steps[Listing]:
         yield
     actions = (Action.ADDED, Action.MODIFIED, Action.DELETED, Action.MODIFIED)
     applications = ((app, list(zip(actions, runs[app], strict=True))) for app in runs)
-    suffix = "" if state.is_complete else FETCH_ALL
-    return Listing(state.version, hashcode + suffix, applications)
+    return Listing(state.version, hashcode, applications)
 
 
 def replacing_delta(state: State, may_read: MayRead) -> Steps[Listing]:
@@ -116,9 +115,8 @@ def replacing_delta(state: State, may_read: MayRead) -> Steps[Listing]:
             added[app] = entries
             former[app] = former[app] + entries if app in former else entries
         yield
-    suffix = "" if state.is_complete else FETCH_ALL
     applications = chain(_sorted(Action.DELETED, former), _sorted(Action.ADDED, added))
-    return Listing(state.version, hashcode + suffix, applications)
+    return Listing(state.version, hashcode, applications)
 
 
 def parts(items: Sequence[T]) -> Iterator[Sequence[T]]:
