@@ -14,7 +14,6 @@ from functools import partial
 import pytest
 
 from registry.api.access.grants import Right
-from registry.protocols.eureka.reading.lists import FETCH_ALL
 from tests.clients.running import END_S, Program, installed, spring_command
 from tests.clients.site import Site, Uses, answering
 from tests.support.pages import block_with, replaced
@@ -148,7 +147,7 @@ def assert_deltas_were_right(client: Client, program: Program) -> None:
     assert logged(program, client.delta)
     if client.hashes is not None:
         for its, ours in re.findall(client.hashes, program.log.read_text()):
-            assert its == ours.removesuffix(FETCH_ALL)
+            assert its == ours
 
 
 def id_of(site: Site, port: int) -> str:

@@ -6,7 +6,6 @@ from xml.etree import ElementTree
 
 import pytest
 
-from registry.protocols.eureka.reading.lists import FETCH_ALL
 from tests.clients.eureka_server import SERVER, eureka_server
 from tests.clients.running import installed
 from tests.clients.site import Site
@@ -94,8 +93,7 @@ def answers(url: str) -> dict[str, object]:
             # Without a User-Agent we would get the delta for eureka-js-client.
             headers = {"Accept": accepted, "User-Agent": "Java"}
             reply = ask(url, f"/eureka{path}", headers=headers)
-            # A young replica adds this to the hash of a delta.
-            body = reply.body.replace(FETCH_ALL.encode(), b"")
+            body = reply.body
             found[f"{accepted} {path}"] = reply.status
             if reply.status != 200:
                 continue
