@@ -19,17 +19,31 @@ from registry.api.messages.problems import MAX_BODY_BYTES
 from registry.api.openapi.problems import leaves
 from registry.api.stream import catch_up, watchers
 from registry.catalog import limits
+from registry.client.asking import transport
+from registry.commands import import_earlier, import_eureka, import_http, import_kind
 from registry.errors import CatalogFull, RegistryError, TooManyRequests, TooManyWatchers
 from registry.health import scheduler
 from registry.health.leases import heartbeats
 from registry.health.probes import http
-from registry.protocols import host_addresses
+from registry.protocols import host_addresses, writes
 from registry.protocols.consul.reading import live_query, query_cache
 from registry.protocols.consul.reading.filtering import expressions
 from registry.protocols.consul.writing.checks import MAX_NOTES_LENGTH
 from registry.protocols.consul.writing.services import MAX_ID_LENGTH
 from registry.protocols.consul.writing.writer import MOST_OF_A_NODE
 from registry.protocols.dns import listings, questions, responder, tcp, udp
+from registry.protocols.eureka.reading import answers, mirror, paths
+from registry.protocols.eureka.writing import bodies, instances
+from registry.protocols.xds import (
+    rejections,
+    resource_cache,
+    rest,
+    rest_answers,
+    rest_order,
+    rest_requests,
+)
+from registry.protocols.xds.grpc import server as grpc_server
+from registry.protocols.xds.grpc import stream
 from registry.routing.outcomes import pending
 from registry.routing.picks import leases
 from registry.routing.policies import rules
@@ -53,8 +67,13 @@ def _default(name: str) -> float:
     return value
 
 
+def _grpc_s(option: str) -> float:
+    return grpc_server.OPTIONS[f"grpc.{option}_ms"] / 1000
+
+
 WAIT_S = {urgency: f"{share.max_wait_s:g} s" for urgency, share in SHARES.items()}
 QUERIES = query_cache.Bounds()
+STREAMS = stream.Bounds()
 # By how a row begins: the bound, as the code has it.
 BOUNDS = {
     "request body": _size(MAX_BODY_BYTES),
@@ -129,6 +148,41 @@ BOUNDS = {
     f"{_size(listings.MOST_RECORDS_BYTES)}; {_size(listings.MOST_TAGS_BYTES)}",
     "look-ups of host names": f"{host_addresses.MOST_AT_ONCE}; "
     f"{host_addresses.MOST_REFRESHED_PER_S} a second",
+    "texts of an instance": f"{instances.MAX_TEXT_LENGTH} characters; "
+    f"{limits.MAX_HEALTH_ENDPOINT_LENGTH:,}; {_size(limits.MAX_ANNOTATIONS_BYTES)}",
+    "XML of a": f"{bodies.MAX_XML_ELEMENTS:,}; {bodies.MAX_XML_DEPTH}",
+    "its body after gzip": _size(MAX_BODY_BYTES),
+    "tries of a write": f"{writes.MOST_TRIES}",
+    "deleted or moved": f"{mirror.MOST_DELETED:,} in {mirror.DELTA_S / 60:g} minutes",
+    "changes that wait for the lists": f"{mirror.MOST_WAITING:,}",
+    "lists that are kept": _size(answers.MOST_KEPT_BYTES),
+    f"different lists in the making; those of more than {answers.LARGE:,}": (
+        f"{answers.MOST_RENDERINGS:,}; {answers.MOST_LARGE}"
+    ),
+    "age of a list": f"{answers.REUSE_S:g} s",
+    "time to answer a read": f"{paths.ANSWER_WITHIN_S:g} s",
+    "REST request": f"{_size(rest.MAX_BODY_BYTES)}; {rest_requests.MOST_NAMES:,}; "
+    f"{rest_requests.MAX_NAME_CHARS}",
+    "REST answers": f"{rest_answers.MOST_IDLE_RESOURCES:,} resources",
+    "former policies": f"{rest_order.MOST_FORMER_POLICIES}",
+    "resources that are kept": _size(resource_cache.MAX_CACHED_BYTES),
+    "connections to the port of gRPC": f"{open_files.MOST_FOR_XDS:,}, at most a third "
+    "of those of HTTP, which gets so many fewer",
+    "streams; names": f"{STREAMS.streams:,}; {STREAMS.names:,}; "
+    f"{STREAMS.names_in_all:,}",
+    "request in a stream": _size(grpc_server.MOST_REQUEST_BYTES),
+    "time for the first request of": f"{STREAMS.first_request_s:g} s; "
+    f"{STREAMS.answer_s:g} s",
+    "time for a handshake": f"{_grpc_s('server_handshake_timeout'):g} s; "
+    f"{_grpc_s('max_connection_idle'):g} s; {_grpc_s('keepalive_timeout'):g} s",
+    "pings of": f"{1 / _grpc_s('http2.min_ping_interval_without_data'):g} a second",
+    "lines about rejections": f"{rejections.MOST_LINES_PER_S} a second; "
+    f"{rejections.MAX_REASON_CHARS:,}",
+    "instances of one side": f"{import_kind.MAX_INSTANCES:,}; "
+    f"{_size(transport.MAX_ANSWER_BYTES)}",
+    "time for an answer": f"{import_http.ANSWER_S:g} s; {import_eureka.LIST_S:g} s",
+    "requests at once: to this": f"{import_earlier.CONCURRENT_REQUESTS}; "
+    f"{import_earlier.CONCURRENT_QUESTIONS}",
     "checks at once": f"{scheduler.MOST_AT_ONCE:,} (an eighth of the open files "
     "allowed, if that is less)",
     "body of an answer": f"{_size(http.MAX_BODY_BYTES)}; {http.MAX_REDIRECTS}",
