@@ -17,7 +17,7 @@ from google.protobuf.message import DecodeError
 from registry.api.access.audit import Audit
 from registry.api.access.gate import Caller
 from registry.api.access.grants import EVERY
-from registry.errors import BadRequest, NotCaughtUp, RegistryError, TooManyWatchers
+from registry.errors import BadRequest, BodyTimeout, NotCaughtUp, TooManyWatchers
 from registry.protocols.frontend import UseCases
 from registry.protocols.xds import resources
 from registry.protocols.xds.grpc.access import Access
@@ -32,6 +32,7 @@ from registry.replication.readiness import answer_age_ms
 _KINDS = {kind.value: kind for kind in Kind}
 _MOST_UNKNOWN_TYPES = 32
 _SHOWN_CHARS = 200
+_CUT_OFF = "this replica has lost its leader; ask another one"
 
 log = structlog.get_logger()
 
@@ -107,17 +108,6 @@ class Shared:
         return (self.uses.view().contact_age_s or 0.0) > self.bounds.silence_s
 
 
-class CutOff(NotCaughtUp):
-    def __init__(self) -> None:
-        super().__init__("this replica has lost its leader; ask another one")
-
-
-class TooSlow(RegistryError):
-    """The client does not send, read or answer in time."""
-
-    status = 408
-
-
 class Stream:
     """Only ``run`` waits. The other methods leave a note for it."""
 
@@ -163,12 +153,12 @@ class Stream:
         bounds, age_s = self._shared.bounds, now_s - self._began_s
         if self._access is None:
             if age_s > bounds.first_request_s:
-                raise TooSlow(f"no request within {bounds.first_request_s:g} s")
+                raise BodyTimeout(f"no request within {bounds.first_request_s:g} s")
             return
         if now_s - min(self._sent_s.values(), default=now_s) > bounds.answer_s:
-            raise TooSlow(f"no ACK or NACK within {bounds.answer_s:g} s")
+            raise BodyTimeout(f"no ACK or NACK within {bounds.answer_s:g} s")
         if is_cut_off and age_s > bounds.silence_s:
-            raise CutOff
+            raise NotCaughtUp(_CUT_OFF)
         if self._access.is_outdated and self._access.admit():
             self.touch_all()
 
@@ -217,7 +207,7 @@ class Stream:
         is_first = kind not in self._conversation.subscriptions
         # What it has may be newer. A client that has nothing gets the last known state.
         if is_first and has_state and answer_age_ms(self._shared.uses.view()):
-            raise CutOff
+            raise NotCaughtUp(_CUT_OFF)
         subscription = self._conversation.of(kind)
         is_rejection = request.HasField("error_detail")
         if subscription.answer(request.response_nonce, is_rejection=is_rejection):

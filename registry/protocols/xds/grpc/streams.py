@@ -2,8 +2,14 @@
 
 import asyncio
 
-from registry.errors import NotCaughtUp, RegistryError, Stopping, TooManyWatchers
-from registry.protocols.xds.grpc.stream import Call, Shared, Stream, TooSlow, Wire
+from registry.errors import (
+    BodyTimeout,
+    NotCaughtUp,
+    RegistryError,
+    Stopping,
+    TooManyWatchers,
+)
+from registry.protocols.xds.grpc.stream import Call, Shared, Stream, Wire
 
 # Between two rounds through all streams. The changes of that time go out together.
 PAUSE_S = 0.02
@@ -92,7 +98,7 @@ class Streams:
                 try:
                     stream.check(shared.uses.clock.now_s(), is_cut_off=is_cut_off)
                 except RegistryError as error:
-                    self.cut_off += isinstance(error, TooSlow)
+                    self.cut_off += isinstance(error, BodyTimeout)
                     self._end(stream, error)
 
     def _end(self, stream: Stream, reason: RegistryError) -> None:
