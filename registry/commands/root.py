@@ -17,7 +17,7 @@ COMMANDS = {
     "drain": "registrations:drain",
     "hana": "hana:hana",
     "history": "registrations:history",
-    "import": "importing:import_",
+    "import": "importing.command:import_",
     "keygen": "keygen:keygen",
     "member": "member:member",
     "policy": "policy:policy",

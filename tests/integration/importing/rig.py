@@ -7,9 +7,9 @@ from typing import Any
 import orjson
 
 from registry.client.credentials import Authorization
-from registry.commands.import_following import Options, Run, connected
-from registry.commands.import_kind import News
-from registry.commands.import_source import CONSUL, Source
+from registry.commands.importing.following import Options, Run, connected
+from registry.commands.importing.kind import News
+from registry.commands.importing.source import CONSUL, Source
 from tests.support.api.consul import running_consul
 from tests.support.api.eureka import running_eureka
 from tests.support.api.harness import Harness

@@ -15,7 +15,7 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 from click.testing import CliRunner, Result
 
-from registry.commands.import_source import parse_source
+from registry.commands.importing.source import parse_source
 from registry.commands.root import root
 from tests.integration.api.test_certificates import files_of
 from tests.integration.cli.test_catalog_commands import unused_url

@@ -6,9 +6,9 @@ from typing import Any
 import pytest
 
 from registry.client import Unavailable
-from registry.commands.import_consul import TTL_S
-from registry.commands.import_kind import COPY_MARK
-from registry.commands.import_moving import PATIENCE_S
+from registry.commands.importing.consul import TTL_S
+from registry.commands.importing.kind import COPY_MARK
+from registry.commands.importing.moving import PATIENCE_S
 from tests.integration.importing.rig import listed, read, registrations, rig_of
 from tests.support.api.harness import Harness
 from tests.support.fakes.canned_server import canned_server

@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 
 from registry.client import Unavailable
-from registry.commands.import_exports import RENEW_EVERY_S
-from registry.commands.import_kind import COPY_MARK
+from registry.commands.importing.exports import RENEW_EVERY_S
+from registry.commands.importing.kind import COPY_MARK
 from tests.integration.importing.rig import listed, read, registrations, rig_of
 from tests.support.api.eureka import instance_body
 from tests.support.api.harness import Harness

@@ -11,15 +11,15 @@ from hypothesis import strategies as st
 
 from registry.client import Unavailable
 from registry.client.asking.transport import Answer
-from registry.commands import import_earlier
-from registry.commands.import_earlier import (
+from registry.commands.importing import earlier
+from registry.commands.importing.earlier import (
     Earlier,
     Found,
     Sightings,
     found_in,
     without_replaced,
 )
-from registry.commands.import_moving import (
+from registry.commands.importing.moving import (
     PATIENCE_S,
     RETRY_REFUSED_S,
     Arrival,
@@ -174,7 +174,7 @@ EVENTS = st.lists(
 
 
 def test_examples_in_docstrings_are_true() -> None:
-    failed, tried = doctest.testmod(import_earlier)
+    failed, tried = doctest.testmod(earlier)
     assert (failed, tried > 0) == (0, True)
 
 

@@ -20,7 +20,7 @@ from registry.api.openapi.problems import leaves
 from registry.api.stream import catch_up, watchers
 from registry.catalog import limits
 from registry.client.asking import transport
-from registry.commands import import_earlier, import_eureka, import_http, import_kind
+from registry.commands.importing import earlier, eureka, kind, sides
 from registry.errors import CatalogFull, RegistryError, TooManyRequests, TooManyWatchers
 from registry.health import scheduler
 from registry.health.leases import heartbeats
@@ -178,11 +178,11 @@ BOUNDS = {
     "pings of": f"{1 / _grpc_s('http2.min_ping_interval_without_data'):g} a second",
     "lines about rejections": f"{rejections.MOST_LINES_PER_S} a second; "
     f"{rejections.MAX_REASON_CHARS:,}",
-    "instances of one side": f"{import_kind.MAX_INSTANCES:,}; "
+    "instances of one side": f"{kind.MAX_INSTANCES:,}; "
     f"{_size(transport.MAX_ANSWER_BYTES)}",
-    "time for an answer": f"{import_http.ANSWER_S:g} s; {import_eureka.LIST_S:g} s",
-    "requests at once: to this": f"{import_earlier.CONCURRENT_REQUESTS}; "
-    f"{import_earlier.CONCURRENT_QUESTIONS}",
+    "time for an answer": f"{sides.ANSWER_S:g} s; {eureka.LIST_S:g} s",
+    "requests at once: to this": f"{earlier.CONCURRENT_REQUESTS}; "
+    f"{earlier.CONCURRENT_QUESTIONS}",
     "checks at once": f"{scheduler.MOST_AT_ONCE:,} (an eighth of the open files "
     "allowed, if that is less)",
     "body of an answer": f"{_size(http.MAX_BODY_BYTES)}; {http.MAX_REDIRECTS}",

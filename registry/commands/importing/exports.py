@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from typing import Generic
 
 from registry.client import Refused
-from registry.commands.import_earlier import CONCURRENT_QUESTIONS, for_each
-from registry.commands.import_kind import (
+from registry.commands.importing.earlier import CONCURRENT_QUESTIONS, for_each
+from registry.commands.importing.kind import (
     EXPORTED,
     WITHDRAWN,
     Clock,
@@ -21,7 +21,7 @@ from registry.commands.import_kind import (
     News,
     Report,
 )
-from registry.commands.import_moving import REFUSED
+from registry.commands.importing.moving import REFUSED
 
 # Also after a refusal, and to find that the source has lost an instance.
 RENEW_EVERY_S = 30.0

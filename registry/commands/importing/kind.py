@@ -18,7 +18,7 @@ EXPORT_MARK = "registry-export"
 # Of one side.
 MAX_INSTANCES = 100_000
 
-# What became of an instance, beside the results of `import_moving`.
+# What became of an instance, beside the results of `moving`.
 MOVED, EXPORTED, WITHDRAWN = "moved", "exported", "withdrawn"
 
 # The same for an instance on both sides.

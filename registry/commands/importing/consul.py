@@ -24,9 +24,12 @@ from registry.addresses import canonical_host, is_wildcard
 from registry.catalog.limits import MAX_OUTPUT_LENGTH
 from registry.catalog.named_checks import NOT_REPORTED, no_report_for
 from registry.client import Refused
-from registry.commands.import_earlier import CONCURRENT_QUESTIONS, NOT_FOUND, for_each
-from registry.commands.import_http import Side
-from registry.commands.import_kind import (
+from registry.commands.importing.earlier import (
+    CONCURRENT_QUESTIONS,
+    NOT_FOUND,
+    for_each,
+)
+from registry.commands.importing.kind import (
     COPY_MARK,
     EXPORT_MARK,
     MAX_INSTANCES,
@@ -34,6 +37,7 @@ from registry.commands.import_kind import (
     Key,
     Listing,
 )
+from registry.commands.importing.sides import Side
 from registry.protocols.consul.writing.ids import plain_id
 
 API = "Consul"

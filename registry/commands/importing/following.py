@@ -22,14 +22,14 @@ from registry.client import Refused, RegistryError, Unavailable
 from registry.client.asking.asker import now_s
 from registry.client.credentials import Authorization
 from registry.commands.failures import WrongSetting
-from registry.commands.import_earlier import FIRST_ANSWER_S, NOT_FOUND, for_each
-from registry.commands.import_eureka import Eureka
-from registry.commands.import_exports import Exports
-from registry.commands.import_http import ANSWER_S, Reply, Side
-from registry.commands.import_kind import Clock, D, Kind, Listing, Report
-from registry.commands.import_mirror import Mirror
-from registry.commands.import_moving import LOOK_EVERY_S, PATIENCE_S, Warn
-from registry.commands.import_source import (
+from registry.commands.importing.earlier import FIRST_ANSWER_S, NOT_FOUND, for_each
+from registry.commands.importing.eureka import Eureka
+from registry.commands.importing.exports import Exports
+from registry.commands.importing.kind import Clock, D, Kind, Listing, Report
+from registry.commands.importing.mirror import Mirror
+from registry.commands.importing.moving import LOOK_EVERY_S, PATIENCE_S, Warn
+from registry.commands.importing.sides import ANSWER_S, Reply, Side
+from registry.commands.importing.source import (
     CONSUL,
     EARLIER,
     EUREKA,
@@ -151,7 +151,7 @@ async def connected(
         kind: Kind[Any]
         if source.kind == CONSUL:
             # Imported here, as it brings the server's modules.
-            from registry.commands.import_consul import Consul
+            from registry.commands.importing.consul import Consul
 
             kind = Consul(root, here, source.name)
         else:

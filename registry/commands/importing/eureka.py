@@ -12,10 +12,10 @@ from urllib.parse import quote
 import msgspec
 
 from registry.client import Refused, RegistryError
-from registry.commands.import_earlier import NOT_FOUND
-from registry.commands.import_http import Reply, Side
-from registry.commands.import_kind import COPY_MARK, EXPORT_MARK, Entry, Key, Listing
-from registry.commands.import_moving import PATIENCE_S
+from registry.commands.importing.earlier import NOT_FOUND
+from registry.commands.importing.kind import COPY_MARK, EXPORT_MARK, Entry, Key, Listing
+from registry.commands.importing.moving import PATIENCE_S
+from registry.commands.importing.sides import Reply, Side
 
 API = "Eureka"
 HERE = "/eureka"

@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from typing import Generic
 
 from registry.client import Refused
-from registry.commands.import_earlier import Sightings, for_each
-from registry.commands.import_kind import (
+from registry.commands.importing.earlier import Sightings, for_each
+from registry.commands.importing.kind import (
     MOVED,
     Clock,
     D,
@@ -26,7 +26,7 @@ from registry.commands.import_kind import (
     News,
     Report,
 )
-from registry.commands.import_moving import (
+from registry.commands.importing.moving import (
     COPIED,
     ENDED,
     KNOWN,

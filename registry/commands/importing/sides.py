@@ -18,8 +18,8 @@ from registry.client import Refused, Unavailable
 from registry.client.asking.asker import STALE_MS, TRY_ANOTHER, now_s
 from registry.client.asking.reasons import reason
 from registry.client.asking.transport import FAILURES, IDLE_S, MAX_ANSWER_BYTES
-from registry.commands.import_earlier import CONCURRENT_REQUESTS
-from registry.commands.import_moving import AGENT
+from registry.commands.importing.earlier import CONCURRENT_REQUESTS
+from registry.commands.importing.moving import AGENT
 from registry.texts.visible import visible
 
 CONNECT_S = 3.0

@@ -11,7 +11,7 @@ import click
 
 from registry.addresses import host_port
 from registry.commands import failures
-from registry.commands.import_source import (
+from registry.commands.importing.source import (
     ARGUMENT,
     CONSUL,
     EARLIER,
@@ -25,8 +25,8 @@ from registry.commands.output import json_text, plain, say
 from registry.commands.replicas import authorization_for, parse_urls, target_options
 
 if TYPE_CHECKING:
-    from registry.commands.import_kind import News
-    from registry.commands.import_moving import Arrival
+    from registry.commands.importing.kind import News
+    from registry.commands.importing.moving import Arrival
 
 # Of more services, only those with a note get a line.
 MAX_LINES = 50
@@ -97,14 +97,14 @@ def import_(
     tls, token = authorities(ca_file), authorization_for(urls)
     # Imported here, as they bring aiohttp, which other commands do not need.
     from registry.client import RegistryError, Unavailable
-    from registry.commands import import_following
-    from registry.commands.import_moving import move
+    from registry.commands.importing import following
+    from registry.commands.importing.moving import move
 
     def warn(text: str) -> None:
         say(f"registry: {text}", err=True)
 
     if not source.kind:
-        kind = asyncio.run(import_following.recognise(source, tls))
+        kind = asyncio.run(following.recognise(source, tls))
         source = replace(source, kind=kind)
     if source.kind == EARLIER:  # It takes no login.
         source = parse_source(earlier, EARLIER)
@@ -113,7 +113,7 @@ def import_(
     results = RESULTS if source.kind == EARLIER else RESULTS | MORE_RESULTS
     report = partial(_print_json, results) if output == "json" else _print_lines
     if source.kind != EARLIER:
-        options = import_following.Options(
+        options = following.Options(
             source=source,
             tls=tls,
             urls=urls,
@@ -121,7 +121,7 @@ def import_(
             is_followed=follow,
             is_both_ways=both_ways,
         )
-        work = import_following.follow(options, report, warn)
+        work = following.follow(options, report, warn)
     elif both_ways:
         raise failures.WrongSetting(
             "--both-ways is for Eureka and Consul: name one with --from"

@@ -26,7 +26,7 @@ from registry.client import (
 from registry.client.asking.asker import Asker
 from registry.client.asking.transport import FAILURES, HttpTransport, Transport
 from registry.client.credentials import Authorization
-from registry.commands.import_earlier import (
+from registry.commands.importing.earlier import (
     DETAILS,
     Earlier,
     Found,
