@@ -29,16 +29,10 @@ from registry.commands.importing.earlier import (
     NOT_FOUND,
     for_each,
 )
-from registry.commands.importing.kind import (
-    COPY_MARK,
-    EXPORT_MARK,
-    MAX_INSTANCES,
-    Entry,
-    Key,
-    Listing,
-)
+from registry.commands.importing.kind import MAX_INSTANCES, Entry, Key, Listing
 from registry.commands.importing.sides import Side
 from registry.protocols.consul.writing.ids import plain_id
+from registry.protocols.marks import COPY_MARK, EXPORT_MARK
 
 API = "Consul"
 # Of the checks of a copy. Its service's own reports must fit into it, too.
@@ -114,7 +108,6 @@ class Check:
     is_reported: bool
     # An output often has the time of day. It is copied with the next renewal.
     output: str = field(compare=False)
-    notes: str = field(default="", compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -245,7 +238,7 @@ class Consul:
         if found is None or found.name != entry.name:
             return ""
         if not found.copy_mark:
-            return await self._tidy(entry, found, is_listed=is_listed)
+            return await self._end_maintenance(entry, found, is_listed=is_listed)
         if found.key != entry.key:
             return ""
         if not found.is_claimed:  # Its service has registered from another address.
@@ -259,20 +252,10 @@ class Consul:
         lost = [c.id for c in checks if not c.is_reported and c.id != node_check]
         return f"without {', '.join(lost)} until it registers again" if lost else ""
 
-    async def _tidy(
+    async def _end_maintenance(
         self, entry: Entry[Details], own: Entry[Details], *, is_listed: bool
     ) -> str:
-        """Remove what a service's own registration has inherited from its copy."""
-        inherited = [
-            check
-            for check in own.details.checks
-            if check.notes == STANDS_IN
-            or (check.notes == REPORTED and check.output.startswith(_OUR_OUTPUTS))
-        ]
-        for check in inherited:
-            # By its node, as only the service knows the address that it came from.
-            body = {"Node": own.host, "CheckID": check.id}
-            await self._here.ask("PUT", "/v1/catalog/deregister", body)
+        """End what a registration has inherited, if the source has ended it."""
         reason = entry.details.maintenance
         if reason is None or own.details.maintenance is None or own.key != entry.key:
             return ""
@@ -422,9 +405,7 @@ def _checks(service_id: str, shown: list[_Check]) -> tuple[Check, ...]:
             continue
         is_reported = one.type in ("ttl", "") and one.notes != STANDS_IN
         status, output = _worst([one.status]), one.output[:MAX_OUTPUT_LENGTH]
-        own.append(
-            Check(one.check_id, one.name, status, is_reported, output, one.notes)
-        )
+        own.append(Check(one.check_id, one.name, status, is_reported, output))
     failing = [one for one in of_node if one.status != PASSING]
     if failing or not own:
         causes = "; ".join(f"{c.name}: {c.output or c.notes}" for c in failing)

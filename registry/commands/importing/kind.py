@@ -11,10 +11,6 @@ from typing import Any, Generic, Protocol, TypeVar
 
 from registry.client import Refused
 
-# On a copy here. Its value begins with the address of the source.
-COPY_MARK = "registry-import"
-# On what --both-ways has registered at the source. Its value is the id of our cluster.
-EXPORT_MARK = "registry-export"
 # Of one side.
 MAX_INSTANCES = 100_000
 

@@ -208,9 +208,6 @@ class Mirror(Generic[D]):
 
     async def _settle_missing(self, known: _Known[D]) -> None:
         written = known.written
-        if written is not None:
-            # Its service may have replaced it with another address.
-            await self._kind.release(written, is_listed=known.is_listed)
         if not known.is_listed:
             self._forget(known)
         elif (

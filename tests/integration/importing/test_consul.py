@@ -7,8 +7,8 @@ import pytest
 
 from registry.client import Unavailable
 from registry.commands.importing.consul import TTL_S
-from registry.commands.importing.kind import COPY_MARK
 from registry.commands.importing.moving import PATIENCE_S
+from registry.protocols.marks import COPY_MARK
 from tests.integration.importing.rig import listed, read, registrations, rig_of
 from tests.support.api.harness import Harness
 from tests.support.fakes.canned_server import canned_server
@@ -146,6 +146,22 @@ async def test_service_moves_by_a_restart(
         assert [check["Notes"] for check in own["Checks"]] == [""]
         assert await listed(rig.here, "web") == [f"{A}:{fields.get('Port', 80)}"]
         assert registrations(rig.here) == 1
+
+
+@pytest.mark.parametrize(
+    ("check", "expected"),
+    [(None, "service:web"), (PASSING | {"CheckID": "own"}, "own")],
+)
+async def test_registration_inherits_no_check_from_its_copy(
+    check: object, expected: str
+) -> None:
+    async with rig_of("consul") as rig:
+        await register(rig.there, Check={"CheckID": "old", "TTL": "10s"})
+        await rig.start()
+        await register(rig.here, Check=check)  # The import does not look again.
+
+        assert statuses((await web(rig.here))[0]) == {expected: "passing"}
+        assert await listed(rig.here, "web") == [f"{A}:80"]
 
 
 async def test_registration_from_another_address_leaves_no_duplicate() -> None:

@@ -27,6 +27,7 @@ from registry.protocols.consul import annotations
 from registry.protocols.consul.writing.checks import is_made_up
 from registry.protocols.consul.writing.ids import Client
 from registry.protocols.consul.writing.services import Service
+from registry.protocols.marks import COPY_MARK
 
 # Enough for the machines of a rolling move that have not stopped yet.
 MOST_FORMER_ORIGINS = 8
@@ -132,7 +133,12 @@ def _other_origins(holder: Registration, client: Client) -> str:
 def _kept_checks(
     before: Registration, request: RegistrationRequest
 ) -> list[NamedCheck]:
-    """Checks outlast registering again, but not probes of an address that was left."""
+    """Checks outlast registering again, but not probes of an address that was left.
+
+    Those of a copy by `registry import` end with the copy: nobody would report them.
+    """
+    if COPY_MARK in before.metadata and COPY_MARK not in request.metadata:
+        return []
     has_moved = not _is_at(before, request)
     return [check for check in before.checks if check.is_reported or not has_moved]
 
