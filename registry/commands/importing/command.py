@@ -103,6 +103,8 @@ def import_(
     def warn(text: str) -> None:
         say(f"registry: {text}", err=True)
 
+    if source.peers:
+        warn(f"only {source.name} is asked, as Eureka's peers have the same list")
     if not source.kind:
         kind = asyncio.run(following.recognise(source, tls))
         source = replace(source, kind=kind)

@@ -31,6 +31,7 @@ from registry.commands.importing.earlier import (
 )
 from registry.commands.importing.kind import MAX_INSTANCES, Entry, Key, Listing
 from registry.commands.importing.sides import Side
+from registry.commands.importing.source import TOKEN_SETTING
 from registry.protocols.consul.writing.ids import plain_id
 from registry.protocols.marks import COPY_MARK, EXPORT_MARK
 
@@ -45,6 +46,10 @@ REPORTED = "Reported by `registry import` until the service does it"
 STANDS_IN = "Stands in for a check at the source of `registry import`"
 PASSING, WARNING, CRITICAL = "passing", "warning", "critical"
 FILTERED = "the source's ACLs hide some services or nodes from this token"
+NO_SERVERS = (
+    "the source does not list its own service `consul`, so its ACLs may hide more:"
+    f" {TOKEN_SETTING} must have a token that reads all services and nodes"
+)
 
 _OUR_OUTPUTS = (SAID, NOT_REPORTED, no_report_for(TTL_S))
 _MAINTENANCE = "_service_maintenance:"
@@ -126,8 +131,15 @@ class Details:
 class Consul:
     """See ``Kind``."""
 
-    def __init__(self, there: Side, here: Side, source: str) -> None:
-        """``source`` names the source in the marks of copies."""
+    def __init__(
+        self, there: Side, here: Side, source: str, *, lists_servers: bool
+    ) -> None:
+        """``source`` names the source in the marks of copies.
+
+        ``lists_servers`` is False for a registry like ours, which has no service
+        `consul`.
+        """
+        self._lists_servers = lists_servers
         self._there, self._here, self._source = there, here, source
         # The ids that services have registered here themselves.
         self._own_ids: set[str] = set()
@@ -137,6 +149,9 @@ class Consul:
     async def read_source(self) -> Listing[Details]:
         """See Kind."""
         listing = await _read(self._there, is_source=True)
+        # Consul does not tell a client without a token that it has left something out.
+        if self._lists_servers and not listing.witnesses and not listing.gaps:
+            listing.gaps.append(NO_SERVERS)
         # Nodes may share an address, but then one's service would replace the other's.
         entries = listing.entries
         uses = Counter((e.details.origin, e.service_id) for e in entries.values())

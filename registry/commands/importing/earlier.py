@@ -154,7 +154,7 @@ async def _get(asker: Asker, path: str) -> tuple[Answer, object]:
     try:
         answer = await asker.read(path)
     except Unavailable as error:
-        raise Unavailable(f"the earlier registry: {error}") from None
+        raise Unavailable(f"the source: {error}") from None
     with _as_refusal(answer):
         return answer, msgspec.json.decode(answer.body)
 

@@ -42,13 +42,9 @@ from registry.commands.importing.source import (
 # How often the tasks see whether something is due.
 TICK_S = 0.25
 
-_DENIED = (401, 403)
+_NO_LOGIN = 401
+_DENIED = (_NO_LOGIN, 403)
 _ANY_REFUSAL = range(300, 500)
-_HINTS = {
-    EUREKA: "a login belongs into the URL: https://USER:PASSWORD@HOST/eureka. A server"
-    " that was just started without peers refuses all reads for some minutes",
-    CONSUL: f"its token belongs into {TOKEN_SETTING}",
-}
 
 
 class _Cluster(msgspec.Struct):
@@ -93,7 +89,9 @@ async def recognise(source: Source, tls: ssl.SSLContext | None) -> str:
                 reply = await get(f"{path}/apps/delta", _login(source))
                 if b"applications" in reply.body[:100] and reply.status == 200:
                     return EUREKA
-            if reply.status in _DENIED and source.login:
+            challenge = reply.headers.get("WWW-Authenticate", "").lower()
+            wants_login = challenge.startswith("basic")
+            if reply.status in _DENIED and (source.login or wants_login):
                 return EUREKA
     return EARLIER
 
@@ -107,7 +105,7 @@ async def follow(options: Options, report: Report, warn: Warn) -> int:
         try:
             await run.read()
         except Refused as error:
-            hint = f"; {_HINTS[options.source.kind]}" if error.status in _DENIED else ""
+            hint = _hint(options.source, error.status)
             raise Refused(f"the source: {error.detail}{hint}") from None
         except Unavailable as error:
             raise Unavailable(f"the source: {error}") from None
@@ -120,6 +118,23 @@ async def follow(options: Options, report: Report, warn: Warn) -> int:
             return run.missing
         finally:
             await run.end()
+
+
+def _hint(source: Source, status: int | None) -> str:
+    """Return what to do about a refusal. A sample URL's login would be hidden."""
+    if status not in _DENIED:
+        return ""
+    if source.kind == CONSUL:
+        return f"; its token belongs into {TOKEN_SETTING}"
+    hint = "; write its user and password into the URL, as in defaultZone"
+    if source.login:
+        hint = "; check the user and the password in the URL"
+    if status == _NO_LOGIN:
+        return hint
+    return (
+        f"{hint}. A server that was just started without peers refuses all reads for"
+        " some minutes"
+    )
 
 
 @asynccontextmanager
@@ -153,7 +168,7 @@ async def connected(
             # Imported here, as it brings the server's modules.
             from registry.commands.importing.consul import Consul
 
-            kind = Consul(root, here, source.name)
+            kind = Consul(root, here, source.name, lists_servers=its_id is None)
         else:
             api = await there(source.root + await _eureka_path(root, source))
             kind = Eureka(api, here, source.name, shows_heartbeats=its_id is None)

@@ -8,7 +8,7 @@ import re
 import ssl
 from base64 import b64encode
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
@@ -25,6 +25,9 @@ TOKEN_SETTING, TOKEN_FILE_SETTING = "CONSUL_HTTP_TOKEN", "CONSUL_HTTP_TOKEN_FILE
 SAME_CLUSTER = "both are the same registry; --url names this one"
 
 _LOGIN = re.compile(r"(?P<scheme>https?://)?(?P<login>[^/]*)@(?P<rest>[^@]*)")
+# A password may have a comma, too.
+_NEXT_URL = re.compile(r"\s*,\s*(?=https?://|$)")
+_CONSULS_PAGE = re.compile(r"/ui/(#|[^/@]+/(services|nodes|overview)\b)[^@]*$")
 _ENDINGS = {
     EUREKA: re.compile(r"/eureka(/v2)?(/apps)?$"),
     CONSUL: re.compile(r"/v1$|/ui$"),
@@ -41,6 +44,8 @@ class Source:
     kind: str
     # "user:password", as in the URL but without escapes.
     login: str = field(default="", repr=False)
+    # How many more servers the user has named. They are not asked.
+    peers: int = 0
 
     @property
     def name(self) -> str:
@@ -60,7 +65,26 @@ class Source:
 
 
 def parse_source(text: str, kind: str) -> Source:
-    """Read the argument; ``kind`` is that of --from, or empty. Raises WrongSetting."""
+    """Read the argument; ``kind`` is that of --from, or empty. Raises WrongSetting.
+
+    Of a list of Eureka's servers, as in `defaultZone`, the first one is taken. Peers
+    differ in their times of registration, so a change would look like a restart.
+    """
+    first, *others = _NEXT_URL.split(text)
+    if others and kind in ("", EUREKA):
+        source = _parse_one(first, kind)
+        if source.kind == EUREKA:
+            return replace(source, peers=sum(map(bool, others)))
+    return _parse_one(text, kind)
+
+
+def _parse_one(text: str, kind: str) -> Source:
+    if kind in ("", CONSUL) and _CONSULS_PAGE.search(text):
+        # The page may show another datacenter than that of its server.
+        raise WrongSetting(
+            f"{ARGUMENT} is a page of Consul's dashboard: name an agent of that"
+            " datacenter, without /ui and what follows"
+        )
     login, address = "", text
     if kind != EARLIER and (found := _LOGIN.fullmatch(text.strip())):
         login, address = found["login"], (found["scheme"] or "") + found["rest"]
@@ -74,7 +98,7 @@ def parse_source(text: str, kind: str) -> Source:
         address = f"http://{address}"
     urls = parse_urls(address, ARGUMENT)
     if len(urls) != 1:
-        raise WrongSetting("name one address of the earlier registry")
+        raise WrongSetting("name one address of the source")
     url = urls[0].rstrip("/") if kind != EARLIER else urls[0]
     named = (k for k, ending in _ENDINGS.items() if _start(ending, url) < len(url))
     kind = kind or next(named, "")

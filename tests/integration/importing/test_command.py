@@ -55,7 +55,9 @@ class Source:
 
 @asynccontextmanager
 async def source_of(
-    answers: dict[str, tuple[int, str]], tls: ssl.SSLContext | None = None
+    answers: dict[str, tuple[int, str]],
+    tls: ssl.SSLContext | None = None,
+    headers: dict[str, str] | None = None,
 ) -> AsyncIterator[Source]:
     source = Source()
 
@@ -63,7 +65,7 @@ async def source_of(
         for header in ("Authorization", "X-Consul-Token"):
             source.secrets.update(request.headers.getall(header, ()))
         status, text = answers.get(f"{request.method} {request.path}", (404, ""))
-        return web.Response(status=status, text=text)
+        return web.Response(status=status, text=text, headers=headers)
 
     app = web.Application()
     app.router.add_route("*", "/{path:.*}", answer)
@@ -84,6 +86,7 @@ async def source_of(
         ("eureka:8761/eureka", "eureka", "http://eureka:8761", ""),
         ("https://me:p@s%2Fs@h/x/eureka/v2/", "eureka", "https://h/x", "me:p@s/s"),
         ("http://h/eureka/apps", "eureka", "http://h", ""),
+        ("http://a:b,c@h/eureka/, http://d:e@i/eureka/", "eureka", "http://h", "a:b,c"),
         ("http://[::1]:8500/v1/", "consul", "http://[::1]:8500", ""),
     ],
 )
@@ -122,6 +125,52 @@ async def test_eureka_is_recognised_and_gets_only_its_own_login() -> None:
     assert result.exit_code == 0, result.output
     assert "SHOP 10.0.0.1:8080 (shop-1) copied" in result.stdout
     assert there.secrets == {"Basic bWU6cHc="}
+
+
+async def test_first_server_of_a_default_zone_is_asked() -> None:
+    async with source_of(netflix({})) as there, running_eureka() as here:
+        result = await run(here.url, f"{there.url}/eureka/,{unused_url()}/eureka/")
+
+    assert result.exit_code == 0, result.output
+    assert f"only {there.url.removeprefix('http://')} is asked" in result.stderr
+
+
+@pytest.mark.parametrize("page", ["dc2/services", "#/dc1/services", "dc1/nodes/a?x=1"])
+async def test_page_of_consuls_dashboard_is_explained(page: str) -> None:
+    result = await run(unused_url(), f"{unused_url()}/ui/{page}")
+
+    assert (result.exit_code, "Consul's dashboard" in result.output) == (2, True)
+
+
+@pytest.mark.parametrize(
+    ("login", "words"),
+    [("", "into the URL, as in defaultZone"), ("me:pw@", "the password in the URL")],
+)
+async def test_refused_login_is_explained(login: str, words: str) -> None:
+    answers = {f"GET /eureka{end}": (401, "") for end in ("/apps/", "/v2/apps/delta")}
+    answers["GET /eureka/apps/delta"] = (401, "")
+    challenge = {"WWW-Authenticate": 'Basic realm="Realm"'}
+    async with source_of(answers, None, challenge) as there, running_eureka() as here:
+        result = await run(here.url, there.url.replace("//", f"//{login}"))
+
+    assert result.exit_code == 1
+    assert result.stderr.rstrip().endswith(words), result.output
+
+
+async def test_consul_that_hides_everything_is_no_success() -> None:
+    answers = CONSUL | {"GET /v1/catalog/services": (200, "{}")}
+    async with source_of(answers) as there, running_consul() as here:
+        result = await run(here.url, there.url)
+
+    assert result.exit_code == 1
+    assert "CONSUL_HTTP_TOKEN must have a token" in result.stderr
+
+
+async def test_silent_source_is_not_called_the_earlier_registry() -> None:
+    async with running_consul() as here:
+        result = await run(here.url, unused_url())
+
+    assert (result.exit_code, "Error: the source: " in result.stderr) == (3, True)
 
 
 async def test_bare_url_of_a_registry_like_ours_is_an_earlier_registry() -> None:
