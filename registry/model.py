@@ -15,6 +15,9 @@ ServiceId = NewType("ServiceId", str)
 ServiceName = NewType("ServiceName", str)
 
 MetadataValue = str | int | float | bool
+# Keys in the metadata of what `registry import` has registered. On a copy here, the
+# value begins with the address of the source. At the source, it is our cluster's id.
+COPY_MARK, EXPORT_MARK = "registry-import", "registry-export"
 
 
 class Status(StrEnum):

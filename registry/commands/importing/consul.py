@@ -32,8 +32,8 @@ from registry.commands.importing.earlier import (
 from registry.commands.importing.kind import MAX_INSTANCES, Entry, Key, Listing
 from registry.commands.importing.sides import Side
 from registry.commands.importing.source import TOKEN_SETTING
+from registry.model import COPY_MARK, EXPORT_MARK
 from registry.protocols.consul.writing.ids import plain_id
-from registry.protocols.marks import COPY_MARK, EXPORT_MARK
 
 API = "Consul"
 # Of the checks of a copy. Its service's own reports must fit into it, too.

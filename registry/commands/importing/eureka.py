@@ -16,7 +16,7 @@ from registry.commands.importing.earlier import NOT_FOUND
 from registry.commands.importing.kind import Entry, Key, Listing
 from registry.commands.importing.moving import PATIENCE_S
 from registry.commands.importing.sides import Reply, Side
-from registry.protocols.marks import COPY_MARK, EXPORT_MARK
+from registry.model import COPY_MARK, EXPORT_MARK
 
 API = "Eureka"
 HERE = "/eureka"

@@ -8,7 +8,7 @@ import pytest
 from registry.client import Unavailable
 from registry.commands.importing.consul import TTL_S
 from registry.commands.importing.moving import PATIENCE_S
-from registry.protocols.marks import COPY_MARK
+from registry.model import COPY_MARK
 from tests.integration.importing.rig import listed, read, registrations, rig_of
 from tests.support.api.harness import Harness
 from tests.support.fakes.canned_server import canned_server

@@ -7,7 +7,7 @@ import pytest
 
 from registry.client import Unavailable
 from registry.commands.importing.exports import RENEW_EVERY_S
-from registry.protocols.marks import COPY_MARK
+from registry.model import COPY_MARK
 from tests.integration.importing.rig import listed, read, registrations, rig_of
 from tests.support.api.eureka import instance_body
 from tests.support.api.harness import Harness

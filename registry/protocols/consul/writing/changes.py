@@ -15,6 +15,7 @@ from registry.catalog import limits
 from registry.catalog.cause_texts import REPORTED
 from registry.catalog.records import Slot
 from registry.model import (
+    COPY_MARK,
     CheckState,
     NamedCheck,
     Registration,
@@ -27,7 +28,6 @@ from registry.protocols.consul import annotations
 from registry.protocols.consul.writing.checks import is_made_up
 from registry.protocols.consul.writing.ids import Client
 from registry.protocols.consul.writing.services import Service
-from registry.protocols.marks import COPY_MARK
 
 # Enough for the machines of a rolling move that have not stopped yet.
 MOST_FORMER_ORIGINS = 8
