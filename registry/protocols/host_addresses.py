@@ -250,7 +250,12 @@ class HostAddresses(Listener):
         if host is None:
             return
         if failure and not host.failure:
-            log.warning("Host of an instance has no address", host=name, reason=failure)
+            log.warning(
+                "Host of an instance has no address",
+                host=name,
+                service_name=next(iter(host.instances))[0],
+                reason=failure,
+            )
         self.failing += bool(failure) - bool(host.failure)
         host.failure = failure
         if addresses != host.addresses:

@@ -18,7 +18,7 @@ from registry.catalog.views import Catalog, is_listed
 from registry.model import Registration, Status
 from registry.protocols.host_addresses import HostAddresses
 from registry.protocols.xds.pacer import Pacer
-from registry.protocols.xds.resources import Client, Document, Kind
+from registry.protocols.xds.resources import Client, Document, Kind, Resource
 from registry.protocols.xds.subsets import service_in, subsets_of
 from registry.routing.picks.selection import is_in
 
@@ -41,6 +41,13 @@ def policy_of(catalog: Catalog, service: str) -> Policy:
     """Return the policy that is in force for a service."""
     record = catalog.policy(service)
     return DEFAULT if record is None else record.policy
+
+
+def without_endpoints(cluster: str) -> Resource:
+    return Resource.of(
+        cluster,
+        {"@type": Kind.ENDPOINTS.value, "cluster_name": cluster, "endpoints": []},
+    )
 
 
 class Endpoints:

@@ -71,6 +71,7 @@ class XdsFrontend(Frontend):
             group.create_task(self._cache.run())
             if self._grpc is not None:
                 group.create_task(self._grpc.streams.run())
+                group.create_task(self._grpc.pauses.run())
 
     def restored(self) -> None:
         self._cache.restored()

@@ -11,11 +11,14 @@ import grpc
 from registry.api.access.certificates import Certificates
 from registry.api.access.gate import Gate
 from registry.config.settings import Address, Config, XdsConfig
+from registry.protocols.frontend import Frontend
+from registry.protocols.host_addresses import HostAddresses, NameResolver
 from registry.protocols.xds.frontend import XdsFrontend
 from registry.protocols.xds.grpc.stream import Bounds
 from tests.support.api.harness import LOOPBACK, Harness, running
 from tests.support.api.protocols import uses_of
 from tests.support.api.use_cases import UseCases
+from tests.support.dns_bed import ScriptedResolver
 from tests.support.xds_client import OPTIONS, XdsStream
 
 
@@ -42,11 +45,12 @@ def frontend_of(
     gate: Gate | None = None,
     certificates: Certificates | None = None,
     most_connections: int = 100,
+    hosts: HostAddresses | None = None,
     **bounds: Any,
 ) -> XdsFrontend:
     config = Config(xds=XdsConfig(Address(LOOPBACK, port)))
     uses = replace(
-        uses_of(cases, config), gate=gate or Gate(), certificates=certificates
+        uses_of(cases, config, hosts), gate=gate or Gate(), certificates=certificates
     )
     frontend = XdsFrontend(uses, Bounds(check_every_s=0.01, **bounds))
     frontend.most_connections = most_connections
@@ -54,13 +58,31 @@ def frontend_of(
 
 
 @asynccontextmanager
-async def serving(**options: Any) -> AsyncIterator[Served]:
+async def serving(
+    resolver: NameResolver | None = None, **options: Any
+) -> AsyncIterator[Served]:
     """Takes the options of ``frontend_of``."""
-    async with running(frontends=lambda cases: [frontend_of(cases, **options)]) as api:
+    hosts: HostAddresses
+
+    def frontends(cases: UseCases) -> list[Frontend]:
+        nonlocal hosts
+        hosts = HostAddresses(
+            cases.machine.catalog,
+            lambda: resolver or ScriptedResolver(),
+            refresh_s=0.01,
+        )
+        return [frontend_of(cases, hosts=hosts, **options)]
+
+    async def run() -> None:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(hosts.run())
+            group.create_task(frontend.run())
+
+    async with running(frontends=frontends) as api:
         (frontend,) = api.frontends
         assert isinstance(frontend, XdsFrontend)
         await frontend.start()
-        background = asyncio.create_task(frontend.run())
+        background = asyncio.create_task(run())
         try:
             target = f"{LOOPBACK}:{frontend.port}"
             async with grpc.aio.insecure_channel(target, OPTIONS) as channel:

@@ -1,6 +1,7 @@
 """Wires the parts of xDS over gRPC."""
 
 from registry.protocols.frontend import UseCases
+from registry.protocols.xds.grpc.pauses import Pauses
 from registry.protocols.xds.grpc.server import Server
 from registry.protocols.xds.grpc.stream import Bounds, Shared
 from registry.protocols.xds.grpc.streams import Streams
@@ -20,6 +21,7 @@ class GrpcDiscovery:
         self._shared = Shared(uses, cache, rejections, bounds or Bounds())
         self.streams = Streams(self._shared)
         self.server = Server(self.streams, uses.certificates)
+        self.pauses = Pauses(self._shared, self.streams, self.server)
         cache.on_change.append(self.streams.changed)
         uses.metrics.register_families(self._families)
         uses.metrics.register_source(self._counters)

@@ -1,6 +1,8 @@
 """The port of xDS: gRPC's server, its TLS, and the methods that it offers."""
 
+import asyncio
 import socket
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any
 from urllib.parse import unquote
@@ -67,9 +69,36 @@ class Server:
         self._streams = streams
         self._certificates = certificates
         self._server: Any = None
+        # Opens the same port again; None before ``listen`` and after ``close``.
+        self._open_again: Callable[[], Awaitable[int]] | None = None
+        self._changing = asyncio.Lock()
 
     async def listen(self, where: Address, *, most_connections: int) -> int:
         """Return the port. Raises CannotListen."""
+        port = await self._open(where, most_connections)
+        self._open_again = partial(
+            self._open, Address(where.host, port), most_connections
+        )
+        return port
+
+    async def pause(self) -> None:
+        """Close the port and all connections."""
+        async with self._changing:
+            if self._server is not None:
+                await self._server.stop(STOP_WITHIN_S)
+                self._server = None
+
+    async def resume(self) -> None:
+        """Open the port after ``pause``. Raises CannotListen."""
+        async with self._changing:
+            if self._open_again is not None:
+                await self._open_again()
+
+    async def close(self) -> None:
+        self._open_again = None
+        await self.pause()
+
+    async def _open(self, where: Address, most_connections: int) -> int:
         with listening.explained(where, VARIABLE, usual_port=18000):
             family, address = await listening.look_up(where)
             # gRPC does not say why it cannot bind.
@@ -95,14 +124,9 @@ class Server:
             raise CannotListen(
                 f"cannot listen on {where} ({VARIABLE}): {cause}"
             ) from error
-        await server.start()
         self._server = server
+        await server.start()
         return port
-
-    async def close(self) -> None:
-        server, self._server = self._server, None
-        if server is not None:
-            await server.stop(STOP_WITHIN_S)
 
     def _handlers(self) -> list[Any]:
         return [

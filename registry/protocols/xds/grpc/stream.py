@@ -20,6 +20,7 @@ from registry.api.access.grants import EVERY
 from registry.errors import BadRequest, BodyTimeout, NotCaughtUp, TooManyWatchers
 from registry.protocols.frontend import UseCases
 from registry.protocols.xds import resources
+from registry.protocols.xds.endpoints import without_endpoints
 from registry.protocols.xds.grpc.access import Access
 from registry.protocols.xds.grpc.conversation import Conversation
 from registry.protocols.xds.grpc.encoding import Encoded, Encoder, response_bytes
@@ -27,12 +28,13 @@ from registry.protocols.xds.grpc.subscription import Subscription
 from registry.protocols.xds.rejections import Rejections
 from registry.protocols.xds.resource_cache import ResourceCache
 from registry.protocols.xds.resources import ANY_CALLER, Client, Kind
+from registry.protocols.xds.subsets import is_cluster_name
 from registry.replication.readiness import answer_age_ms
 
 _KINDS = {kind.value: kind for kind in Kind}
 _MOST_UNKNOWN_TYPES = 32
 _SHOWN_CHARS = 200
-_CUT_OFF = "this replica has lost its leader; ask another one"
+CUT_OFF = "this replica has lost its leader; ask another one"
 
 log = structlog.get_logger()
 
@@ -49,6 +51,9 @@ class Bounds:
     answer_s: float = 60.0
     # Without a word from the leader. Then clients are sent to the other replicas.
     silence_s: float = 15.0
+    # From then on the port is closed and open in turn. gRPC tries again within 1.2 s.
+    closed_s: float = 3.0
+    open_s: float = 12.0
     # How often times and tokens are checked.
     check_every_s: float = 0.5
 
@@ -129,6 +134,8 @@ class Stream:
         # The service of each resource that has another name than it.
         self._services: dict[Kind, dict[str, str]] = {kind: {} for kind in Kind}
         self._names = 0
+        # The endpoints that the client may have, from this stream or an earlier one.
+        self._kept: set[str] = set()
 
     def touch(self, services: AbstractSet[str]) -> None:
         """Their resources may have changed. With ``EVERY``: also which ones exist."""
@@ -148,7 +155,7 @@ class Stream:
             subscription.touch_all()
         self._wake.set()
 
-    def check(self, now_s: float, *, is_cut_off: bool) -> None:
+    def check(self, now_s: float) -> None:
         """Raise a RegistryError if the stream must end."""
         bounds, age_s = self._shared.bounds, now_s - self._began_s
         if self._access is None:
@@ -157,8 +164,6 @@ class Stream:
             return
         if now_s - min(self._sent_s.values(), default=now_s) > bounds.answer_s:
             raise BodyTimeout(f"no ACK or NACK within {bounds.answer_s:g} s")
-        if is_cut_off and age_s > bounds.silence_s:
-            raise NotCaughtUp(_CUT_OFF)
         if self._access.is_outdated and self._access.admit():
             self.touch_all()
 
@@ -207,7 +212,7 @@ class Stream:
         is_first = kind not in self._conversation.subscriptions
         # What it has may be newer. A client that has nothing gets the last known state.
         if is_first and has_state and answer_age_ms(self._shared.uses.view()):
-            raise NotCaughtUp(_CUT_OFF)
+            raise NotCaughtUp(CUT_OFF)
         subscription = self._conversation.of(kind)
         is_rejection = request.HasField("error_detail")
         if subscription.answer(request.response_nonce, is_rejection=is_rejection):
@@ -221,6 +226,10 @@ class Stream:
                     "grpc",
                 )
         self._take_names(request, subscription)
+        if kind is Kind.ENDPOINTS:
+            if is_first and has_state:
+                self._kept.update(has_state if is_delta else request.resource_names)
+            self._kept = set(filter(subscription.wants, self._kept))
         others = self._services[kind].items()
         self._services[kind] = {n: its for n, its in others if subscription.wants(n)}
 
@@ -320,9 +329,15 @@ class Stream:
                 kind, name, self._client, self._caller
             ):
                 subscription.learn(name, await shared.encoder.encode(kind, found))
-            # Endpoints are not known until their hosts are resolved.
+                if kind is Kind.ENDPOINTS:
+                    self._kept.add(name)
             elif kind is not Kind.ENDPOINTS:
                 subscription.learn(name, None)
+            # No host is resolved yet. A client that has endpoints keeps them. Another
+            # one would wait: Envoy for 15 s, in which it starts no listener.
+            elif is_cluster_name(name) and name not in self._kept:
+                empty = await shared.encoder.encode(kind, without_endpoints(name))
+                subscription.learn(name, empty)
 
     def _count_names(self) -> None:
         shared, names = self._shared, len(self._conversation)

@@ -1,6 +1,7 @@
 """All open streams: admits them, tells them of changes, and ends them."""
 
 import asyncio
+from collections.abc import Callable
 
 from registry.errors import (
     BodyTimeout,
@@ -66,8 +67,11 @@ class Streams:
     def stop(self) -> None:
         """End all streams and take no new ones, so that the clients go elsewhere."""
         self._is_stopping = True
+        self.end_all(lambda: Stopping(_STOPPING))
+
+    def end_all(self, reason: Callable[[], RegistryError]) -> None:
         for stream in self._open:
-            self._end(stream, Stopping(_STOPPING))
+            self._end(stream, reason())
 
     async def run(self) -> None:
         """Until cancelled."""
@@ -92,11 +96,10 @@ class Streams:
         shared = self._shared
         while True:
             await asyncio.sleep(shared.bounds.check_every_s)
-            is_cut_off = bool(self._open) and shared.is_cut_off()
             for stream in list(self._open):
                 await shared.pacer.pause()
                 try:
-                    stream.check(shared.uses.clock.now_s(), is_cut_off=is_cut_off)
+                    stream.check(shared.uses.clock.now_s())
                 except RegistryError as error:
                     self.cut_off += isinstance(error, BodyTimeout)
                     self._end(stream, error)
