@@ -39,7 +39,7 @@ RESULTS = {
 }
 # Only a Eureka or Consul server has these.
 MORE_RESULTS = {
-    "moved": "has moved here",
+    "moved": "moved here",
     "exported": "registered at the source",
     "withdrawn": "removed at the source",
 }
@@ -106,7 +106,9 @@ def import_(
     if source.peers:
         warn(f"only {source.name} is asked, as Eureka's peers have the same list")
     if not source.kind:
-        kind = asyncio.run(following.recognise(source, tls))
+        # The earlier registry has neither, so they must not count as the mistake.
+        silent = EUREKA if source.login or both_ways else EARLIER
+        kind = asyncio.run(following.recognise(source, tls, silent))
         source = replace(source, kind=kind)
     if source.kind == EARLIER:  # It takes no login.
         source = parse_source(earlier, EARLIER)

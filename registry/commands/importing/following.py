@@ -64,9 +64,10 @@ class Options:
     is_both_ways: bool
 
 
-async def recognise(source: Source, tls: ssl.SSLContext | None) -> str:
+async def recognise(source: Source, tls: ssl.SSLContext | None, silent: str) -> str:
     """Return the kind of a server by its answers; in doubt, the earlier registry.
 
+    One that does not answer is of the kind ``silent``; reading it reports the cause.
     No token is sent, as it is not known yet whose it would be.
     """
     async with aclosing(Side([source.url], tls=tls)) as side:
@@ -76,8 +77,11 @@ async def recognise(source: Source, tls: ssl.SSLContext | None) -> str:
                 "GET", path, headers=headers, also=_ANY_REFUSAL, within_s=FIRST_ANSWER_S
             )
 
-        with suppress(RegistryError):
+        try:
             reply = await get("/services")
+        except RegistryError:
+            return silent
+        with suppress(RegistryError):
             # Our own registry answers all three APIs, and refuses with a problem.
             is_list = reply.status == 200 and reply.body.lstrip()[:1] in (b"{", b"[")
             if is_list or _is_our_refusal(reply):

@@ -166,9 +166,14 @@ async def test_consul_that_hides_everything_is_no_success() -> None:
     assert "CONSUL_HTTP_TOKEN must have a token" in result.stderr
 
 
-async def test_silent_source_is_not_called_the_earlier_registry() -> None:
+@pytest.mark.parametrize(
+    ("login", "options"), [("", ()), ("me:pw@", ()), ("", ("--follow", "--both-ways"))]
+)
+async def test_silent_source_is_not_called_the_earlier_registry(
+    login: str, options: tuple[str, ...]
+) -> None:
     async with running_consul() as here:
-        result = await run(here.url, unused_url())
+        result = await run(here.url, unused_url().replace("//", f"//{login}"), *options)
 
     assert (result.exit_code, "Error: the source: " in result.stderr) == (3, True)
 
@@ -236,7 +241,7 @@ async def test_what_is_not_copied_makes_the_exit_code() -> None:
         ("", "--from earlier --both-ways --follow", "is for Eureka and Consul"),
         ("", "--ca-file /no/such.pem", "No such file"),
         (f"me:{THEIRS}@", "--from consul", "CONSUL_HTTP_TOKEN"),
-        (f"me:{THEIRS}@", "", "EARLIER_URL"),
+        (f"me:{THEIRS}@", "--from earlier", "EARLIER_URL"),
         (f"me:a/{THEIRS}@", "--from eureka", "%2F"),
     ],
 )
