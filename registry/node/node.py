@@ -367,6 +367,7 @@ class RegistryNode:
                     refusals=refusals,
                     view=self._view_with_troubles,
                     settings=self._check_settings,
+                    look_up_failure=self._hosts.failure_of,
                 ),
                 watch=self._watch,
                 metrics=self._metrics,

@@ -128,6 +128,11 @@ class HostAddresses(Listener):
             "registry_host_names_unresolved": self.failing,
         }
 
+    def failure_of(self, host: str) -> str:
+        """Return why the last look-up of a host failed; empty if none did."""
+        known = self._hosts.get(host)
+        return "" if known is None else known.failure
+
     def of(self, host: str) -> Addresses | None:
         """Return the addresses of a host; none if its name does not exist.
 

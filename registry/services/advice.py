@@ -268,6 +268,8 @@ ADVICE = {
     "none_healthy": "`registry why {service}` says why, and what to do",
     "expired": "is it still running, and can it reach the registry? Its next heartbeat"
     " brings it back",
+    "unresolved": "register the IP address, or a name that the registry's machines can"
+    " resolve; in Spring, set prefer-ip-address",
     "shared_address": "deregister the service that has left this address",
     "starting": "it waits for its first passing check, or for a heartbeat that says"
     " that it is healthy",

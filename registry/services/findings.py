@@ -91,6 +91,8 @@ class Explanation(msgspec.Struct, frozen=True):
     warnings: tuple[tuple[Warned, int], ...] = ()
     # Instances that are draining only because of their maintenance.
     in_maintenance: frozenset[ServiceId] = frozenset()
+    # Hosts that this replica has failed to resolve for DNS or xDS, and why.
+    unresolved: tuple[tuple[str, str], ...] = ()
 
 
 def findings_of(of: Explanation, settings: CheckSettings) -> Iterator[Finding]:
@@ -111,6 +113,9 @@ def findings_of(of: Explanation, settings: CheckSettings) -> Iterator[Finding]:
     for instance in filter(_is_unwell, of.instances):
         yield from _of_instance(instance, of, settings)
     yield from (f for i in of.instances for f in _of_breaker(i))
+    for host, reason in of.unresolved:
+        text = f"{host} has no address ({reason}), so DNS and xDS leave it out"
+        yield Finding("unresolved", text, ADVICE["unresolved"])
     yield from map(_gone, of.gone[:MAX_GONE])
     for address, names in of.shared:
         listed = ", ".join(names[:SHARED_NAMED])

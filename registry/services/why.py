@@ -6,7 +6,7 @@ moment, except for the instances of a host and similar names, which take a searc
 """
 
 from collections.abc import Callable, Iterable, Iterator
-from itertools import chain
+from itertools import chain, islice
 
 import msgspec
 
@@ -38,6 +38,7 @@ MAX_REFUSALS = 20
 MAX_WARNINGS = 10
 MAX_HISTORY = 10
 MAX_NEAREST = 5
+MAX_UNRESOLVED = 10
 
 # How the query matched, the instances, and without any, the ended registrations.
 Matched = tuple[str, list[Instance], list[Gone]]
@@ -58,7 +59,10 @@ class Why:
         refusals: Refusals,
         view: Callable[[], ClusterView],
         settings: CheckSettings,
+        look_up_failure: Callable[[str], str] = lambda _host: "",
     ) -> None:
+        """``look_up_failure`` says why DNS and xDS have no address for a host."""
+        self._look_up_failure = look_up_failure
         self.catalog = catalog
         self._refusals = refusals
         self._view = view
@@ -115,6 +119,7 @@ class Why:
             panicking=tuple(filter(self._is_panic, names)),
             warnings=tuple(each for each in warnings if may_show(each[0])),
             in_maintenance=frozenset(self._in_maintenance(listed)),
+            unresolved=tuple(islice(self._unresolved(found), MAX_UNRESOLVED)),
         )
         findings = tuple(findings_of(explanation, self._settings))
         return msgspec.structs.replace(explanation, findings=findings)
@@ -122,6 +127,11 @@ class Why:
     def plan(self, registration: Registration) -> Plan | None:
         """Return how a registration is checked, with the defaults filled in."""
         return plan_of(registration, self._settings)
+
+    def _unresolved(self, instances: list[Instance]) -> Iterator[tuple[str, str]]:
+        for host in dict.fromkeys(each.registration.host for each in instances):
+            if reason := self._look_up_failure(host):
+                yield host, reason
 
     def _is_panic(self, name: str) -> bool:
         view = self.catalog.service(name)

@@ -75,6 +75,24 @@ async def test_stream_follows_a_check_by_grpc_and_ends_with_the_replica(
     assert lines[-1]["message"] == "Stopped"
 
 
+def test_why_names_a_host_that_xds_leaves_out(tmp_path: Path) -> None:
+    # c-ares asks no name server for this domain (RFC 7686).
+    host = "shop-7d9f.onion"
+    with process_cluster(tmp_path, size=1) as cluster:
+        url = cluster[ALONE].url
+        register(url, "shop", host, 80)
+        asked = {"resource_names": ["shop"]}
+        ask(url, "/v3/discovery:endpoints", method="POST", body=asked)
+
+        def findings() -> list[dict[str, str]]:
+            return json.loads(ask(url, "/why?q=shop").body)["findings"]
+
+        wait_until(findings, "a finding")
+        (finding,) = findings()
+
+    assert (finding["code"], host in finding["text"]) == ("unresolved", True)
+
+
 def test_without_the_extra_only_rest_is_served(tmp_path: Path, port: int) -> None:
     with process_cluster(tmp_path, size=1, start=False) as cluster:
         replica = cluster[ALONE]
