@@ -5,6 +5,7 @@ URLs. The first instance is the caller that the test looks at.
 """
 
 import re
+import signal
 import sys
 import time
 from abc import ABC, abstractmethod
@@ -17,6 +18,7 @@ from registry.api.access.grants import Right
 from tests.clients.running import END_S, Program, installed, spring_command
 from tests.clients.site import Site, Uses, answering
 from tests.support.pages import block_with, replaced
+from tests.support.processes.cluster import ProcessCluster
 from tests.support.processes.http import ask
 from tests.support.processes.ports import LOOPBACK
 from tests.support.processes.waiting import wait_until
@@ -24,7 +26,6 @@ from tests.support.processes.waiting import wait_until
 pytestmark = pytest.mark.clients
 
 PAGE = "docs/eureka-clients.md"
-LEASE_S = 5
 # A start of Spring takes about 7 s of a processor, of which it may get a small share.
 START_S = 180.0
 
@@ -42,6 +43,7 @@ class Client(ABC):
     complaint: str
     # Its own hash after it applied a delta, and the server's, if it compares them.
     hashes: str | None = None
+    lease_s = 15
 
     def __init__(self, site: Site) -> None:
         self.site = site
@@ -123,6 +125,7 @@ class Node(Client):
     delta = "retrieved delta successfully"
     cancelled = "de-registered with eureka"
     complaint = "FAILED|Error|Problem|Unknown"
+    lease_s = 5
 
     def start(self, port: int) -> Program:
         verbose = self.shown + 'client.logger.level("debug");'
@@ -178,7 +181,7 @@ def follows_our_own_api(site: Site, uses: Uses, own: set[int]) -> None:
     back = took(partial(site.ask, "POST", f"/instances/{its_id}/undrain", {}), more)
     removed = took(partial(site.ask, "DELETE", f"/deregister/{its_id}"), own)
     site.tell(
-        f"polling every second: new {new}, drained {drained}, undrained {back}, "
+        f"with its polling: new {new}, drained {drained}, undrained {back}, "
         f"removed {removed}"
     )
 
@@ -211,6 +214,21 @@ def survives_each_replica(site: Site, uses: Uses, own: set[int]) -> None:
         site.ask("DELETE", f"/deregister/{id_of(site, shop.port)}")
         site.cluster.start()
     site.expect(uses, own)
+
+
+def survives_each_silent_replica(site: Site, uses: Uses, own: set[int]) -> None:
+    """A lost machine closes no connection: only a timeout leads to the next one."""
+    for lost in site.cluster:
+        others = ProcessCluster({r.node_id: r for r in site.cluster.others(lost)})
+        lost.send(signal.SIGSTOP)
+        try:
+            site.replica = others.leader()
+            shop = site.registered_shop()
+            site.expect(uses, own | {shop.port})
+            site.ask("DELETE", f"/deregister/{id_of(site, shop.port)}")
+        finally:
+            lost.send(signal.SIGCONT)
+        site.expect(uses, own)
 
 
 @pytest.mark.parametrize("kind", [Spring, Python, Node])
@@ -247,9 +265,10 @@ def test_a_client_registers_and_follows_the_instances(
     site.expect(uses, {caller})
 
     survives_each_replica(site, uses, {caller})
+    survives_each_silent_replica(site, uses, {caller})
 
     first.kill()
     killed_s = time.monotonic()
     site.expect(site.listed, set())
     took_s = time.monotonic() - killed_s
-    site.tell(f"delisted {took_s:.2f} s after its kill, with a lease of {LEASE_S} s")
+    site.tell(f"delisted {took_s:.2f} s after its kill; its lease: {kind.lease_s} s")

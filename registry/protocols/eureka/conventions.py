@@ -9,6 +9,7 @@ from aiohttp import web
 from registry.api.messages.warnings import bounded
 from registry.api.mounts import Route
 from registry.errors import (
+    NoLeader,
     NotFound,
     RegistrationChanged,
     RegistryError,
@@ -16,6 +17,7 @@ from registry.errors import (
     Unauthenticated,
 )
 from registry.protocols.plain_errors import plain_error
+from registry.services.discovery import Discovery
 
 PREFIX = "/eureka/"
 # The cause of a 404, which has no body.
@@ -26,7 +28,8 @@ _BASES = ("/eureka", "/eureka/", "/eureka/v2", "/eureka/v2/")
 _PART = re.compile(r"\{(\w+)\}")
 _NO_SUCH_PATH = (
     "This registry has no such path. Of Eureka's API it offers apps, instances, vips"
-    " and svips, under /eureka/ and /eureka/v2/."
+    " and svips, under /eureka/ and /eureka/v2/. The URL for eureka-js-client must"
+    " end with /eureka/apps/."
 )
 _SEND_TOKEN = "Eureka's clients send it in their URL: http://any:TOKEN@HOST/eureka/"
 
@@ -45,6 +48,15 @@ def in_all_spellings(routes: Iterable[Route]) -> list[Route]:
 def authorization(request: web.Request) -> str | None:
     """Return the header with the token: after Bearer, or as the password of Basic."""
     return request.headers.get("Authorization") or None
+
+
+def refuse_if_cut_off(discovery: Discovery, longest_s: float) -> None:
+    """Raise NoLeader if none was heard for longer: the client tries its next server."""
+    silent_s = discovery.silent_ms() / 1000
+    if silent_s > longest_s:
+        raise NoLeader(
+            f"this replica has not heard a leader for {silent_s:.0f} s; ask another one"
+        )
 
 
 def error_response(_request: web.Request, error: RegistryError) -> web.Response:
@@ -67,4 +79,7 @@ def error_response(_request: web.Request, error: RegistryError) -> web.Response:
     if isinstance(error, RegistrationChanged | ServiceIdTaken):
         # Others kept overtaking it. eureka-js-client tries again only after a 5xx.
         status = web.HTTPServiceUnavailable.status_code
+    if isinstance(error, NoLeader):
+        # After a 503, Spring waits for a second and asks the same server again.
+        status = web.HTTPGatewayTimeout.status_code
     return plain_error(error, status, text)

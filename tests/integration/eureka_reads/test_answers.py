@@ -176,6 +176,28 @@ async def test_replica_that_has_not_caught_up_does_not_answer() -> None:
             assert (await api.get(f"/eureka/{path}")).status == 503
 
 
+async def test_replica_that_is_cut_off_sends_pollers_to_the_next_one() -> None:
+    async with running_eureka() as api:
+        await register(api)
+        api.consensus.silent_leader(29.0)
+        assert instances_of(await read(api, "apps/delta"))
+
+        api.consensus.silent_leader(31.0)
+        refused = await api.get("/eureka/apps/delta")
+        assert (refused.status, b"for 31 s" in refused.body) == (504, True)
+        # A caller that starts now has no list to keep.
+        assert instances_of(await read(api, "apps"))
+
+        await api.consensus.elect()
+        assert instances_of(await read(api, "apps/delta"))
+
+
+async def test_node_client_with_the_url_of_the_others_is_told_its_own() -> None:
+    async with running_eureka() as api:
+        answer = await api.request("POST", "/eureka/shop", body=instance_body())
+        assert (answer.status, b"end with /eureka/apps/" in answer.body) == (404, True)
+
+
 @pytest.mark.parametrize("count", [1, 700])
 async def test_list_is_compressed_if_accepted(count: int) -> None:
     head = b"GET /eureka/apps HTTP/1.1\r\nHost: a\r\nAccept-Encoding: %b\r\n"

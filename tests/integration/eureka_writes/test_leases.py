@@ -104,16 +104,16 @@ async def test_a_replica_that_is_behind_catches_up_before_a_404(
         assert (await eureka.api.request(method, INSTANCE)).status == 200
 
 
-@pytest.mark.parametrize("error", [NoLeader, UpgradePending])
-async def test_what_the_log_cannot_take_gets_503_with_the_cause(
-    error: type[NoLeader],
+@pytest.mark.parametrize(("error", "status"), [(NoLeader, 504), (UpgradePending, 503)])
+async def test_what_the_log_cannot_take_gets_5xx_with_the_cause(
+    error: type[NoLeader], status: int
 ) -> None:
     async with eureka_api() as eureka:
         eureka.api.consensus.refuses = lambda: error("the cause")
         answer = await eureka.post()
 
-        assert (answer.status, answer.body) == (503, b"the cause")
-        assert (await eureka.put(), await eureka.delete()) == (503, 503)
+        assert (answer.status, answer.body) == (status, b"the cause")
+        assert (await eureka.put(), await eureka.delete()) == (status, status)
 
 
 @pytest.mark.parametrize("has_expired", [False, True])
@@ -164,3 +164,18 @@ async def test_why_knows_of_a_refused_registration() -> None:
 
         (refusal,) = eureka.api.cases.refusals.latest("shop")
         assert refusal.detail.startswith("port must be an integer")
+
+
+async def test_a_replica_that_is_cut_off_does_not_keep_a_client_waiting() -> None:
+    async with eureka_api() as eureka:
+        await eureka.register()
+        consensus = eureka.api.consensus
+        consensus.silent_leader(6.0)
+        proposed = len(consensus.proposed), consensus.barriers
+
+        assert await eureka.put("") == 504
+        assert (await eureka.post()).status == 504
+        assert (len(consensus.proposed), consensus.barriers) == proposed
+
+        await consensus.elect()
+        assert await eureka.put("") == 200

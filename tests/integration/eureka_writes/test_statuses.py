@@ -148,7 +148,7 @@ async def test_a_registration_that_broke_off_is_asked_for_again(field: str) -> N
                 consensus.refuses = NoLeader
 
         eureka.api.cases.machine.listeners.append(LosesLeader())
-        assert (await eureka.post(None, **fields)).status == 503
+        assert (await eureka.post(None, **fields)).status == 504
         consensus.refuses = None
 
         assert (eureka.was_ever_listed(), await eureka.put()) == (False, 404)

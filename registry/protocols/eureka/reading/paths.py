@@ -16,6 +16,7 @@ from registry.api.messages.service_lists import pieces_response
 from registry.api.mounts import Route
 from registry.catalog.records import key_of
 from registry.errors import NotFound, Overloaded
+from registry.protocols.eureka.conventions import refuse_if_cut_off
 from registry.protocols.eureka.reading import documents, lists
 from registry.protocols.eureka.reading.answers import Answers, Query
 from registry.protocols.eureka.reading.documents import JSON, XML, Format
@@ -25,6 +26,9 @@ from registry.services.discovery import PLAIN
 from registry.texts.visible import visible
 
 ANSWER_WITHIN_S = 30.0
+# Without a leader, deltas end after this time. It is the clients' default for polling,
+# so they have the last change by then.
+DELTAS_WITHOUT_LEADER_S = 30.0
 _GZIP = re.compile(r"gzip(?!\s*;\s*q=0(?:\.0*)?\s*(?:,|$))", re.IGNORECASE)
 
 Handler = Callable[[web.Request], Awaitable[web.Response]]
@@ -85,6 +89,9 @@ class Reads:
         return await self._list(_query(request))
 
     async def _delta(self, request: web.Request) -> web.Response:
+        # Java's clients poll one server until it fails, wherever their heartbeats go.
+        # A client that asks for a delta has a list, and keeps it if all servers fail.
+        refuse_if_cut_off(self._uses.discovery, DELTAS_WITHOUT_LEADER_S)
         query = _query(request)
         # Only eureka-js-client asks like this. Its delta is right for others, too.
         is_js = query.form is JSON and "User-Agent" not in request.headers

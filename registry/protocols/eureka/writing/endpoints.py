@@ -12,6 +12,7 @@ from registry.api.messages.warnings import warn
 from registry.api.mounts import Route
 from registry.errors import EncodedBody
 from registry.protocols.eureka import stored
+from registry.protocols.eureka.conventions import refuse_if_cut_off
 from registry.protocols.eureka.stored import EurekaStatus
 from registry.protocols.eureka.writing import bodies, instances
 from registry.protocols.eureka.writing.translation import request_of
@@ -95,8 +96,11 @@ class Writes:
         instance_id = instance_id or request.match_info["instance_id"]
         subject = request.setdefault(parse.SUBJECT, {})
         subject["service_id"] = stored.service_id_of(app, instance_id)
+        # Spring gives up a heartbeat that outlasts its interval, and then stays here.
+        uses = self._uses
+        refuse_if_cut_off(uses.discovery, uses.config.request_deadline_seconds)
         rights = Rights(request)
-        return Writer(self._uses, app, instance_id, rights, partial(warn, request))
+        return Writer(uses, app, instance_id, rights, partial(warn, request))
 
 
 async def _body(request: web.Request) -> bytes:
