@@ -160,6 +160,7 @@ BOUNDS = {
         f"{answers.MOST_RENDERINGS:,}; {answers.MOST_LARGE}"
     ),
     "age of a list": f"{answers.REUSE_S:g} s",
+    "time without a leader": f"{paths.DELTAS_WITHOUT_LEADER_S:g} s",
     "time to answer a read": f"{paths.ANSWER_WITHIN_S:g} s",
     "REST request": f"{_size(rest.MAX_BODY_BYTES)}; {rest_requests.MOST_NAMES:,}; "
     f"{rest_requests.MAX_NAME_CHARS}",
