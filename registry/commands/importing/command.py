@@ -80,9 +80,9 @@ def import_(
     url: str,
     output: str,
 ) -> None:
-    """Copy what is registered at an earlier registry, Eureka or Consul, with its ids.
+    """Copy the services of Eureka, Consul or the earlier registry.
 
-    After the switch, clients go on here with their heartbeats. With --follow, services
+    They keep their ids, so their heartbeats can go on here. With --follow, services
     that come and leave there do so here, too. If the source cannot be reached, or has
     lost its list, no service ends. Ends with 1 if something could not be copied.
 
