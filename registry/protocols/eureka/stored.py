@@ -63,8 +63,6 @@ class Original(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     asg_name: str = ""
     country_id: int = 1
     data_center_name: str = "MyOwn"
-    # Its "@class", if it sent one.
-    data_center_class: str = ""
     data_center_metadata: dict[str, str] = {}
     renewal_interval_s: int = 30
     # By the client's clock: when it last changed any of this. 0: it did not say.

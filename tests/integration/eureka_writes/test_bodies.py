@@ -105,7 +105,8 @@ def test_a_class_that_callers_could_not_load_is_not_kept() -> None:
     original = original_of(translated(dataCenterInfo=center))
 
     assert original is not None
-    assert (original.data_center_name, original.data_center_class) == ("MyOwn", "")
+    assert original.data_center_name == "MyOwn"
+    assert "org.example.Cloud" not in repr(original)
 
 
 def test_a_probe_goes_to_the_machine_of_the_instance() -> None:

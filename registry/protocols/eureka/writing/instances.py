@@ -26,12 +26,8 @@ MAX_TEXT_LENGTH = 512
 
 _MAX_JAVA_INT = 2**31 - 1
 _MAX_JAVA_LONG = 2**63 - 1
-# Java's callers fail at the whole list if one instance has another name or class.
+# Java's callers fail at the whole list if one instance has another name.
 _DATA_CENTERS = {name.lower(): name for name in ("MyOwn", "Amazon", "Netflix")}
-_DATA_CENTER_CLASSES = frozenset(
-    f"com.netflix.appinfo.{name}"
-    for name in ("AmazonInfo", "InstanceInfo$DefaultDataCenterInfo", "MyDataCenterInfo")
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,7 +128,6 @@ def _original(sent: _Object, lease: _Object, app_in_path: str) -> Original:
         raise invalid("app", f"is {shown(app)}, but the path has {shown(app_in_path)}")
     center = sent.child("dataCenterInfo")
     center_name = _DATA_CENTERS.get(center.required("name").lower(), "MyOwn")
-    center_class, center_metadata = center.text("@class"), center.texts("metadata")
     # As Eureka's InstanceInfo.getId().
     machine = center.child("metadata").text("instance-id")
     default_id = machine if machine and center_name == "Amazon" else host_name
@@ -158,8 +153,7 @@ def _original(sent: _Object, lease: _Object, app_in_path: str) -> Original:
         asg_name=sent.text("asgName"),
         country_id=_natural(sent.get("countryId"), _MAX_JAVA_INT) or 1,
         data_center_name=center_name,
-        data_center_class=center_class if center_class in _DATA_CENTER_CLASSES else "",
-        data_center_metadata=center_metadata,
+        data_center_metadata=center.texts("metadata"),
         renewal_interval_s=lease.seconds(
             "renewalIntervalInSecs", DEFAULT_RENEWAL_INTERVAL_S
         ),
