@@ -143,8 +143,15 @@ def _choice(given: list[str]) -> running.Choice:
         default=[],
         type=_peer,
         metavar="NAME=URL",
-        help="a peer that runs, or NAME=PROGRAM; may be given several times",
+        help="a peer that runs; NAME=PROGRAM of a known one; NAME=COMMIT or "
+        "NAME=FOLDER of another version of this project; may be given several times",
     )
+    add(
+        "--only-named",
+        action="store_true",
+        help="compare reads and writes only with the peers that --peer names",
+    )
+    add("--turns", type=int, metavar="N", help="turns of each side, instead of five")
     add("--consul", metavar="URL", help="the same as --peer consul=URL")
     add("--json", type=Path, metavar="FILE", help="where the results are written")
     add("--html", type=Path, metavar="FILE", help="where the report is written")
@@ -159,6 +166,10 @@ def _choice(given: list[str]) -> running.Choice:
             parser.error(reason)
     if chosen.all and chosen.names:
         parser.error("--all and names exclude each other")
+    if chosen.turns is not None and chosen.turns < 1:
+        parser.error("--turns must be at least 1")
+    if chosen.turns is not None and chosen.quick:
+        parser.error("--quick and --turns exclude each other")
     peers = dict(chosen.peer)
     if chosen.consul:
         peers["consul"] = chosen.consul
@@ -170,6 +181,8 @@ def _choice(given: list[str]) -> running.Choice:
         url=chosen.url,
         json=chosen.json,
         html=chosen.html,
+        is_only_named=chosen.only_named,
+        turns=chosen.turns,
         arguments=tuple(given),
     )
 

@@ -9,6 +9,7 @@ from pathlib import Path
 import msgspec
 
 from bench import figures
+from bench.peers import versions
 from bench.runs import origin, report
 from bench.runs.plots import PlotsMissing
 from bench.runs.results import FOLDER, Made, Outcome, Run, save, unjudged
@@ -33,6 +34,8 @@ class Choice(msgspec.Struct, frozen=True):
     url: str | None
     json: Path | None
     html: Path | None
+    is_only_named: bool = False
+    turns: int | None = None
     # All of this, as it was written.
     arguments: tuple[str, ...] = ()
 
@@ -43,6 +46,15 @@ def run(choice: Choice, measurements: Mapping[str, figures.Measure]) -> Run:
     What one scenario found stays when a later one fails, or a signal ends the run: it
     is written first.
     """
+    with tempfile.TemporaryDirectory(dir=choice.folder, prefix="bench-") as folder:
+        return _run(choice, measurements, versions.prepare(choice.peers, Path(folder)))
+
+
+def _run(
+    choice: Choice,
+    measurements: Mapping[str, figures.Measure],
+    trees: Mapping[str, Path],
+) -> Run:
     at = datetime.now(UTC)
     machine, state = figures.machine(), origin.commit()
     made = origin.made(choice.arguments, is_quick=choice.quick, named=choice.peers)
@@ -64,7 +76,7 @@ def run(choice: Choice, measurements: Mapping[str, figures.Measure]) -> Run:
                     dir=choice.folder, prefix="bench-"
                 ) as folder:
                     if name in SCENARIOS:
-                        stage = _stage(choice, place, Path(folder), screen)
+                        stage = _stage(choice, trees, place, Path(folder), screen)
                         outcome = _judged(scenario(name)(stage), made)
                         screen.add(outcome)
                     elif choice.url is not None:
@@ -106,11 +118,16 @@ def _measure(
     return measured.outcome(name, words[0], [found]), found
 
 
-def _stage(choice: Choice, place: str, folder: Path, screen: Screen) -> Stage:
+def _stage(
+    choice: Choice, trees: Mapping[str, Path], place: str, folder: Path, screen: Screen
+) -> Stage:
     return Stage(
         quick=choice.quick,
         folder=folder,
         peers=choice.peers,
+        trees=trees,
+        is_only_named=choice.is_only_named,
+        turns=choice.turns,
         url=choice.url,
         tell=lambda line: screen.tell(f"{place}: {line}"),
     )

@@ -2,12 +2,15 @@
 
 import sys
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from bench.figures import cpu_s
 
 IDLE_S = 0.25
+# Of a core. Three idle replicas use about a quarter of this, a snapshot far more.
+QUIET_SHARE = 0.2
+QUIET_WITHIN_S = 10.0
 
 
 class CpuMeter:
@@ -47,6 +50,16 @@ def idle_share(pids: Iterable[int]) -> float | None:
     used_s = meter.used_s()
     assert used_s is not None
     return used_s / (time.perf_counter() - began_s)
+
+
+def wait_quiet(pids: Sequence[int]) -> None:
+    """Wait until servers have finished what a load left them, such as a snapshot.
+
+    Gives up after ``QUIET_WITHIN_S``: some servers are never quiet.
+    """
+    until_s = time.monotonic() + QUIET_WITHIN_S
+    while (idle_share(pids) or 0.0) > QUIET_SHARE and time.monotonic() < until_s:
+        pass
 
 
 def wanted_s(pids: Iterable[int]) -> float:

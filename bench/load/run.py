@@ -120,8 +120,8 @@ def as_sample(
     *,
     idle_share: float | None = None,
 ) -> Sample:
-    """Return a result as one turn of a side."""
-    asked = result.requests + result.errors
+    """Return a result as one turn of a side. A refused request is no work done."""
+    done = result.requests
     return Sample(
         side=side,
         turn=turn,
@@ -129,7 +129,7 @@ def as_sample(
         errors=result.errors,
         seconds=result.seconds,
         cpu_us_per_request=(
-            None if server_cpu_s is None or not asked else server_cpu_s / asked * 1e6
+            None if server_cpu_s is None or not done else server_cpu_s / done * 1e6
         ),
         latency_us=result.latency_us,
         rate_by_second=result.rate_by_second,

@@ -84,6 +84,8 @@ class Setting(msgspec.Struct, frozen=True):
     cores: frozenset[int]
     # URLs and programs by the name of a peer: they go before what is on PATH.
     named: Mapping[str, str]
+    # The code of other versions of this project, by the name of their peer.
+    trees: Mapping[str, Path] = {}
     # Our answer to the read, for those that give a constant one.
     answer: bytes = b""
     # Says in one line what the owner of the server must know.

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager
+from functools import partial
 
 from bench.peers.consul import consul
 from bench.peers.coredns import coredns
@@ -29,7 +30,9 @@ PEERS: Mapping[str, Opening] = {
 
 
 def opening(name: str, setting: Setting) -> Opening:
-    """Return how a peer is opened: one of the table, or one given by URL."""
+    """Return how a peer is opened: one of the table, another version, or by URL."""
+    if name in setting.trees:
+        return partial(ours, name=name, tree=setting.trees[name])
     if name not in PEERS or (name == OURS and OURS in setting.named):
         return by_url(name, setting.named[name])
     return PEERS[name]

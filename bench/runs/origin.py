@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from bench.load import cores, wrk
+from bench.peers.versions import among
 from bench.runs.results import Made
 
 TOP = Path(__file__).parents[2]
@@ -21,6 +22,8 @@ def made(
     versions = {
         name: version(named.get(name, name), ask) for name, ask in VERSIONS.items()
     }
+    for name, given in among(named).items():
+        versions[name] = given if Path(given).expanduser().is_dir() else commit(given)
     return Made(
         arguments=arguments,
         is_quick=is_quick,
@@ -40,9 +43,9 @@ def version(program: str, ask: str) -> str:
     return next(iter((ended.stdout + ended.stderr).splitlines()), "").strip()
 
 
-def commit() -> str:
-    """Name the state of the code; "?" outside a clone, or where git is not here."""
-    ended = _run("git", "describe", "--always", "--dirty", "--abbrev=10")
+def commit(which: str = "--dirty") -> str:
+    """Name a commit, or the state of the code; "?" without a clone or without git."""
+    ended = _run("git", "describe", "--always", "--abbrev=10", which)
     return ("" if ended is None else ended.stdout.strip()) or "?"
 
 

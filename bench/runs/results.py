@@ -75,6 +75,8 @@ class Sample(msgspec.Struct, frozen=True):
     step_s: float = 1.0
     # Of a core, that the idle servers use; None where it is not told.
     idle_share: float | None = None
+    # Of a core, that the servers of the other sides used meanwhile.
+    waiting_share: float | None = None
 
     @property
     def rate_per_s(self) -> float:

@@ -1,7 +1,7 @@
 """Reads that know of every acknowledged write: `consistent`."""
 
 from bench.peers.peer import SERVICE, Peer
-from bench.peers.table import extra, opened
+from bench.peers.table import opened
 from bench.runs.results import Figure, Outcome, figure
 from bench.scenarios.ratios import rates
 from bench.scenarios.sides import (
@@ -9,6 +9,7 @@ from bench.scenarios.sides import (
     OURS,
     Side,
     Turns,
+    compared_with,
     cpu,
     fill,
     interleaved,
@@ -29,7 +30,7 @@ INSTANCES = 5
 
 def run(stage: Stage) -> Outcome:
     """Compare with the linearizable reads of others."""
-    names = [OURS, "etcd", "etcd fast", "consul", *extra(stage.peers)]
+    names = [OURS, *compared_with(stage, ("etcd", "etcd fast", "consul"))]
     with opened(names, setting(stage, ALL_CORES)) as (peers, absent):
         sides = [side for peer in peers if (side := _side(peer)) is not None]
         turns = interleaved(stage, sides, pace(stage))

@@ -5,7 +5,8 @@ from collections.abc import Sequence
 import msgspec
 
 from bench.peers.peer import SERVICE, Peer
-from bench.peers.table import extra, opened, opened_one
+from bench.peers.table import opened, opened_one
+from bench.peers.versions import RELEASED
 from bench.runs.results import Figure, Outcome, figure
 from bench.scenarios.ratios import NO_LIMITS, Limits, cpus, per_core, rates
 from bench.scenarios.sides import (
@@ -13,6 +14,7 @@ from bench.scenarios.sides import (
     RAW,
     Turns,
     answer,
+    compared_with,
     cpu,
     fill,
     idle_percent,
@@ -42,17 +44,18 @@ LIMITS: dict[str, Limits] = {
 }
 # Of how many reads a core's time is good for: etcd uses several of them at once.
 PER_CORE_LIMITS: dict[str, Limits] = {"etcd": (20.0, 15.0)}
-CPU_LIMITS: Limits = (1.10, 1.25)
+# Of our CPU per read over that of each.
+CPU_LIMITS: dict[str, Limits] = {RAW: (1.10, 1.25), RELEASED: (1.0, 1.05)}
 
 
 def run(stage: Stage) -> Outcome:
     """Compare with all peers at 5 instances, with the raw responder at 1 and 50."""
     with opened_one(OURS, setting(stage)) as mine:
-        others = [RAW, *OTHERS, *extra(stage.peers)]
+        others = compared_with(stage, (RAW, *OTHERS))
         turns, absent = compare(stage, mine, INSTANCES, others)
         samples = list(turns.samples)
         figures = judge(turns)
-        for count in () if stage.quick else OTHER_SIZES:
+        for count in () if stage.quick or RAW not in others else OTHER_SIZES:
             turns, _ = compare(stage, mine, count, [RAW])
             samples += turns.samples
             figures += _judge_size(turns, count)
@@ -97,9 +100,10 @@ def judge(turns: Turns) -> list[Figure]:
         for other in turns.sides
         if other != OURS
     ]
-    found += cpus(turns, WHAT, OURS, RAW, CPU_LIMITS)
     for other in turns.sides:
-        if other not in (OURS, RAW):
+        if other in CPU_LIMITS:
+            found += cpus(turns, WHAT, OURS, other, CPU_LIMITS[other])
+        elif other != OURS:
             limits = PER_CORE_LIMITS.get(other, NO_LIMITS)
             found += per_core(turns, WHAT, OURS, other, limits)
     own_cpu = turns.values(OURS, cpu)

@@ -1,15 +1,17 @@
 """Heartbeats of 1,000 instances, acknowledged by three replicas: `heartbeats`."""
 
 from bench.peers.peer import SERVICE, Peer
-from bench.peers.table import extra, opened
+from bench.peers.table import opened
+from bench.peers.versions import RELEASED
 from bench.runs.results import Figure, Outcome, figure
-from bench.scenarios.ratios import NO_LIMITS, Limits, rates
+from bench.scenarios.ratios import NO_LIMITS, Limits, cpus, disturbances, rates
 from bench.scenarios.sides import (
     ALL_CORES,
     IDLE,
     OURS,
     Side,
     Turns,
+    compared_with,
     cpu,
     fill,
     interleaved,
@@ -28,13 +30,15 @@ WHAT = "heartbeats"
 SERVICES, PER_SERVICE = 100, 10
 # Of our rate over that of each.
 LIMITS: dict[str, Limits] = {IDLE: (2.5, 1.5)}
+# Of our CPU per heartbeat over that of each.
+CPU_LIMITS: dict[str, Limits] = {RELEASED: (0.8, 0.9)}
 # CPU of all replicas per heartbeat.
 AIM_US, FLOOR_US = 24.0, 35.0
 
 
 def run(stage: Stage) -> Outcome:
     """Compare with the aiohttp handler that does nothing, and what else has them."""
-    names = [OURS, IDLE, "seed", *extra(stage.peers)]
+    names = [OURS, *compared_with(stage, (IDLE, "seed"))]
     with opened(names, setting(stage, ALL_CORES)) as (peers, absent):
         sides = [side for peer in peers if (side := _side(peer, stage)) is not None]
         turns = interleaved(stage, sides, pace(stage, connections=256))
@@ -57,11 +61,12 @@ def _side(peer: Peer, stage: Stage) -> Side | None:
 
 def judge(turns: Turns) -> list[Figure]:
     """Return the ratios, and what one heartbeat costs the whole cluster."""
-    found = [
-        rates(turns, WHAT, OURS, other, LIMITS.get(other, NO_LIMITS))
-        for other in turns.sides
-        if other != OURS
-    ]
+    found = []
+    for other in turns.sides:
+        if other != OURS:
+            found.append(rates(turns, WHAT, OURS, other, LIMITS.get(other, NO_LIMITS)))
+            limits = CPU_LIMITS.get(other, NO_LIMITS)
+            found += cpus(turns, "heartbeat", OURS, other, limits)
     used = turns.values(OURS, cpu)
     if used:
         name = "CPU of all replicas per heartbeat"
@@ -69,4 +74,4 @@ def judge(turns: Turns) -> list[Figure]:
             figure(name, used, "us", aim=AIM_US, floor=FLOOR_US, better="lower")
         )
     found.append(figure(WHAT, turns.values(OURS, rate), "requests/s"))
-    return found
+    return found + disturbances(turns)

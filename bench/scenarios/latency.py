@@ -40,7 +40,7 @@ AIM, FLOOR = 1.3, 2.0
 def run(stage: Stage) -> Outcome:
     """Compare the p99 of the same reads with heartbeats and without."""
     wanted = Pace(
-        turns=1 if stage.quick else 5,
+        turns=1 if stage.quick else stage.turns or 5,
         seconds=1.0 if stage.quick else 4.0,
         connections=CONNECTIONS,
         rate_per_s=READS_PER_S,

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from bench.runs.results import Figure, ratio
+from bench.runs.results import Figure, figure, ratio
 from bench.scenarios.sides import Turns, cpu, rate
 
 # Aim and floor.
@@ -35,6 +35,18 @@ def cpus(
         return []
     name = f"CPU per {what} / {other}"
     return [ratio(name, over, under, aim=limits[0], floor=limits[1], better="lower")]
+
+
+def disturbances(turns: Turns, suffix: str = "") -> list[Figure]:
+    """Return what would spoil a comparison: failed requests, and busy waiting sides."""
+    errors = sum(one.errors for one in turns.samples)
+    name = f"refused or failed requests of all sides{suffix}"
+    found = [figure(name, [errors], "", floor=0, better="lower")]
+    shares = [one.waiting_share for one in turns.samples]
+    if percents := [100.0 * share for share in shares if share is not None]:
+        name = f"CPU of the waiting sides{suffix}"
+        found.append(figure(name, percents, "% of a core", better="lower"))
+    return found
 
 
 def per_core(

@@ -1,23 +1,29 @@
 """Registrations of ever new instances, by 64 and by 256 clients: `registrations`."""
 
 from collections.abc import Iterable
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import msgspec
 
 from bench.load.stream import NUMBER
 from bench.peers.peer import SERVICE, Peer
-from bench.peers.table import extra, opened
+from bench.peers.table import opened
+from bench.peers.versions import RELEASED
 from bench.runs.results import Figure, Outcome, Sample, figure
-from bench.scenarios.ratios import NO_LIMITS, Limits, rates
+from bench.scenarios.ratios import NO_LIMITS, Limits, cpus, disturbances, rates
 from bench.scenarios.sides import (
     ALL_CORES,
     IDLE,
     OURS,
     Side,
     Turns,
+    compared_with,
     cpu,
-    interleaved,
     pace,
     rate,
     setting,
+    take_turn,
     writing,
 )
 from bench.scenarios.stage import Stage
@@ -29,8 +35,17 @@ WORKLOAD = (
 SERVICES = 1_000
 HOST = f"node-{NUMBER.decode()}"
 CONNECTIONS = (64, 256)
-# Of our rate over that of each: etcd's is of JSON puts, with its defaults.
-LIMITS: dict[str, Limits] = {"etcd": (4.0, 2.5)}
+OTHERS = (IDLE, "etcd", "etcd fast", "consul", "seed")
+# Then all servers are replaced by empty ones. At 25,000 registrations a second these
+# turns fill a quarter of the catalog's limit, and 500 MB at each replica.
+TURNS_PER_CLUSTER = 5
+# Of our rate over that of each, by connections. etcd has its defaults, and JSON puts.
+LIMITS: dict[tuple[str, int], Limits] = {
+    ("etcd", 64): (None, 1.7),
+    ("etcd", 256): (None, 2.0),
+}
+# Of our CPU per registration over that of each.
+CPU_LIMITS: dict[tuple[str, int], Limits] = {(RELEASED, 256): (0.7, 0.8)}
 # CPU of all replicas per registration, at 256 connections.
 AIM_US, FLOOR_US = 45.0, 70.0
 
@@ -39,13 +54,10 @@ def run(stage: Stage) -> Outcome:
     """Compare with all that keep registrations, and with a handler that does not."""
     samples: list[Sample] = []
     figures: list[Figure] = []
-    names = [OURS, IDLE, "etcd", "etcd fast", "consul", "seed", *extra(stage.peers)]
-    with opened(names, setting(stage, ALL_CORES)) as (peers, absent):
-        for count in CONNECTIONS[-1:] if stage.quick else CONNECTIONS:
-            sides = list(_sides(peers, count))
-            turns = interleaved(stage, sides, pace(stage, connections=count))
-            samples += turns.samples
-            figures += judge(turns, count)
+    for count in CONNECTIONS[-1:] if stage.quick else CONNECTIONS:
+        turns, absent = _compare(stage, count)
+        samples += turns.samples
+        figures += judge(turns, count)
     return Outcome(
         scenario="registrations",
         workload=WORKLOAD,
@@ -53,6 +65,22 @@ def run(stage: Stage) -> Outcome:
         figures=tuple(figures),
         absent=tuple(absent),
     )
+
+
+def _compare(stage: Stage, connections: int) -> tuple[Turns, list[str]]:
+    """Take all turns at so many connections; name the absent peers."""
+    names = [OURS, *compared_with(stage, OTHERS)]
+    wanted, turns = pace(stage, connections=connections), Turns()
+    for first in range(0, wanted.turns, TURNS_PER_CLUSTER):
+        with TemporaryDirectory(dir=stage.folder) as folder:
+            own = msgspec.structs.replace(
+                setting(stage, ALL_CORES), folder=Path(folder)
+            )
+            with opened(names, own) as (peers, absent):
+                sides = list(_sides(peers, connections))
+                for turn in range(first, min(first + TURNS_PER_CLUSTER, wanted.turns)):
+                    take_turn(stage, turns, sides, wanted, turn)
+    return turns, absent
 
 
 def _sides(peers: Iterable[Peer], connections: int) -> Iterable[Side]:
@@ -72,8 +100,11 @@ def judge(turns: Turns, connections: int) -> list[Figure]:
     found = []
     for other in turns.sides:
         if other != mine:
-            limits = LIMITS.get(other.partition(",")[0], NO_LIMITS)
+            key = (other.partition(",")[0], connections)
+            limits = LIMITS.get(key, NO_LIMITS)
             found.append(rates(turns, "registrations", mine, other, limits))
+            limits = CPU_LIMITS.get(key, NO_LIMITS)
+            found += cpus(turns, "registration", mine, other, limits)
     used = turns.values(mine, cpu)
     if used:
         is_judged = connections == CONNECTIONS[-1]
@@ -89,7 +120,7 @@ def judge(turns: Turns, connections: int) -> list[Figure]:
         )
     name = _name("registrations", connections)
     found.append(figure(name, turns.values(mine, rate), "requests/s"))
-    return found
+    return found + disturbances(turns, _name("", connections))
 
 
 def _name(name: str, connections: int) -> str:

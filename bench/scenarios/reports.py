@@ -154,5 +154,4 @@ def _share_percent(one: Sample) -> float | None:
     """Return what the replica used for the requests of a turn, of a core."""
     if one.cpu_us_per_request is None:
         return None
-    asked = one.requests + one.errors
-    return one.cpu_us_per_request * asked / one.seconds / 1e4
+    return one.cpu_us_per_request * one.requests / one.seconds / 1e4

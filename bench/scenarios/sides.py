@@ -1,4 +1,4 @@
-"""Sides of a comparison: they take turns within one run, A B A B.
+"""Sides of a comparison: they take turns within one run, A B, B A, A B.
 
 A shared machine is slow for some seconds and fast for others; then it is so for both.
 What a figure tells is the median of the ratios of single turns.
@@ -16,12 +16,13 @@ import uvloop
 
 from bench.load import cores
 from bench.load.answers import finished
-from bench.load.meter import CpuMeter, idle_share
+from bench.load.meter import CpuMeter, idle_share, wait_quiet
 from bench.load.run import as_sample, loads, numbers
 from bench.load.spec import Load
 from bench.load.stream import Stream
 from bench.measurements import client
 from bench.peers.peer import Peer, Setting
+from bench.peers.table import extra
 from bench.runs.results import Sample
 from bench.scenarios.filling import host
 from bench.scenarios.stage import Stage
@@ -58,10 +59,10 @@ class Pace(msgspec.Struct, frozen=True):
 def pace(
     stage: Stage, *, connections: int = 64, rate_per_s: float | None = None
 ) -> Pace:
-    """Return the pace of a stage: five turns of 2 s; one of 1 s if it is quick."""
+    """Return the pace of a stage: usually five turns of 2 s; if quick, one of 1 s."""
     if stage.quick:
         return Pace(1, 1.0, connections, rate_per_s)
-    return Pace(5, 2.0, connections, rate_per_s)
+    return Pace(stage.turns or 5, 2.0, connections, rate_per_s)
 
 
 def setting(stage: Stage, wanted: frozenset[int] = ONE_CORE) -> Setting:
@@ -69,7 +70,13 @@ def setting(stage: Stage, wanted: frozenset[int] = ONE_CORE) -> Setting:
     named = dict(stage.peers)
     if stage.url is not None:
         named[OURS] = stage.url
-    return Setting(folder=stage.folder, cores=wanted, named=named)
+    return Setting(folder=stage.folder, cores=wanted, named=named, trees=stage.trees)
+
+
+def compared_with(stage: Stage, usual: Sequence[str]) -> list[str]:
+    """Return the peers to open: those of the command line, then a scenario's own."""
+    wanted = [name for name in usual if name in stage.peers or not stage.is_only_named]
+    return [*extra(stage.peers), *wanted]
 
 
 def reading(peer: Peer, requests: Sequence[bytes], name: str = "") -> Side:
@@ -101,9 +108,19 @@ class Turns:
         self._server_shares: dict[str, list[float]] = {}
 
     def take(
-        self, side: Side, load: Load, turn: int, *, beside: Sequence[Load] = ()
+        self,
+        side: Side,
+        load: Load,
+        turn: int,
+        *,
+        beside: Sequence[Load] = (),
+        waiting: Sequence[int] = (),
+        until_quiet: bool = False,
     ) -> Sample:
         """Let one side have its turn, with other loads under way if there are any.
+
+        ``waiting`` are the processes of the other sides. With ``until_quiet`` the turn
+        ends when its servers are quiet again, and their CPU time counts until then.
 
         Raises:
             RuntimeError: All that was asked in one of these was refused.
@@ -111,14 +128,20 @@ class Turns:
         share = idle_share(side.pids) if side.is_idle_taken_off else None
         with loads(load, *beside) as (running, *others):
             meter = CpuMeter(side.pids, idle_share=share or 0.0)
+            waiting_meter = CpuMeter(waiting)
             result = running.result()
-            used_s, wanted_s = meter.used_s(), meter.wanted_s()
+            wanted_s, waiting_s = meter.wanted_s(), waiting_meter.used_s()
+            if until_quiet:
+                wait_quiet(side.pids)
+            used_s = meter.used_s()
             also = [one.result() for one in others]
         for one in (result, *result.beside, *also):
             if one.errors and not one.requests:
                 raise RuntimeError(f"{side.name}: each of {one.errors} requests failed")
         found = as_sample(side.name, turn, result, used_s, idle_share=share)
         seconds = result.seconds
+        if waiting_s is not None:
+            found = msgspec.structs.replace(found, waiting_share=waiting_s / seconds)
         self.add(
             found,
             load_share=result.wanted_s / seconds,
@@ -161,10 +184,29 @@ def interleaved(stage: Stage, sides: Sequence[Side], wanted: Pace) -> Turns:
     """Let all sides have their turns."""
     turns = Turns()
     for turn in range(wanted.turns):
-        for side in sides:
-            found = turns.take(side, load_of(side, wanted), turn)
-            stage.tell(told(found, of=wanted.turns))
+        take_turn(stage, turns, sides, wanted, turn)
     return turns
+
+
+def take_turn(
+    stage: Stage, turns: Turns, sides: Sequence[Side], wanted: Pace, turn: int
+) -> None:
+    """Let each side have one turn.
+
+    Every other turn goes backwards, so a machine that gets slower or faster favours no
+    side.
+    """
+    pids = {pid for side in sides for pid in side.pids}
+    for side in reversed(sides) if turn % 2 else sides:
+        found = turns.take(
+            side,
+            load_of(side, wanted),
+            turn,
+            waiting=tuple(pids - set(side.pids)),
+            # Reads leave no work behind.
+            until_quiet=not (side.is_idle_taken_off or stage.quick),
+        )
+        stage.tell(told(found, of=wanted.turns))
 
 
 def load_of(side: Side, wanted: Pace, *, beside: tuple[Load, ...] = ()) -> Load:

@@ -17,6 +17,12 @@ class Stage(msgspec.Struct, frozen=True):
     folder: Path
     # URLs of running peers by name, and programs of peers by name: `--peer`.
     peers: Mapping[str, str]
+    # The code of those peers that are other versions of this project.
+    trees: Mapping[str, Path]
+    # Whether the scenario's usual peers are left out unless `--peer` names them.
+    is_only_named: bool
+    # Of each side, instead of the usual number: `--turns`.
+    turns: int | None
     # A cluster to measure instead of one that is started here.
     url: str | None
     # Says in one line what is under way.

@@ -1,0 +1,43 @@
+"""Other versions of this project as peers: `--peer NAME=COMMIT` or `NAME=FOLDER`."""
+
+from collections.abc import Mapping
+from pathlib import Path
+
+from bench.peers.peer import NotHere
+from bench.peers.table import extra
+from tests.support.processes.other_version import (
+    NoSuchVersion,
+    compile_packages,
+    unpack,
+)
+from tests.support.processes.replica import TOP
+
+# The version with this name has targets.
+RELEASED = "released"
+
+
+def among(named: Mapping[str, str]) -> dict[str, str]:
+    """Return the peers that are versions: all unknown names without an address."""
+    return {name: named[name] for name in extra(named) if ":" not in named[name]}
+
+
+def prepare(named: Mapping[str, str], folder: Path) -> dict[str, Path]:
+    """Return a folder with compiled code for each version; commits go into ``folder``.
+
+    Raises:
+        NotHere: One of them is neither a commit nor a folder of this project.
+    """
+    trees = {}
+    for number, (name, given) in enumerate(among(named).items()):
+        tree = Path(given).expanduser()
+        try:
+            if not tree.is_dir():
+                tree = folder / str(number)
+                unpack(given, tree)
+            compile_packages(tree)
+        except NoSuchVersion as error:
+            raise NotHere(f"{name}: {error}") from error
+        trees[name] = tree
+    if trees:
+        compile_packages(TOP)
+    return trees
