@@ -170,8 +170,10 @@ fuzz: $(VENV)/.installed-dev
 soak: $(VENV)/.installed-dev
 	$(PY) -m pytest tests -m soak $(ARGS)
 
+# A profile-optimised interpreter, if the machine has one. A quick run judges nothing, so it needs none.
+BENCH_PYTHON ?= $(if $(filter --quick,$(ARGS)),$(PY),$$($(PY) -m bench.choose_python $(VENV)/optimised))
 bench: $(VENV)/.installed-dev
-	$(PY) -m bench $(ARGS)
+	"$(BENCH_PYTHON)" -m bench $(ARGS)
 
 bench-gate: $(VENV)/.installed-dev
 	$(PY) -m bench gate

@@ -7,7 +7,8 @@
 .venv/bin/python -m bench report A.json  the HTML report of a run
 .venv/bin/python -m bench gate           what must hold on any machine; 1 if not
 
-`make bench ARGS="…"` is the same, and makes the venv first.
+`make bench ARGS="…"` is the same, but makes the venv first, and prefers a
+profile-optimised interpreter.
 
 docs/benchmarks.md says what each figure means and how it is measured.
 """

@@ -10,7 +10,7 @@ import msgspec
 
 from bench import figures
 from bench.peers import versions
-from bench.runs import origin, report
+from bench.runs import interpreter, origin, report
 from bench.runs.plots import PlotsMissing
 from bench.runs.results import FOLDER, Made, Outcome, Run, save, unjudged
 from bench.runs.screen import Screen
@@ -60,7 +60,7 @@ def _run(
     made = origin.made(choice.arguments, is_quick=choice.quick, named=choice.peers)
     outcomes: list[Outcome] = []
     told: list[figures.Figure] = []
-    print(machine, flush=True)
+    print(machine, _interpreter_line(), sep="\n", flush=True)
     if made.caveat:
         print(made.caveat, flush=True)
     if choice.json is None:
@@ -90,17 +90,30 @@ def _run(
                 outcomes.append(outcome)
     finally:
         result = Run(
-            at.isoformat(timespec="seconds"), machine, state, tuple(outcomes), made
+            at.isoformat(timespec="seconds"),
+            machine,
+            state,
+            tuple(outcomes),
+            made,
+            interpreter.described(),
         )
         # Before anything is told: what it is told to may be gone.
         written = _write(result, choice, at) if outcomes else []
         if told:
             print(figures.table(told))
+        if outcomes:
+            print(_interpreter_line())
         for line in written:
             print(line)
         if 0 < len(outcomes) < len(choice.names):
             print(f"finished: {len(outcomes)} of {len(choice.names)}")
     return result
+
+
+def _interpreter_line() -> str:
+    is_plain = interpreter.profile_optimised() == "no"
+    warning = "; this plain build is slower than the image's" if is_plain else ""
+    return interpreter.described() + warning
 
 
 def _judged(outcome: Outcome, made: Made) -> Outcome:

@@ -71,6 +71,10 @@ def text(before: Run, after: Run) -> str:
     lines = [f"A: {_origin(before)}", f"B: {_origin(after)}"]
     if before.machine.partition(", load")[0] != after.machine.partition(", load")[0]:
         lines.append("The machines differ: only ratios can be compared.")
+    if before.interpreter != after.interpreter:
+        lines.append(
+            f"The interpreters differ. A: {before.interpreter}. B: {after.interpreter}."
+        )
     widths = [max(len(row[i]) for row in rows) for i in range(len(rows[0]))]
     lines += [
         "  ".join(cell.ljust(w) for cell, w in zip(row, widths, strict=True)).rstrip()

@@ -33,7 +33,7 @@ def page(run: Run) -> str:
     body = [
         tag("h1", title),
         *([tag("p", tag("strong", run.caveat))] if run.caveat else []),
-        tag("p", f"{run.machine}; commit ", tag("code", run.commit)),
+        tag("p", f"{run.machine}; {run.interpreter}; commit ", tag("code", run.commit)),
         *([] if run.made is None else [_made(run.made)]),
         tag(
             "p",

@@ -130,6 +130,8 @@ class Run(msgspec.Struct, frozen=True):
     outcomes: tuple[Outcome, ...]
     # None: in a file of before this was told.
     made: Made | None = None
+    # Its version, and whether it is profile-optimised.
+    interpreter: str = "interpreter not recorded"
 
     @property
     def caveat(self) -> str:

@@ -6,11 +6,13 @@ import re
 import time
 import tomllib
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
 from testcontainers.core.container import DockerContainer
 
+from bench.runs import interpreter
 from tests.chaos.beds import container_engine
 from tests.chaos.beds.container_ground import HTTP_PORT
 from tests.chaos.beds.container_node import harden
@@ -105,6 +107,12 @@ def test_no_compiler_and_no_installer_is_inside(lone: Lone) -> None:
     assert found == []
     assert "registry" in packages
     assert {"pip", "setuptools"} & set(packages) == set()
+
+
+def test_its_interpreter_is_profile_optimised(lone: Lone) -> None:
+    _, said = lone.run("python", "-c", Path(interpreter.__file__).read_text())
+
+    assert said.endswith("profile-optimised: yes\n"), said
 
 
 def test_its_bill_of_materials_names_what_is_inside(lone: Lone) -> None:
