@@ -136,22 +136,20 @@ class Ledger:
         self._machine.applied(index)
         joined = b"".join(outcomes)
         self.crc = zlib.crc32(joined, zlib.crc32(_index_bytes(index), self.crc))
-        result = session[batch.number] = BatchResult(index, outcomes)
-        self._order(session, batch.number)
+        result = BatchResult(index, outcomes)
+        self._remember(session, batch.number, result)
         return result
 
     def _apply_commands(self, position: int, commands: list[bytes]) -> list[bytes]:
-        outcomes = []
-        apply = self._machine.apply
-        for command in commands:
+        outcomes: list[bytes] = []
+        while len(outcomes) < len(commands):
             try:
-                outcomes.append(apply(position, command))
+                self._machine.apply_all(position, commands, outcomes)
             except (MemoryError, RecursionError, UnknownCommand):
                 raise
             except Exception:  # the same on every replica
                 self.refusals += 1
                 outcomes.append(INTERNAL_REFUSAL)
-            position += 1
         return outcomes
 
     def _session(self, replica: str, incarnation: bytes) -> _Session:
@@ -164,11 +162,14 @@ class Ledger:
         return session
 
     @staticmethod
-    def _order(session: _Session, number: int) -> None:
+    def _remember(session: _Session, number: int, result: BatchResult) -> None:
+        is_late = bool(session) and number < next(reversed(session))
+        session[number] = result
         # An abandoned batch may arrive late. Keep the order by number, so that the
         # oldest is forgotten first.
-        for later in [n for n in session if n > number]:
-            session.move_to_end(later)
+        if is_late:
+            for later in [n for n in session if n > number]:
+                session.move_to_end(later)
         while len(session) > REMEMBERED_BATCHES:
             session.popitem(last=False)
 

@@ -5,7 +5,7 @@ Commands are opaque bytes. Each replica applies the same commands at the same po
 in the same order, on its event loop.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Generic, Protocol, TypeVar
 
 import msgspec
@@ -16,6 +16,11 @@ POSITIONS_PER_INDEX = 256
 # Bytes, as the state machine returned them, or what a user decoded from them.
 Outcome = TypeVar("Outcome")
 
+# Returns the places in a group of commands that their proposer no longer wants. It must
+# not raise. They get the outcome LEFT_OUT.
+Withdrawn = Callable[[], Collection[int]]
+LEFT_OUT = b""
+
 
 class StateMachine(Protocol):
     """Must be deterministic: the same commands at the same positions give the same
@@ -24,12 +29,18 @@ class StateMachine(Protocol):
     So it uses no clock, no random numbers, no settings, and no order of a set.
     """
 
-    def apply(self, position: int, command: bytes) -> bytes:
-        """Change the state; return the outcome, which the proposer gets.
+    def apply_all(
+        self, position: int, commands: list[bytes], answered: list[bytes]
+    ) -> None:
+        """Apply the commands of one entry, the first of which has this ``position``.
 
-        A refusal is an outcome as well. An exception must occur on all replicas alike:
-        it becomes the outcome ``internal_refusal``. MemoryError, RecursionError and
-        UnknownCommand stop the replica instead.
+        It begins with the first command that has no outcome in ``answered``, and
+        appends each outcome there. The proposer gets it. A refusal is an outcome, too.
+
+        An exception belongs to the first command without an outcome, and must occur on
+        all replicas alike. It becomes the outcome ``internal_refusal``, and this is
+        called again for the rest. MemoryError, RecursionError and UnknownCommand stop
+        the replica instead.
         """
 
     def applied(self, index: int) -> None:

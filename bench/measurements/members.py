@@ -32,10 +32,10 @@ class Counter:
     def __init__(self) -> None:
         self.count = 0
 
-    def apply(self, position: int, command: bytes) -> bytes:
+    def apply_all(self, _: int, commands: list[bytes], answered: list[bytes]) -> None:
         """Count."""
-        self.count += 1
-        return b""
+        self.count += len(commands)
+        answered += [b""] * len(commands)
 
     def applied(self, index: int) -> None:
         """There are no readers."""

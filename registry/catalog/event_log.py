@@ -12,6 +12,7 @@ Every leader makes the same event id from them.
 """
 
 from collections import deque
+from collections.abc import Iterable
 
 import msgspec
 
@@ -51,7 +52,7 @@ class EventLog:
     only events after the position ``shipped``.
     """
 
-    __slots__ = ("entries", "fresh", "lost", "most", "shipped")
+    __slots__ = ("entries", "fresh", "logs_registrations", "lost", "most", "shipped")
 
     def __init__(self, *, most: int) -> None:
         self.most = most
@@ -62,6 +63,9 @@ class EventLog:
         self.entries: deque[CatalogEvent] = deque()
         # Events of the log entry that is being applied.
         self.fresh: list[CatalogEvent] = []
+        # False: this replica writes no line about a registration, so ``fresh`` need not
+        # hold one. Not replicated: ``entries`` never depends on it.
+        self.logs_registrations = True
 
     def add(self, what: str, name: ServiceName, transition: Transition) -> None:
         """Add an event of the present command."""
@@ -74,6 +78,28 @@ class EventLog:
         if self.shipped != NEVER_SHIPPED:
             self.entries.append(event)
             if len(self.entries) > self.most:
+                self.entries.popleft()
+                self.lost += 1
+
+    def add_registered(self, added: Iterable[tuple[ServiceName, Transition]]) -> None:
+        """Add the events of new instances, given as their lines in the history."""
+        if not self.logs_registrations and self.shipped == NEVER_SHIPPED:
+            return
+        events = [
+            CatalogEvent(
+                REGISTERED,
+                0,
+                name,
+                Transition(
+                    t.position, t.at_ms, t.service_id, t.host, t.port, "", "", ""
+                ),
+            )
+            for name, t in added
+        ]
+        self.fresh += events
+        if self.shipped != NEVER_SHIPPED:
+            self.entries += events
+            while len(self.entries) > self.most:
                 self.entries.popleft()
                 self.lost += 1
 

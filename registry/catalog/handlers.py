@@ -55,7 +55,6 @@ from registry.model import (
     Breaker,
     BreakerState,
     CheckState,
-    Instance,
     Registration,
     ServiceId,
     ServiceName,
@@ -65,6 +64,8 @@ from registry.model import Drain as DrainRecord
 
 # How many registrations and drains one Forget removes: a millisecond or two.
 FORGOTTEN_AT_ONCE = 1_000
+# How many renewals of a service are left to its next reader: under a millisecond.
+MOST_UNSHOWN = 1_000
 # How many instances at an address are searched for a new owner, newest first.
 OWNERS_LOOKED_AT = 100
 
@@ -421,26 +422,17 @@ def renew(state: State, position: int, command: Renew) -> Outcome:
 def _prolong(state: State, lease: Lease, position: int, at_ms: int) -> None:
     """Renew a lease. Neither the service's index nor its status changes."""
     registration, heartbeat_ms = lease.registration, lease.heartbeat_ms
-    if at_ms > heartbeat_ms:
-        heartbeat_ms = at_ms
-    state.leases[registration.service_id] = Lease(
-        registration, position, heartbeat_ms, lease.size_bytes
-    )
-    key = key_of(registration)
-    service = state.services[key[0]]
-    shown = service.shown[key]
-    if heartbeat_ms > shown.last_heartbeat_ms:
-        service.shown[key] = Instance(
-            shown.registration,
-            shown.status,
-            shown.cause,
-            heartbeat_ms,
-            shown.registrations,
-            shown.since_ms,
-            shown.breaker,
-            shown.results,
-        )
-        service.view = None
+    service_id = registration.service_id
+    if at_ms <= heartbeat_ms:
+        renewed = Lease(registration, position, heartbeat_ms, lease.size_bytes)
+        state.leases[service_id] = renewed
+        return
+    state.leases[service_id] = Lease(registration, position, at_ms, lease.size_bytes)
+    service = state.services[registration.name]
+    service.view = None
+    service.renewed.add(service_id)
+    if len(service.renewed) > MOST_UNSHOWN:
+        state.show_renewals(service)
 
 
 def _revive(state: State, service_id: ServiceId, when: When) -> Code:

@@ -53,18 +53,25 @@ class History:
 
     def add(self, name: ServiceName, transition: Transition) -> None:
         """Add the newest transition, and drop the oldest one if there are too many."""
-        number = self._next
-        self._next = number + 1
-        self.entries[number] = (name, transition)
-        numbers = self._by_service.get(name)
-        if numbers is None:
-            self._by_service[name] = [number]
-        else:
-            numbers.append(number)
-            if len(numbers) > self.most_of_service:
-                del self.entries[numbers.pop(0)]
-        if len(self.entries) > self.most:
-            self._drop_oldest()
+        self.add_all(((name, transition),))
+
+    def add_all(self, added: Iterable[tuple[ServiceName, Transition]]) -> None:
+        """Add transitions with their services, one after the other."""
+        entries, by_service, number = self.entries, self._by_service, self._next
+        most, most_of_service = self.most, self.most_of_service
+        for entry in added:
+            entries[number] = entry
+            numbers = by_service.get(entry[0])
+            if numbers is None:
+                by_service[entry[0]] = [number]
+            else:
+                numbers.append(number)
+                if len(numbers) > most_of_service:
+                    del entries[numbers.pop(0)]
+            if len(entries) > most:
+                self._drop_oldest()
+            number += 1
+        self._next = number
 
     def note(
         self,

@@ -94,20 +94,22 @@ class Addresses:
         found = self._keys.get((_value_of(host), port), ())
         return found if isinstance(found, dict) or not found else (found,)
 
-    def add(self, key: Key) -> None:
-        """Add an instance."""
-        _name, host, port = key
-        canonical = _value_of(host)
-        # Nearly always equal. Then both can use one string.
-        address = (host if canonical == host else canonical, port)
-        found = self._keys.setdefault(address, key)
-        if found is key:
-            return
-        if isinstance(found, dict):
-            found[key] = None
-        else:
-            self._keys[address] = {found: None, key: None}
-            self.shared += 1
+    def add_all(self, keys: Iterable[Key]) -> None:
+        """Add instances."""
+        by_address = self._keys
+        for key in keys:
+            _name, host, port = key
+            canonical = canonical_host(host).lower()  # ``_value_of``, written out.
+            # Nearly always equal. Then both can use one string.
+            address = (host if canonical == host else canonical, port)
+            found = by_address.setdefault(address, key)
+            if found is key:
+                continue
+            if isinstance(found, dict):
+                found[key] = None
+            else:
+                by_address[address] = {found: None, key: None}
+                self.shared += 1
 
     def remove(self, key: Key) -> None:
         """Remove an instance."""

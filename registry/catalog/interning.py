@@ -86,6 +86,11 @@ def shared_metadata(metadata: Metadata) -> Metadata:
     return _metadata(encoded) if len(encoded) <= MAX_SHARED_BYTES else metadata
 
 
+def decoded_metadata(encoded: bytes) -> Metadata:
+    """Return ``shared_metadata`` of what is in these bytes. Raises like a decoder."""
+    return _metadata(encoded) if len(encoded) <= MAX_SHARED_BYTES else _decode(encoded)
+
+
 @lru_cache(REMEMBERED)
 def _metadata(encoded: bytes) -> Metadata:
     return _decode(encoded)

@@ -1,8 +1,9 @@
 """The catalog as the state machine of the Raft log. Same log, same state (I1).
 
     bytes -> decoding -> handlers (what each command does) -> state -> views (readers)
+          -> new_instances (most registrations, as a batch) --^
 
-The catalog belongs to the event loop. Nothing else may run between the first ``apply``
+The catalog belongs to the event loop. Nothing else may run between the first command
 of an entry and its ``applied``, because readers see changes at once.
 """
 
@@ -37,6 +38,7 @@ from registry.catalog.commands import (
 )
 from registry.catalog.event_log import CatalogEvent, EventLog
 from registry.catalog.limits import LIMITS, Limits
+from registry.catalog.new_instances import is_register, register_new
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.state import State
 from registry.catalog.views import Catalog
@@ -122,8 +124,27 @@ class CatalogMachine:
         """The events that may not be in a shipped log yet. Read-only."""
         return self._state.events
 
+    def log_registrations(self, *, is_on: bool) -> None:
+        """Say whether ``on_events`` needs the events of new instances."""
+        self._state.events.logs_registrations = is_on
+
+    def apply_all(
+        self, position: int, commands: list[bytes], answered: list[bytes]
+    ) -> None:
+        """Carry out the commands of an entry that have no outcome in ``answered`` yet.
+
+        ``position`` is that of the first command. Raises like ``apply``, for the first
+        command that is left without an outcome.
+        """
+        while (place := len(answered)) < len(commands):
+            if is_register(commands[place]):
+                answered += register_new(self._state, position, commands, place)
+                if (place := len(answered)) == len(commands):
+                    return
+            answered.append(self.apply(position + place, commands[place]))
+
     def apply(self, position: int, command: bytes) -> bytes:
-        """Carry out one encoded command; return its encoded outcome.
+        """Carry out one encoded command by its handler; return its encoded outcome.
 
         Raises UnknownCommandError. Any other exception is the same on every replica.
         """
@@ -181,6 +202,7 @@ class CatalogMachine:
             reader.take(chunk)
             yield
         restored = reader.finish()
+        restored.events.logs_registrations = self._state.events.logs_registrations
         self._replaced.append(self._state)
         if len(self._replaced) > _MOST_REPLACED:
             # Freed at once: a short stall is better than running out of memory.

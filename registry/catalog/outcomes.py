@@ -4,6 +4,7 @@ Outcomes are part of the replicated history (their CRC is compared between repli
 codes and their encoding never change meaning.
 """
 
+from collections.abc import Callable
 from enum import IntEnum
 
 import msgspec
@@ -37,7 +38,9 @@ class Code(IntEnum):
     UNKNOWN_CHECK = 16
 
 
-class Outcome(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
+class Outcome(
+    msgspec.Struct, frozen=True, gc=False, array_like=True, omit_defaults=True
+):
     """One command's answer. ``items`` holds one code per item of a command with many.
 
     For Forget, ``generation`` is the number of removed records.
@@ -48,15 +51,6 @@ class Outcome(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
     items: tuple[Code, ...] = ()
 
 
-_encoder = msgspec.msgpack.Encoder()
-_decoder = msgspec.msgpack.Decoder(Outcome)
-
-
-def encode(outcome: Outcome) -> bytes:
-    """Return the outcome's bytes, the same on every replica."""
-    return _encoder.encode(outcome)
-
-
-def decode(data: bytes) -> Outcome:
-    """Return the outcome in ``data``; the reverse of ``encode``."""
-    return _decoder.decode(data)
+# The bytes of an outcome are the same on every replica.
+encode: Callable[[Outcome], bytes] = msgspec.msgpack.Encoder().encode
+decode: Callable[[bytes], Outcome] = msgspec.msgpack.Decoder(Outcome).decode

@@ -112,7 +112,8 @@ def is_forced_open(instance: Instance) -> bool:
 class Service(msgspec.Struct, gc=False):
     """A service that has an instance.
 
-    Invariant: ``view`` is None or shows exactly ``index`` and ``shown``.
+    Invariant: ``view`` is None or shows exactly ``index`` and ``shown``. It is None
+    while there is anything in ``renewed``.
     """
 
     name: ServiceName
@@ -125,6 +126,9 @@ class Service(msgspec.Struct, gc=False):
     # How many of those an operator did not force open.
     ejected: int = 0
     view: ServiceView | None = None
+    # Registrations whose last renewal may be missing in ``shown``. Some may have ended.
+    # Whoever reads ``last_heartbeat_ms`` calls ``State.show_renewals`` first.
+    renewed: set[ServiceId] = set()
 
 
 def key_of(registration: Registration) -> Key:

@@ -145,7 +145,36 @@ class State:
         if lease is None:
             return None
         key = key_of(lease.registration)
-        return self.services[key[0]].shown[key]
+        service = self.services[key[0]]
+        if service.renewed:
+            self.show_renewals(service)
+        return service.shown[key]
+
+    def show_renewals(self, service: Service) -> None:
+        """Bring ``last_heartbeat_ms`` of a service's instances up to date.
+
+        A renewal leaves that to the next reader, as most are followed by another one
+        before anybody looks.
+        """
+        shown = service.shown
+        for service_id in service.renewed:
+            lease = self.leases.get(service_id)
+            if lease is None:
+                continue
+            key = key_of(lease.registration)
+            former = shown.get(key)  # The id may belong to another service by now.
+            if former is not None and lease.heartbeat_ms > former.last_heartbeat_ms:
+                shown[key] = Instance(
+                    former.registration,
+                    former.status,
+                    former.cause,
+                    lease.heartbeat_ms,
+                    former.registrations,
+                    former.since_ms,
+                    former.breaker,
+                    former.results,
+                )
+        service.renewed.clear()
 
     def place(
         self, key: Key, lease: Lease, status: Status, cause: str, when: When
@@ -263,7 +292,7 @@ class State:
             heartbeat_ms = max([leases[other].heartbeat_ms for other in slot.ids])
         former = service.shown.get(key)
         if former is None:
-            self.addresses.add(key)
+            self.addresses.add_all((key,))
         status, cause, since_ms = slot.status, slot.cause, slot.since_ms
         registration, count = newest.registration, len(slot.ids)
         results: Results = ()

@@ -5,8 +5,8 @@ object. So a reader that gets the same object again knows that nothing changed. 
 one copies the service's ``shown`` instances into a tuple. The state keeps the instances
 ready, so this takes microseconds per hundred instances.
 
-``last_heartbeat_ms`` is always up to date: a renewal replaces the instance and drops
-the view, but does not change the service's index. A caller may keep an expensive
+``last_heartbeat_ms`` is always up to date: a renewal drops the view, and the next read
+replaces the instance. The service's index stays. A caller may keep an expensive
 rendering while the index is the same, and, because of ``last_heartbeat_ms``, for at
 most a second by its own clock. Rejected: to let the views lag behind by log time.
 Nothing here has a clock, and where renewals are rare the lag would last until the next
@@ -139,7 +139,10 @@ class Catalog:
         service = self._state.services.get(ServiceName(name))
         if service is None:
             return None
-        return service.view or build(service)
+        if service.view is not None:
+            return service.view
+        self._state.show_renewals(service)
+        return build(service)
 
     def counts(self, name: str) -> tuple[int, int]:
         """Return how many instances a service has, and how many of them are healthy."""
@@ -201,7 +204,11 @@ class Catalog:
     def shown(self, key: Key) -> Instance | None:
         """Return the instance with this key, as readers see it."""
         service = self._state.services.get(key[0])
-        return None if service is None else service.shown.get(key)
+        if service is None:
+            return None
+        if service.renewed:
+            self._state.show_renewals(service)
+        return service.shown.get(key)
 
     def keys_of(self, name: str, host: str, port: int) -> list[Key]:
         """Return the keys of a service's instance, by any spelling of its host.
@@ -215,6 +222,14 @@ class Catalog:
     def slot(self, key: Key) -> Slot | None:
         """Return an instance's own record, with the status under a drain."""
         return self._state.slots.get(key)
+
+    def is_healthy_unprobed(self, key: Key) -> bool:
+        """True if an instance is healthy, and its newest registration has no check."""
+        slot = self._state.slots.get(key)
+        if slot is None or slot.status is not Status.HEALTHY:
+            return False
+        newest = self._state.leases[slot.ids[-1]].registration
+        return not (newest.health_endpoint or newest.check or newest.checks)
 
     def keys(self) -> list[Key]:
         """Return the keys of all instances; a copy."""

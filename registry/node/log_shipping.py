@@ -86,5 +86,6 @@ def catalog_event_logger(
         clock=clock,
         cluster_id=lambda: consensus.view().cluster_id,
         write=catalog_events.write_event,
+        logs_registrations=logs.is_written("info"),
         make_safe=None if shipper is None else shipper.make_safe,
     )

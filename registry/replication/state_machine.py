@@ -18,10 +18,12 @@ class ReplicatedCatalog(CatalogMachine):
         self.on_applied: Callable[[int], None] = _ignore
         self.on_restored: Callable[[int], None] = _ignore
 
-    def apply(self, position: int, command: bytes) -> bytes:
-        """Apply one command. Raises UnknownCommand to stop the replica."""
+    def apply_all(
+        self, position: int, commands: list[bytes], answered: list[bytes]
+    ) -> None:
+        """Apply the commands of an entry. Raises UnknownCommand to stop the replica."""
         try:
-            return super().apply(position, command)
+            super().apply_all(position, commands, answered)
         except UnknownCommandError as error:
             raise UnknownCommand(str(error)) from error
 

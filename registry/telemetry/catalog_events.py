@@ -91,12 +91,15 @@ class CatalogEventLogger:
         cluster_id: Callable[[], str],
         make_safe: MakeSafe | None,
         write: Write,
+        logs_registrations: bool = True,
     ) -> None:
         """``write`` gets each event, and its id if the log is shipped.
 
         ``make_safe`` returns True once everything written survives the end of this
         process and of its machine. It is None if the log is not shipped.
+        ``logs_registrations`` is False if the log level hides their lines.
         """
+        self._logs_registrations = logs_registrations
         self._machine = machine
         self._proposals = proposals
         self._clock = clock
@@ -112,6 +115,7 @@ class CatalogEventLogger:
         # Everything up to this position is written.
         self._written_upto = 0
         machine.on_events = self._take
+        machine.log_registrations(is_on=False)
 
     def _take(self, found: list[CatalogEvent]) -> None:
         if self._leads:
@@ -126,6 +130,7 @@ class CatalogEventLogger:
         if self._make_safe is not None:
             self._take_over()
         self._leads = True
+        self._machine.log_registrations(is_on=self._logs_registrations)
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._write_all())
@@ -133,6 +138,7 @@ class CatalogEventLogger:
                     group.create_task(self._ship(self._make_safe))
         finally:
             self._leads = False
+            self._machine.log_registrations(is_on=False)
             self._waiting.clear()
 
     def _take_over(self) -> None:

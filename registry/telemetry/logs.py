@@ -98,6 +98,11 @@ def write_known(
         sink.write_known(level, message, at_ms, fields)
 
 
+def is_written(level: str) -> bool:
+    """True if lines of this level are written."""
+    return any(_LEVELS[level] >= sink.threshold for sink in _sinks)
+
+
 def dropped_line(lines: int) -> str:
     """Return the JSON line that reports copies that were lost."""
     return _sinks[0].numbered(loss(lines))
@@ -134,7 +139,7 @@ class LineSink:
         """``threshold`` is for ``write_known``. Loggers have checked it before."""
         self._renderer = renderer
         self._put = put
-        self._threshold = threshold
+        self.threshold = threshold
         self.copy: Callable[[str], None] | None = None
         # The first part of event ids, random for each process. A random id for each
         # line would take too long.
@@ -156,7 +161,7 @@ class LineSink:
         self, level: str, message: str, at_ms: int, fields: dict[str, object]
     ) -> None:
         """Write a line with fields that need no check; never raises."""
-        if _LEVELS[level] >= self._threshold:
+        if _LEVELS[level] >= self.threshold:
             with suppress(Exception):
                 line = self._renderer.known(level, message, at_ms, fields)
                 self._hand_on(line)

@@ -53,11 +53,13 @@ class RecordingMachine(CatalogMachine):
         super().__init__(LIMITS)
         self.steps: list[Step] = []
 
-    def apply(self, position: int, command: bytes) -> bytes:
+    def apply_all(
+        self, position: int, commands: list[bytes], answered: list[bytes]
+    ) -> None:
         """See CatalogMachine."""
-        outcome = super().apply(position, command)
-        self.steps.append(Step(position, command, outcome))
-        return outcome
+        super().apply_all(position, commands, answered)
+        for place, command in enumerate(commands):
+            self.steps.append(Step(position + place, command, answered[place]))
 
 
 def read(sample: Path) -> list[History]:

@@ -6,6 +6,7 @@ import pytest
 from registry.catalog import outcomes
 from registry.catalog.machine import CatalogMachine
 from tests.formats.command_histories import SAMPLES, History, read
+from tests.support.one_by_one import apply_one
 from tests.unit.catalog.histories import LIMITS
 
 
@@ -25,7 +26,7 @@ def test_commands_have_the_same_outcomes_and_lead_to_the_same_state(
     for history in recorded:
         machine = CatalogMachine(LIMITS)
         for step in history.steps:
-            outcome = machine.apply(step.position, step.command)
+            outcome = apply_one(machine, step.position, step.command)
             machine.applied(step.position >> 8)
             assert outcomes.decode(outcome) == outcomes.decode(step.outcome), step
 

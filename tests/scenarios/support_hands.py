@@ -10,6 +10,7 @@ from typing import Any, NoReturn, TypeVar
 
 from cluster.ports import LinkEvents
 from cluster.state_machine import UnknownCommand
+from tests.support.one_by_one import OneByOne
 
 T = TypeVar("T")
 
@@ -142,7 +143,7 @@ class HandLinks:
         """Nothing to release."""
 
 
-class Notebook:
+class Notebook(OneByOne):
     """A state machine that writes every command down, so that nothing hides."""
 
     def __init__(self) -> None:

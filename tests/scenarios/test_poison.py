@@ -13,8 +13,9 @@ class FencelessLedger(Ledger):
     """As released: what a handler raises goes up."""
 
     def _apply_commands(self, position: int, commands: list[bytes]) -> list[bytes]:
-        apply = self._machine.apply
-        return [apply(position + place, c) for place, c in enumerate(commands)]
+        outcomes: list[bytes] = []
+        self._machine.apply_all(position, commands, outcomes)
+        return outcomes
 
 
 async def _play(*lacking: type) -> tuple[Stage, Attempt]:

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterator
 
 from registry.catalog.machine import CatalogMachine
+from registry.catalog.new_instances import register_new
 from tests.simulation.lease_judge import NONCE_BYTES, LeaseJudge
 
 
@@ -21,7 +22,10 @@ class SimLeaseCatalog(CatalogMachine):
 
     def apply(self, position: int, command: bytes) -> bytes:
         """Apply what was signed."""
-        outcome = super().apply(position, command[NONCE_BYTES:])
+        plain = command[NONCE_BYTES:]
+        # As ``apply_all`` does; but the judge must see the state after each command.
+        new = register_new(self.state, position, [plain], 0)
+        outcome = new[0] if new else super().apply(position, plain)
         self._lease_judge.applied(self, position, command, outcome)
         return outcome
 

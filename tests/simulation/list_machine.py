@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from tests.support.one_by_one import OneByOne
 from tests.support.oracles.history import Operation
 from tests.support.oracles.wgl import IMPOSSIBLE
 
@@ -32,7 +33,7 @@ class ListCommand(NamedTuple):
         return msgspec.msgpack.decode(data, type=cls)
 
 
-class ListMachine:
+class ListMachine(OneByOne):
     """Implements ``cluster.state_machine.StateMachine``."""
 
     def __init__(self) -> None:

@@ -13,6 +13,7 @@ import msgspec
 from cluster.state_machine import StateMachine
 from tests.simulation.judge import Judge, place
 from tests.simulation.versions import FIRST, understood
+from tests.support.one_by_one import OneByOne
 
 M = TypeVar("M")
 
@@ -24,7 +25,7 @@ class Comparable(StateMachine, Protocol):
         """Return everything, to be compared with other replicas."""
 
 
-class WatchedMachine:
+class WatchedMachine(OneByOne):
     """Implements ``StateMachine`` for one life of a node.
 
     Invariant: ``position`` never goes back; what is visible is all up to it.
@@ -40,9 +41,34 @@ class WatchedMachine:
         self._judge = judge
         self._fingerprint = b""
 
+    def apply_all(
+        self, position: int, commands: list[bytes], answered: list[bytes]
+    ) -> None:
+        """One node in three gives the catalog its commands one by one, as the released
+        version does. So the judge compares the two ways.
+        """
+        if not getattr(self.inner, "takes_batches", False) or self._node_id == "b":
+            super().apply_all(position, commands, answered)
+            return
+        first, plain = len(answered), [understood(c, self.schema) for c in commands]
+        self.inner.apply_all(position, plain, answered)
+        for number in range(first, len(commands)):
+            self._begin(position + number, plain[number])
+            self._told(position + number, plain[number], answered[number])
+
     def apply(self, position: int, command: bytes) -> bytes:
         """Apply in order, exactly once. Raises UnknownCommand."""
         command = understood(command, self.schema)
+        self._begin(position, command)
+        try:
+            outcome = self.inner.apply(position, command)
+        except Exception:
+            self._told(position, command, None)
+            raise
+        self._told(position, command, outcome)
+        return outcome
+
+    def _begin(self, position: int, command: bytes) -> None:
         if position <= self.position:
             self._judge.violated(
                 f"{self._node_id} applies {place(position)} after "
@@ -51,13 +77,6 @@ class WatchedMachine:
         self.position = position
         seed = b"%b%d:%b" % (self._fingerprint, position, command)
         self._fingerprint = hashlib.blake2b(seed, digest_size=16).digest()
-        try:
-            outcome = self.inner.apply(position, command)
-        except Exception:
-            self._told(position, command, None)
-            raise
-        self._told(position, command, outcome)
-        return outcome
 
     def _told(self, position: int, command: bytes, outcome: bytes | None) -> None:
         self._judge.on_apply(self._node_id, position, command, outcome)

@@ -33,6 +33,7 @@ from registry.model import (
     ServiceName,
     Status,
 )
+from tests.support.one_by_one import apply_one
 
 T0_MS = 1_700_000_000_000
 CHECK = Check(path="/health")
@@ -59,7 +60,7 @@ class CatalogDriver:
         """Commit one command in an entry of its own."""
         self.index += 1
         encoded = _encoder.encode(command)
-        outcome = outcomes.decode(self.machine.apply(self.position, encoded))
+        outcome = outcomes.decode(apply_one(self.machine, self.position, encoded))
         self.machine.applied(self.index)
         return outcome
 

@@ -4,6 +4,8 @@ Tests and simulations call ``check`` after commands. It trusts the maps that dec
 (leases, slots, tombstones, drains, breakers), and rebuilds everything else.
 """
 
+from msgspec.structs import replace
+
 from registry.addresses import canonical_host
 from registry.catalog.cause_texts import in_maintenance
 from registry.catalog.commands import Key
@@ -99,7 +101,10 @@ def _check_services(state: State) -> None:
     for name, service in state.services.items():
         shown = expected[name]
         _demand(service.name == name, "service under a wrong name", name)
-        _demand(service.shown == shown, "shown differs", name, service.shown, shown)
+        # A copy, so that the next command finds the renewals as a replica would.
+        read = replace(service, shown={**service.shown}, renewed={*service.renewed})
+        state.show_renewals(read)
+        _demand(read.shown == shown, "shown differs", name, read.shown, shown)
         _demand(list(service.shown) == list(shown), "shown in another order", name)
         _check_index(state, service)
         _check_view(service, tuple(shown.values()))

@@ -24,6 +24,7 @@ from registry.catalog.commands import (
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code, Outcome
 from registry.model import Drain, Instance, ServiceId, ServiceName, Status
+from tests.support.one_by_one import apply_one
 from tests.support.oracles import catalog_invariants
 from tests.support.oracles.naive_catalog import NaiveCatalog
 from tests.unit.catalog.histories import (
@@ -102,7 +103,7 @@ class Pair:
         recorder = Recorder()
         self.machine.listeners = [recorder]
         encoded = msgspec.msgpack.encode(command)
-        outcome = outcomes.decode(self.machine.apply(self.position, encoded))
+        outcome = outcomes.decode(apply_one(self.machine, self.position, encoded))
         expected = self.naive.apply(self.position, command)
 
         assert outcome == expected, command

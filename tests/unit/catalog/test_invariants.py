@@ -190,7 +190,7 @@ def missing_address(state: State) -> None:
 
 @damage
 def address_without_instance(state: State) -> None:
-    state.addresses.add((ServiceName("db"), "web-9", 8500))
+    state.addresses.add_all([(ServiceName("db"), "web-9", 8500)])
 
 
 @damage

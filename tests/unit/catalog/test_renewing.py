@@ -1,6 +1,7 @@
 """Renew: leases, `last_heartbeat`, and the revival of expired registrations."""
 
 from registry.catalog.commands import Renew
+from registry.catalog.handlers import MOST_UNSHOWN
 from registry.catalog.limits import Limits
 from registry.catalog.outcomes import Code
 from registry.model import ServiceId, Status
@@ -152,3 +153,27 @@ def test_the_size_of_expired_registrations_is_limited() -> None:
     assert 0 < gone.size_bytes <= 250
     assert list(gone.entries)[-1] == "d"
     assert "a" not in gone.entries
+
+
+def test_a_renewal_that_nobody_has_read_ends_with_its_registration() -> None:
+    log = CatalogDriver()
+    log.register("stays", port=1)
+    log.register("a")
+    log.renew("a", at_ms=T0_MS + 10**9)
+    log.deregister("a")
+    log.register("a", name="db")
+    log.register("b")
+
+    assert log.instance("b").last_heartbeat_ms == T0_MS
+
+
+def test_a_reader_finds_a_bounded_number_of_renewals_to_show() -> None:
+    log = CatalogDriver()
+    ids = [f"id-{port}" for port in range(1, MOST_UNSHOWN + 3)]
+    for port, service_id in enumerate(ids, 1):
+        log.register(service_id, port=port)
+    log.renew(*ids, at_ms=T0_MS + 5)
+    assert len(log.machine.state.services["web"].renewed) == 1
+
+    shown = log.catalog.service("web").instances
+    assert {instance.last_heartbeat_ms for instance in shown} == {T0_MS + 5}

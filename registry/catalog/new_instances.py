@@ -1,0 +1,162 @@
+"""Applies the registrations of new instances in one log entry as a batch. Pure.
+
+Most registrations are of this kind: nobody has or had the id, the service is known but
+has no instance or drain at the address, and there is room. ``handlers.register`` needs
+thirty calls to find that out and to store one. Here the maps are looked up once for all
+of them, and the indexes, the history and the events get them together.
+
+State and outcomes must be exactly those of ``handlers.register`` (I1), since replicas
+of other versions know only that way. Whatever is not plainly new is left to it.
+"""
+
+from sys import intern
+
+import msgspec
+
+from registry.addresses import canonical_host
+from registry.catalog import outcomes
+from registry.catalog.cause_texts import REGISTERED
+from registry.catalog.commands import SCHEMA, Key
+from registry.catalog.interning import (
+    decoded_metadata,
+    shared_check,
+    shared_host,
+    shared_seconds,
+    shared_tags,
+)
+from registry.catalog.outcomes import Code, Outcome
+from registry.catalog.records import POSITION_BITS, Lease, Slot
+from registry.catalog.state import State
+from registry.model import (
+    Check,
+    Instance,
+    Registration,
+    ServiceId,
+    ServiceName,
+    Status,
+    Transition,
+)
+
+# How every encoded Register begins, after the 1 or 3 bytes that count its fields.
+_TAG = b"\xa4type\xa8register"
+
+
+class _PlainRegister(
+    msgspec.Struct,
+    gc=False,
+    kw_only=True,
+    forbid_unknown_fields=True,
+    tag_field="type",
+    tag="register",
+):
+    """The fields of ``Register`` that are understood here. A command with any other
+    one is not decoded, so a new field needs no change here.
+    """
+
+    schema: int = 1
+    service_id: ServiceId
+    name: ServiceName
+    host: str
+    port: int
+    at_ms: int
+    ttl_seconds: float
+    health_endpoint: str = ""
+    # Not decoded if the same bytes were seen lately.
+    metadata: msgspec.Raw = msgspec.Raw(b"\x80")
+    tags: tuple[str, ...] = ()
+    zone: str = ""
+    weight: int = 1
+    version: str = ""
+    check: Check | None = None
+    initial_status: Status = Status.HEALTHY
+    exclusive: bool = False
+
+
+_decode = msgspec.msgpack.Decoder(_PlainRegister).decode
+
+
+def is_register(command: bytes) -> bool:
+    """Tell a Register from other commands, at a fraction of the cost of decoding."""
+    return command.startswith(_TAG, 3) or command.startswith(_TAG, 1)
+
+
+def register_new(
+    state: State, position: int, commands: list[bytes], first: int
+) -> list[bytes]:
+    """Apply the commands from ``first`` on, as long as they register new instances.
+
+    ``position`` is that of the entry's first command. Returns their encoded outcomes.
+    """
+    leases, slots, services = state.leases, state.slots, state.services
+    gone, ended, drains = state.gone.entries, state.ended.entries, state.drains
+    room = state.limits.registrations - len(leases)
+    room_bytes = state.limits.bytes - state.bytes
+    healthy, index = Status.HEALTHY, position >> POSITION_BITS
+    position += first
+    keys: list[Key] = []
+    transitions: list[tuple[ServiceName, Transition]] = []
+    for command in commands[first : first + max(0, room)]:
+        try:
+            sent = _decode(command)
+            metadata = decoded_metadata(bytes(sent.metadata))
+        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+            break
+        service_id, service = sent.service_id, services.get(sent.name)
+        if service is None:
+            break
+        name, host, port = key = (service.name, shared_host(sent.host), sent.port)
+        size_bytes = len(command)
+        if (
+            key in slots
+            or service_id in leases
+            or service_id in gone
+            or service_id in ended
+            or (drains and key in drains)
+            or size_bytes > room_bytes
+            or sent.exclusive
+            or sent.schema > SCHEMA
+            or canonical_host(host) != host
+        ):
+            break
+        at_ms, status, ttl_s = sent.at_ms, sent.initial_status, sent.ttl_seconds
+        registration = Registration(
+            name,
+            host,
+            port,
+            intern(sent.health_endpoint),
+            metadata,
+            sent.tags and shared_tags(sent.tags),
+            intern(sent.zone),
+            sent.weight,
+            intern(sent.version),
+            sent.check and shared_check(sent.check),
+            service_id=service_id,
+            generation=position,
+            registered_at_ms=at_ms,
+            ttl_seconds=ttl_s and shared_seconds(ttl_s),
+            initial_status=healthy if sent.schema < 2 else status,
+        )
+        leases[service_id] = Lease(registration, position, at_ms, size_bytes)
+        slots[key] = Slot(key, (service_id,), status, REGISTERED, at_ms)
+        service.shown[key] = Instance(registration, status, REGISTERED, at_ms, 1, at_ms)
+        service.index, service.view = index, None
+        if status is healthy:
+            service.healthy += 1
+            state.healthy += 1
+        after = status._value_
+        noted = Transition(
+            position, at_ms, service_id, host, port, "", after, REGISTERED
+        )
+        transitions.append((name, noted))
+        keys.append(key)
+        room_bytes -= size_bytes
+        position += 1
+    if not keys:
+        return []
+    state.bytes = state.limits.bytes - room_bytes
+    state.addresses.add_all(keys)
+    state.history.add_all(transitions)
+    state.events.add_registered(transitions)
+    state.changed += keys
+    done, encode = Code.OK, outcomes.encode
+    return [encode(Outcome(done, p)) for p in range(position - len(keys), position)]
