@@ -192,8 +192,11 @@ class Leadership:
 
     def changed(self, keys: list[Key]) -> None:
         """Reconcile these instances with the catalog soon."""
+        # Most need nothing: they had no check, have none, and are healthy.
+        is_plain, checked = self._of.catalog.is_healthy_unprobed, self._checked
         for key in keys:
-            self._changed.put(key, None)
+            if key in checked or not is_plain(key):
+                self._changed.put(key, None)
 
     def check_soon(self, key: Key) -> None:
         """Check an instance at once, or let a check in progress finish."""

@@ -13,6 +13,7 @@ together see `mass_expiry.py`.
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable, Sequence
 from functools import partial
+from itertools import islice
 from typing import Any
 
 import structlog
@@ -139,20 +140,28 @@ class LeaseExpiry(Listener):
             self._reset()
 
     async def _enter_all(self, keys: Iterable[Key]) -> None:
-        await in_slices(keys, self._enter_instance, per_turn=PER_TURN)
+        left = iter(keys)
+        while some := list(islice(left, PER_TURN)):
+            self._enter_instances(some)
+            if len(some) == PER_TURN:
+                await asyncio.sleep(0)
 
-    def _enter_instance(self, key: Key) -> None:
-        slot, now_s = self._catalog.slot(key), self._now_s()
-        former = self._ids.pop(key, ())
-        ids: tuple[ServiceId, ...] = ()
-        if slot is not None:
-            ids = self._ids[key] = slot.ids
-        for service_id in former:
-            if service_id not in ids:  # It is gone, so the queue forgets it.
-                self._leases.enter(service_id, now_s)
-        for service_id in ids:
-            self._leases.enter(service_id, now_s)
-        self._enter_drain(key)
+    def _enter_instances(self, keys: list[Key]) -> None:
+        slot_of, entered = self._catalog.slot, self._ids
+        service_ids: list[ServiceId] = []
+        for key in keys:
+            slot = slot_of(key)
+            ids = () if slot is None else slot.ids
+            former = entered.pop(key, None)
+            if former is not None:  # The queue forgets those that are gone.
+                service_ids += [other for other in former if other not in ids]
+            if ids:
+                entered[key] = ids
+                service_ids += ids
+        self._leases.enter_all(service_ids, self._now_s())
+        if self._drains or self._catalog.drained:
+            for key in keys:
+                self._enter_drain(key)
 
     def _enter_drain(self, key: Key) -> None:
         drain = self._catalog.drain(key)

@@ -61,6 +61,28 @@ class ExpiryQueue:
         if self._examine(service_id, now_s):
             self._deadlines.put(service_id, now_s)
 
+    def enter_all(self, service_ids: list[ServiceId], now_s: float) -> None:
+        """Do ``enter`` for each. Nearly all are sound and depend on heartbeats alone:
+        those take a shorter way, with one look-up of the time for each log entry.
+        """
+        lease_of, at_risk = self._catalog.lease, self._at_risk
+        index, applied_s = -1, 0.0
+        for service_id in service_ids:
+            lease = lease_of(service_id)
+            if lease is not None and not lease.expired and service_id not in at_risk:
+                own = lease.registration
+                ttl_s = own.ttl_seconds
+                if ttl_s and not (own.health_endpoint or own.check or own.checks):
+                    if lease.renewed_at >> 8 != index:
+                        index = lease.renewed_at >> 8
+                        applied_s = self._apply_times.at(index)
+                    next_s = applied_s + ttl_s - ttl_s * AT_RISK_SHARE
+                    if next_s > now_s:
+                        self._heartbeat_only.add(service_id)
+                        self._deadlines.put(service_id, next_s)
+                        continue
+            self.enter(service_id, now_s)
+
     def examine_at(self, service_id: ServiceId, at_s: float) -> None:
         self._deadlines.put(service_id, at_s)
 

@@ -248,8 +248,10 @@ class _Leadership:
         return len(self._instances)
 
     def changed(self, keys: Iterable[Key]) -> None:
-        self._changed.update(dict.fromkeys(keys))
-        self._wake.set()
+        # Otherwise there is nothing to follow: ``_add`` reads the catalog anew.
+        if self._instances or self._of.catalog.has_breakers:
+            self._changed.update(dict.fromkeys(keys))
+            self._wake.set()
 
     def heard(self, command: Outcomes) -> None:
         self._heard.append(command)

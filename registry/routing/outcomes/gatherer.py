@@ -151,6 +151,8 @@ class OutcomeGatherer(Listener):
         return self._skips.is_skipped(key, epoch, self._clock.now_s())
 
     def changed(self, keys: list[Key]) -> None:
+        if not self._pending.instances and not self._skips:
+            return  # The usual case. This runs for each registration.
         for key in keys:
             if key in self._pending or key in self._skips:
                 self._changed.add(key)

@@ -84,6 +84,8 @@ class TrialPermits(Listener):
 
     def changed(self, keys: list[Key]) -> None:
         """Take the permits that a transition deals, and drop those that are void."""
+        if not self._deals and not self._catalog.has_breakers:
+            return  # The usual case. This runs for each registration.
         for key in keys:
             instance = self._catalog.shown(key)
             breaker = None if instance is None else instance.breaker

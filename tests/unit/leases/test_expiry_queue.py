@@ -1,10 +1,13 @@
 """Which leases are at risk, due or held back, by catalog and apply times alone."""
 
+import pytest
+
+from registry.catalog.commands import Register
 from registry.health.leases.apply_times import ApplyTimes
 from registry.health.leases.expiry_queue import ExpiryQueue
 from registry.health.plan import CheckSettings
 from registry.model import ServiceId
-from tests.support.catalog_driver import CatalogDriver
+from tests.support.catalog_driver import CHECK, CatalogDriver
 
 # The default of the driver's registrations.
 TTL_S = 300.0
@@ -92,3 +95,28 @@ def test_more_than_half_and_at_least_five_leases_at_risk_are_a_mass_expiry() -> 
     assert not is_mass_expiry(at_risk=4, others=0)
     assert is_mass_expiry(at_risk=5, others=4)
     assert not is_mass_expiry(at_risk=5, others=5)
+
+
+@pytest.mark.parametrize("now_s", [0.0, 200.0, 250.0, 400.0])
+def test_entering_many_leases_is_like_entering_each(now_s: float) -> None:
+    one, many = World("at-risk"), World("at-risk")
+    kinds = [(300.0, None), (0.0, None), (300.0, CHECK), (900.0, None)]
+    ids = [ServiceId(name) for name in ("at-risk", "unknown", "0", "1", "2", "3")]
+    for world in (one, many):
+        world.queue.take_due(200.0, 9)
+        world.renew("at-risk", 10.0)
+        for number, (ttl_s, check) in enumerate(kinds):
+            lease = {"service_id": str(number), "at_ms": 1, "ttl_seconds": ttl_s}
+            world.log.apply(Register("db", "db-1", 1 + number, check=check, **lease))
+            world.apply_times.note(world.log.index, 10.0 + number)
+    many.queue.enter_all(ids, now_s)
+    for service_id in ids:
+        one.queue.enter(service_id, now_s)
+
+    def known(queue: ExpiryQueue) -> list[object]:
+        found = [queue.at_risk(), list(map(queue.is_heartbeat_only, ids))]
+        while (next_s := queue.next_s()) is not None:
+            found.append((next_s, queue.take_due(next_s, 1)))
+        return found
+
+    assert known(many.queue) == known(one.queue)
