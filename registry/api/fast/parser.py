@@ -9,6 +9,7 @@ parser always knows where a request begins. After the first thing that two parse
 understand differently, the connection belongs to aiohttp for good.
 """
 
+import re
 from functools import partial
 from typing import Any
 
@@ -46,6 +47,10 @@ _END_OF_HEAD = b"\r\n\r\n"
 _BEGUN = [False]
 _ONE_WHOLE = [False, True]
 _MOST_NAMES_KNOWN = 1_024
+# The beginning of a POST with a path that every parser takes as it is.
+_POST = re.compile(rb"POST (/[A-Za-z0-9._:~/-]{1,256}) ")
+# Of one that is remembered. With the longest path its head is still short enough.
+_MOST_POST_BYTES = 4 * 1024
 
 
 class _Names(msgspec.Struct, frozen=True, gc=False):
@@ -156,9 +161,10 @@ class _Parser:
 class RequestParser:
     """The requests of one connection. Invariant: it has seen every byte, in order.
 
-    Clients often send the same chunk again. It is not parsed again, because whole,
-    plain requests do not change the parser's state. Only the last chunk is remembered,
-    so for other clients this costs one comparison.
+    Clients often send the same chunk again, or a POST with the same headers and another
+    path or body. Neither is parsed again, because whole, plain requests do not change
+    the parser's state. Only the last ones are remembered, so for other clients this
+    costs two comparisons.
     """
 
     def __init__(self) -> None:
@@ -167,6 +173,9 @@ class RequestParser:
         self._is_lost = False
         self._last = b""
         self._last_found: list[PlainRequest] = []
+        # The last POST, and its head after the path.
+        self._post: PlainRequest | None = None
+        self._post_head = b""
 
     def give_up(self) -> None:
         """Leave all further requests to aiohttp."""
@@ -180,6 +189,14 @@ class RequestParser:
             return None
         if data == self._last and self._is_at_border:
             return self._last_found
+        post = self._post
+        if post is not None and self._is_at_border and (line := _POST.match(data)):
+            body_at = line.end() + len(self._post_head)
+            if len(data) - body_at == len(post.body) and data.startswith(
+                self._post_head, line.end()
+            ):
+                path, body, token = line[1], data[body_at:], post.authorization
+                return [PlainRequest(b"POST", path, post.condition, body, token)]
         parser, begins_at_border = self._parser, self._is_at_border
         try:
             parser.feed(data)
@@ -196,6 +213,8 @@ class RequestParser:
                     data, parser.method(), parser.targets[0], parser.headers, body
                 )
                 found = None if request is None else [request]
+                if request is not None and request.method == b"POST":
+                    self._remember_post(request, data)
         elif events:
             self._is_at_border = events[-1]
             is_whole = begins_at_border and events[-1]
@@ -203,10 +222,17 @@ class RequestParser:
                 found = _split(data, events.count(True))
         if found is None:
             self._is_lost = any(name.lower() in _PARTING for name in parser.headers)
+            self._last, self._post = b"", None  # The parser's state may differ now.
         elif len(data) <= MAX_HEAD_BYTES:
             self._last, self._last_found = data, found
         parser.clear()
         return found
+
+    def _remember_post(self, request: PlainRequest, data: bytes) -> None:
+        line = _POST.match(data)
+        if line is not None and len(data) <= _MOST_POST_BYTES:
+            self._post = request
+            self._post_head = data[line.end() : len(data) - len(request.body)]
 
 
 def _split(data: bytes, count: int) -> list[PlainRequest] | None:

@@ -1,5 +1,7 @@
 """Which chunks are whole, plain requests, and which are left to aiohttp."""
 
+from random import Random
+
 import pytest
 
 from registry.api.fast.parser import MAX_HEADERS, PlainRequest, RequestParser
@@ -117,3 +119,19 @@ def test_a_repeated_chunk_gives_the_same_requests() -> None:
     assert parser.scan(b"what is this\r\n\r\n") is None
 
     assert parser.scan(GET) is None
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_a_post_is_read_the_same_after_a_similar_one(seed: int) -> None:
+    """The second one may skip httptools."""
+    random = Random(seed)
+    first = POST.replace(HOST, HOST + b"Authorization: Bearer t\r\n" * (seed % 2))
+    signs = (b"", b"a", b"/", b"%", b"?", b" ", b"\r\n", b"\n", b"5", b"\xff", GET)
+    for _ in range(1_500):
+        at = random.randrange(len(first) + 1)
+        second = first[:at] + random.choice(signs) + first[at + random.randrange(2) :]
+        used, fresh = RequestParser(), RequestParser()
+        used.scan(first)
+
+        for chunk in (second, POST, GET):
+            assert used.scan(chunk) == fresh.scan(chunk), second
