@@ -11,9 +11,11 @@ them would take turns, in twice as many entries.
 
 import asyncio
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Sequence
 from enum import Enum, auto
-from typing import NamedTuple
+from typing import Any
+
+import msgspec
 
 from cluster.config import Limits, Timing
 from cluster.errors import (
@@ -26,7 +28,7 @@ from cluster.errors import (
     TooLarge,
 )
 from cluster.ledger import Batch, BatchResult, encode_batch
-from cluster.state_machine import POSITIONS_PER_INDEX, Applied
+from cluster.state_machine import LEFT_OUT, POSITIONS_PER_INDEX, Applied, Withdrawn
 
 # Time between two checks of the deadlines. One check takes at most about 4 ms, with
 # 16,384 callers.
@@ -59,13 +61,44 @@ class Verdict(Enum):
 Answer = Callable[[Verdict, BatchResult | None], None]
 
 
-class Waiter(NamedTuple):
-    """One caller: its command, and when it stops waiting."""
+class Waiter(msgspec.Struct):
+    """One caller: its commands, and when it stops waiting.
 
-    # None for a barrier, which needs no place in the entry.
-    command: bytes | None
-    future: "asyncio.Future[Applied[bytes]]"
+    They go into one entry together. A barrier has none.
+    """
+
+    commands: Sequence[bytes]
+    size_bytes: int
+    future: "asyncio.Future[Applied[Any]]"
     deadline_s: float
+    # Only of a group, whose outcome is a list. See ``Batcher.propose_all``.
+    withdrawn: Withdrawn | None = None
+    # What it returned when the commands were last taken into a batch.
+    left_out: Collection[int] = ()
+
+    @property
+    def count(self) -> int:
+        """How many places it takes in the queue."""
+        return len(self.commands) or 1
+
+    def take(self) -> Sequence[bytes]:
+        """Return the commands that are still wanted, for a new batch."""
+        left_out = () if self.withdrawn is None else frozenset(self.withdrawn())
+        self.left_out = left_out
+        if not left_out:
+            return self.commands
+        return [c for place, c in enumerate(self.commands) if place not in left_out]
+
+    def resolve(self, position: int, outcomes: list[bytes]) -> None:
+        """Answer with the outcomes of the commands that were taken."""
+        if self.future.done():
+            return
+        if self.withdrawn is None:
+            self.future.set_result(Applied(position, b"".join(outcomes)))
+            return
+        for place in sorted(self.left_out):
+            outcomes.insert(place, LEFT_OUT)
+        self.future.set_result(Applied(position, outcomes))
 
     def expire(self, now_s: float, error: ClusterError) -> bool:
         """Fail with ``error`` if the deadline has just passed; return True if so."""
@@ -78,53 +111,60 @@ class Waiter(NamedTuple):
 class CommandQueue:
     """Commands and barriers that are in no batch yet.
 
-    Invariant: ``size_bytes`` is the size of all commands in it.
+    Invariant: its length and ``size_bytes`` are the sums over its waiters.
     """
 
     def __init__(self, limits: Limits) -> None:
         self._limits = limits
         self._waiters: deque[Waiter] = deque()
+        self._count = 0
         self.size_bytes = 0
 
     def __len__(self) -> int:
         """Return the number of commands and barriers that wait."""
-        return len(self._waiters)
+        return self._count
 
     def admit(self, waiter: Waiter) -> None:
         """Add one. Raises Overloaded if there is no room."""
-        size = len(waiter.command or b"")
-        if (
-            len(self._waiters) >= self._limits.waiting_commands
-            or self.size_bytes + size > self._limits.waiting_bytes
-        ):
-            message = f"{len(self._waiters)} commands are waiting already"
+        count = self._count + waiter.count
+        size_bytes = self.size_bytes + waiter.size_bytes
+        limits = self._limits
+        if count > limits.waiting_commands or size_bytes > limits.waiting_bytes:
+            message = f"{self._count} commands are waiting already"
             raise Overloaded(message)
         self._waiters.append(waiter)
-        self.size_bytes += size
+        self._count, self.size_bytes = count, size_bytes
 
     def put_back(self, waiters: list[Waiter]) -> None:
         """Put these in front of all others, even beyond the bounds."""
         self._waiters.extendleft(reversed(waiters))
-        self.size_bytes += sum(len(waiter.command or b"") for waiter in waiters)
+        self._count += sum(waiter.count for waiter in waiters)
+        self.size_bytes += sum(waiter.size_bytes for waiter in waiters)
 
     def take(self) -> tuple[list[Waiter], list[bytes]]:
         """Remove as many as fit into one entry; return them and their commands."""
+        waiters, limits = self._waiters, self._limits
         taken: list[Waiter] = []
         commands: list[bytes] = []
-        size = 0
-        while self._waiters and len(commands) < self._limits.entry_commands:
-            command = self._waiters[0].command
-            length = len(command or b"")
-            if commands and size + length > self._limits.entry_bytes:
+        size_bytes = 0
+        while waiters and len(commands) < limits.entry_commands:
+            waiter = waiters[0]
+            if commands and (
+                size_bytes + waiter.size_bytes > limits.entry_bytes
+                or len(commands) + len(waiter.commands) > limits.entry_commands
+            ):
                 break
-            waiter = self._waiters.popleft()
-            self.size_bytes -= length
+            waiters.popleft()
+            self._forget(waiter)
             if waiter.future.done():
                 continue  # Its caller was cancelled before it was proposed.
+            wanted = waiter.take()
+            if waiter.commands and not wanted:
+                waiter.resolve(0, [])
+                continue
             taken.append(waiter)
-            if command is not None:
-                commands.append(command)
-                size += length
+            commands += wanted
+            size_bytes += waiter.size_bytes
         return taken, commands
 
     def expire(self, now_s: float, error: ClusterError) -> tuple[int, float]:
@@ -133,14 +173,18 @@ class CommandQueue:
         expired, earliest_s = 0, float("inf")
         for waiter in self._waiters:
             if waiter.expire(now_s, error):
-                expired += 1
+                expired += waiter.count
             if waiter.future.done():
-                self.size_bytes -= len(waiter.command or b"")
+                self._forget(waiter)
             else:
                 kept.append(waiter)
                 earliest_s = min(earliest_s, waiter.deadline_s)
         self._waiters = kept
         return expired, earliest_s
+
+    def _forget(self, waiter: Waiter) -> None:
+        self._count -= waiter.count
+        self.size_bytes -= waiter.size_bytes
 
 
 class BatchInFlight:
@@ -161,15 +205,11 @@ class BatchInFlight:
         """Give every waiter its place and outcome."""
         base = result.index * POSITIONS_PER_INDEX
         place = 0
-        for command, future, _ in self.waiters:
-            outcome = b""
-            position = base
-            if command is not None:
-                outcome = result.outcomes[place]
-                position = base + place
-                place += 1
-            if not future.done():
-                future.set_result(Applied(position, outcome))
+        for waiter in self.waiters:
+            end = place + len(waiter.commands) - len(waiter.left_out)
+            position = base + place if waiter.commands else base
+            waiter.resolve(position, result.outcomes[place:end])
+            place = end
 
     def fail(self, error: Refused) -> None:
         """Refuse every waiter."""
@@ -185,8 +225,9 @@ class BatchInFlight:
         """
         unknown = OutcomeUnknown(str(error))
         expired = sum(
-            waiter.expire(now_s, error if waiter.command is None else unknown)
+            waiter.count
             for waiter in self.waiters
+            if waiter.expire(now_s, unknown if waiter.commands else error)
         )
         left = [w.deadline_s for w in self.waiters if not w.future.done()]
         return expired, min(left, default=float("inf"))
@@ -241,14 +282,25 @@ class Batcher:
         self, command: bytes, deadline_s: float
     ) -> "asyncio.Future[Applied[bytes]]":
         """Return a future of the command's outcome. Raises leaves of Refused."""
-        if len(command) > self._limits.command_bytes:
-            message = f"{len(command)} bytes are more than {self._limits.command_bytes}"
-            raise TooLarge(message)
-        return self._enqueue(command, deadline_s)
+        return self._enqueue((command,), deadline_s)
+
+    def propose_all(
+        self, commands: Sequence[bytes], deadline_s: float, withdrawn: Withdrawn
+    ) -> "asyncio.Future[Applied[list[bytes]]]":
+        """Like ``propose``, for a group of commands that go into one entry.
+
+        Together they may be as large as one command. Those that are ``withdrawn`` when
+        the entry is made are left out, and get the outcome LEFT_OUT. The position is
+        that of the first other one; 0 if there is none.
+        """
+        if not 0 < len(commands) <= POSITIONS_PER_INDEX:
+            message = f"a group has 1 to {POSITIONS_PER_INDEX} commands"
+            raise ValueError(message)
+        return self._enqueue(commands, deadline_s, withdrawn)
 
     def barrier(self, deadline_s: float) -> "asyncio.Future[Applied[bytes]]":
         """Return a future that is done when a later entry has been applied."""
-        return self._enqueue(None, deadline_s)
+        return self._enqueue((), deadline_s)
 
     def raise_schema(self, schema: int) -> None:
         """Let the next batches raise the agreed schema to ``schema``; 0 ends that."""
@@ -257,13 +309,20 @@ class Batcher:
             self._launch_soon()
 
     def _enqueue(
-        self, command: bytes | None, deadline_s: float
-    ) -> "asyncio.Future[Applied[bytes]]":
+        self,
+        commands: Sequence[bytes],
+        deadline_s: float,
+        withdrawn: Withdrawn | None = None,
+    ) -> "asyncio.Future[Applied[Any]]":
+        size_bytes = sum(map(len, commands))
+        if size_bytes > self._limits.command_bytes:
+            message = f"{size_bytes} bytes are more than {self._limits.command_bytes}"
+            raise TooLarge(message)
         if self._closed:
             message = "this replica is shutting down"
             raise Stopping(message)
-        future: asyncio.Future[Applied[bytes]] = self._loop.create_future()
-        self._waiting.admit(Waiter(command, future, deadline_s))
+        future: asyncio.Future[Applied[Any]] = self._loop.create_future()
+        self._waiting.admit(Waiter(commands, size_bytes, future, deadline_s, withdrawn))
         if deadline_s < self._earliest_s:
             self._earliest_s = deadline_s
         if self._sweeper is None:

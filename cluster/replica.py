@@ -7,7 +7,7 @@ has an unknown outcome, is tried again until the caller's deadline.
 """
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -26,7 +26,7 @@ from cluster.raft.node import RaftNode
 from cluster.raft.recovery import in_worker, recover
 from cluster.raft.wire import INCARNATION_BYTES
 from cluster.saving import frames_of, pieces
-from cluster.state_machine import Applied, StateMachine
+from cluster.state_machine import Applied, StateMachine, Withdrawn
 from cluster.status import ClusterView, Glance, Role, removal_text
 from cluster.upgrade import SchemaAgreement
 from cluster.waiters import IndexWaiters
@@ -202,13 +202,30 @@ class Replica:
         command needs. Raises a subclass of Refused if the command is certainly not in
         the log, else OutcomeUnknown.
         """
+        batcher = await self._writable(schema, deadline_s)
+        return await batcher.propose(command, deadline_s)
+
+    async def propose_all(
+        self,
+        commands: Sequence[bytes],
+        withdrawn: Withdrawn,
+        *,
+        deadline_s: float,
+        schema: int = 1,
+    ) -> Applied[list[bytes]]:
+        """Like ``propose``, for a group of commands; see ``Batcher.propose_all``."""
+        batcher = await self._writable(schema, deadline_s)
+        return await batcher.propose_all(commands, deadline_s, withdrawn)
+
+    async def _writable(self, schema: int, deadline_s: float) -> Batcher:
+        """Return the batcher once commands of this schema may be proposed."""
         batcher = await self._started(deadline_s)
         if self._ledger.min_schema < schema:
             peers = self._running().peers
             await self._agreement.demand(schema, peers, deadline_s)
         if self._running().room.is_low:
             raise DiskLow(self._running().room.text)
-        return await batcher.propose(command, deadline_s)
+        return batcher
 
     async def barrier(self, *, deadline_s: float) -> int:
         """Return an index that includes everything acknowledged before this call.

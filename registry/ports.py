@@ -1,10 +1,12 @@
 """What the use cases need from outside; ``registry/node`` provides it."""
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from cluster.state_machine import LEFT_OUT as LEFT_OUT
 from cluster.state_machine import Applied as Applied
+from cluster.state_machine import Withdrawn as Withdrawn
 from cluster.status import ClusterView as ClusterView
 from cluster.status import Condition as Condition
 from cluster.status import MemberView as MemberView
@@ -66,6 +68,20 @@ class Consensus(Protocol):
 
         Raises a leaf of registry.errors: NotReplicated (refused, safe to retry) or
         OutcomeUnknown.
+        """
+
+    async def propose_all(
+        self,
+        commands: Sequence[bytes],
+        withdrawn: Withdrawn,
+        *,
+        deadline_s: float,
+        schema: int = 1,
+    ) -> Applied[list[bytes]]:
+        """Like ``propose``, for a group of commands that go into one entry.
+
+        Together they may be as large as one command. Those that are ``withdrawn`` when
+        the entry is made are left out, and get the outcome LEFT_OUT.
         """
 
     async def barrier(self, *, deadline_s: float) -> int:

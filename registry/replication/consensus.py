@@ -5,7 +5,7 @@ view is kept for a moment.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Protocol
 
@@ -15,7 +15,7 @@ from cluster.replica import Replica
 from cluster.status import HELLO_REFUSED, OUT_OF_REACH
 from registry import errors
 from registry.errors import AskAnotherMember, ChangeRefused, UnknownMember
-from registry.ports import Applied, ClusterView
+from registry.ports import Applied, ClusterView, Withdrawn
 from registry.replication.membership import Roster
 from registry.replication.upgrade import FINALIZE
 
@@ -65,12 +65,26 @@ class ReplicaConsensus:
             applied = await self._replica.propose(
                 command, deadline_s=deadline_s, schema=schema
             )
-        except cluster_errors.MembersUnknown as error:
-            raise _translated(error) from error
-        except cluster_errors.SchemaNotAgreed as error:
-            raise errors.UpgradePending(f"{error}: {ONCE_ALL_RUN_IT}") from error
         except cluster_errors.ClusterError as error:
-            raise _translated(error) from error
+            raise _of_proposal(error) from error
+        self._look_again_if_behind()
+        return applied
+
+    async def propose_all(
+        self,
+        commands: Sequence[bytes],
+        withdrawn: Withdrawn,
+        *,
+        deadline_s: float,
+        schema: int = 1,
+    ) -> Applied[list[bytes]]:
+        """Replicate a group of commands; see ``Consensus``."""
+        try:
+            applied = await self._replica.propose_all(
+                commands, withdrawn, deadline_s=deadline_s, schema=schema
+            )
+        except cluster_errors.ClusterError as error:
+            raise _of_proposal(error) from error
         self._look_again_if_behind()
         return applied
 
@@ -169,6 +183,12 @@ def with_reasons(waiting_for: str, troubles: Mapping[str, str]) -> str:
         for name in sorted(names)
     )
     return f"{awaited}{is_named or ': '}{reasons}"
+
+
+def _of_proposal(error: cluster_errors.ClusterError) -> errors.RegistryError:
+    if type(error) is cluster_errors.SchemaNotAgreed:
+        return errors.UpgradePending(f"{error}: {ONCE_ALL_RUN_IT}")
+    return _translated(error)
 
 
 def _translated(error: cluster_errors.ClusterError) -> errors.RegistryError:

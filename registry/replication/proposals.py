@@ -4,26 +4,37 @@ Only this module encodes commands and chooses their schema. If a caller is cance
 its command is dropped unless it was already proposed; then it may still take effect.
 """
 
-from collections.abc import Callable
-from typing import Protocol
+from collections.abc import Callable, Sequence
+from typing import Protocol, TypeVar
 
 import msgspec
 
 from registry.catalog.commands import AnyCommand, needing
 from registry.catalog.outcomes import Code, Outcome, decode
 from registry.errors import RegistryError
-from registry.ports import Applied, Clock, Consensus
+from registry.ports import LEFT_OUT, Applied, Clock, Consensus, Withdrawn
 
 TOOK_EFFECT = frozenset((Code.OK, Code.REVIVED, Code.UNCHANGED))
 
 _encoder = msgspec.msgpack.Encoder()
 
 
+Command = TypeVar("Command", bound=AnyCommand)
+
+
+def with_schema(command: Command) -> Command:
+    """Return the command with the schema that it needs."""
+    schema = needing(command)
+    if command.schema == schema:
+        return command
+    return msgspec.structs.replace(command, schema=schema)
+
+
 class ProposalObserver(Protocol):
     """Counts the proposals by result. It must not block."""
 
-    def observe_proposal(self, result: str, latency_s: float) -> None:
-        """``result`` is ``committed``, ``refused`` or an error's stable code."""
+    def observe_proposal(self, result: str, latency_s: float, count: int = 1) -> None:
+        """``result``: ``committed``, ``refused``, ``withdrawn`` or an error's code."""
 
 
 class Proposals:
@@ -52,13 +63,11 @@ class Proposals:
         if alone:
             self.before_each()
         started_s = self._clock.now_s()
-        schema = needing(command)
-        if command.schema != schema:
-            command = msgspec.structs.replace(command, schema=schema)
+        command = with_schema(command)
         encoded = _encoder.encode(command)
         try:
             applied = await self._consensus.propose(
-                encoded, deadline_s=deadline_s, schema=schema
+                encoded, deadline_s=deadline_s, schema=command.schema
             )
         except RegistryError as error:
             self._observer.observe_proposal(error.code, self._clock.now_s() - started_s)
@@ -67,3 +76,32 @@ class Proposals:
         result = "committed" if outcome.code in TOOK_EFFECT else "refused"
         self._observer.observe_proposal(result, self._clock.now_s() - started_s)
         return Applied(applied.position, outcome)
+
+    async def propose_all(
+        self, commands: Sequence[AnyCommand], withdrawn: Withdrawn, *, deadline_s: float
+    ) -> Applied[dict[int, Code | None]]:
+        """Replicate commands in one entry; see ``Consensus.propose_all``.
+
+        They come from ``with_schema``, and all have the same schema. Returns the codes
+        of those that did not take effect, by their places. None stands for one that was
+        withdrawn.
+        """
+        self.before_each()
+        started_s, observe = self._clock.now_s(), self._observer.observe_proposal
+        encoded = list(map(_encoder.encode, commands))
+        try:
+            applied = await self._consensus.propose_all(
+                encoded, withdrawn, deadline_s=deadline_s, schema=commands[0].schema
+            )
+        except RegistryError as error:
+            observe(error.code, self._clock.now_s() - started_s, len(commands))
+            raise
+        took_s = self._clock.now_s() - started_s
+        failed: dict[int, Code | None] = {}
+        for place, outcome in enumerate(applied.outcome):
+            code = None if outcome == LEFT_OUT else decode(outcome).code
+            if code not in TOOK_EFFECT:
+                failed[place] = code
+                observe("withdrawn" if code is None else "refused", took_s)
+        observe("committed", took_s, len(commands) - len(failed))
+        return Applied(applied.position, failed)

@@ -8,7 +8,7 @@ about an unknown outcome always names the id.
 import asyncio
 import os
 from collections import OrderedDict
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -34,10 +34,7 @@ from registry.errors import (
     AddressDenied,
     InternalRefusal,
     InvalidField,
-    NoLeader,
-    NotReplicated,
     OutcomeUnknown,
-    Overloaded,
     RegistrationChanged,
     RegistryError,
     ServiceIdTaken,
@@ -55,15 +52,10 @@ from registry.model import (
     Status,
     description_of,
 )
-from registry.ports import Clock
-from registry.replication.proposals import TOOK_EFFECT, Proposals
+from registry.ports import Clock, Withdrawn
+from registry.replication.proposals import TOOK_EFFECT, Proposals, with_schema
+from registry.services.registration_queue import RegistrationQueue
 
-# Registrations on their way into the log at a time: those of two entries. The log takes
-# commands in order, so a heartbeat behind thousands of registrations would wait for all
-# of them.
-MOST_UNDER_WAY = 256
-# Others wait for their turn, but no more than this.
-MOST_WAITING = 16_384
 # The kind of check of a registration that names a health endpoint only.
 DEFAULT_KIND = "http"
 # Time between two warnings about the same shared address.
@@ -76,18 +68,27 @@ SHARED_NAMED = 8
 _log = structlog.stdlib.get_logger("registry")
 
 _IDS_AT_ONCE = 256
-_DIGITS = 32
-_VARIANTS = {digit: "89ab"[int(digit, 16) & 3] for digit in "0123456789abcdef"}
+_ID_BYTES = 16
+# They set the bits of the version and of the variant in a byte.
+_VERSION = bytes(byte & 0x0F | 0x40 for byte in range(256))
+_VARIANT = bytes(byte & 0x3F | 0x80 for byte in range(256))
+_ID = b"00000000-0000-0000-0000-000000000000 "
+_DIGITS_AT = [at for at, sign in enumerate(_ID) if sign == ord("0")]
 
 
 def service_ids() -> Iterator[str]:
-    """Yield new random ids, as UUIDs of version 4, without end."""
+    """Yield new random ids, as UUIDs of version 4, without end.
+
+    Each step is done for hundreds of ids at once, which costs a tenth of ``uuid4``.
+    """
     while True:
-        digits = os.urandom(_IDS_AT_ONCE * _DIGITS // 2).hex()
-        for at in range(0, len(digits), _DIGITS):
-            d = digits[at : at + _DIGITS]
-            variant = _VARIANTS[d[16]]
-            yield f"{d[:8]}-{d[8:12]}-4{d[13:16]}-{variant}{d[17:20]}-{d[20:]}"
+        random = bytearray(os.urandom(_IDS_AT_ONCE * _ID_BYTES))
+        random[6::_ID_BYTES] = random[6::_ID_BYTES].translate(_VERSION)
+        random[8::_ID_BYTES] = random[8::_ID_BYTES].translate(_VARIANT)
+        digits, ids = random.hex().encode(), bytearray(_ID * _IDS_AT_ONCE)
+        for digit, at in enumerate(_DIGITS_AT):
+            ids[at :: len(_ID)] = digits[digit :: len(_DIGITS_AT)]
+        yield from ids.decode().split()
 
 
 @dataclass(frozen=True, slots=True)
@@ -181,22 +182,20 @@ def _unknown_id(service_id: ServiceId, remedy: str = "") -> UnknownServiceId:
     return UnknownServiceId(f"no registration has the id {service_id}{remedy}")
 
 
-def _raise_refusal(code: Code, service_id: ServiceId) -> None:
-    """Raise the error for a code, unless the command took effect."""
-    if code in TOOK_EFFECT:
-        return
+def _refusal(code: Code, service_id: ServiceId) -> RegistryError:
+    """Return the error for a command that did not take effect."""
     if code is Code.UNKNOWN_SERVICE_ID:
-        raise _unknown_id(service_id)
+        return _unknown_id(service_id)
     if code is Code.SERVICE_ID_TAKEN:
-        raise ServiceIdTaken(
+        return ServiceIdTaken(
             f"{service_id} is registered under another service name, "
             "or was until its lease ran out not long ago"
         )
     if code is Code.UNKNOWN_CHECK:
-        raise UnknownCheck(f"{service_id} has no such check that it reports itself")
+        return UnknownCheck(f"{service_id} has no such check that it reports itself")
     if code is Code.STALE_GENERATION:
-        raise RegistrationChanged(f"another request has changed {service_id}")
-    raise _REFUSALS.get(code, InternalRefusal)(f"refused: {code.name.lower()}")
+        return RegistrationChanged(f"another request has changed {service_id}")
+    return _REFUSALS.get(code, InternalRefusal)(f"refused: {code.name.lower()}")
 
 
 class StatusReport(msgspec.Struct, frozen=True, gc=False):
@@ -217,9 +216,8 @@ class Settings:
     exclusive: bool = False
 
 
-# The index and the outcome of one renewal. It fails like a proposal. Never cancel it:
-# other callers may wait for it.
-Renewal = asyncio.Future[tuple[int, Code]]
+# The index of several renewals, and the outcome of each. It fails like a proposal.
+Renewal = asyncio.Future[tuple[int, Mapping[ServiceId, Code]]]
 
 
 class Renewals(Protocol):
@@ -229,50 +227,12 @@ class Renewals(Protocol):
         """Begin one renewal."""
 
 
-class RegistrationQueue:
-    """Lets a bounded number of registrations into the log at a time, in their order.
+class Prepared(msgspec.Struct, frozen=True, gc=False):
+    """A registration that is ready for the log."""
 
-    Each ``enter`` that returns is followed by one ``leave``.
-    """
-
-    def __init__(
-        self,
-        clock: Clock,
-        has_leader: Callable[[], bool],
-        most_under_way: int = MOST_UNDER_WAY,
-        most_waiting: int = MOST_WAITING,
-    ) -> None:
-        self._clock = clock
-        self._has_leader = has_leader
-        self._free = asyncio.Semaphore(most_under_way)
-        self._most_waiting = most_waiting
-        self._waiting = 0
-
-    async def enter(self, deadline_s: float) -> None:
-        """Wait for a turn. Raises Overloaded, or NoLeader if that is the reason."""
-        if not self._free.locked():
-            await self._free.acquire()
-            return
-        if self._waiting >= self._most_waiting:
-            raise self._refusal(f"{self._waiting} registrations are waiting already")
-        self._waiting += 1
-        try:
-            async with asyncio.timeout(max(0.0, deadline_s - self._clock.now_s())):
-                await self._free.acquire()
-        except TimeoutError as error:
-            refusal = self._refusal("others are still on their way into the log")
-            raise refusal from error
-        finally:
-            self._waiting -= 1
-
-    def _refusal(self, why: str) -> NotReplicated:
-        if self._has_leader():
-            return Overloaded(why)
-        return NoLeader(f"the cluster has no leader now, and {why}")
-
-    def leave(self) -> None:
-        """Let the next one in."""
-        self._free.release()
+    command: Register
+    # Whether the request named the id, so that the same request may be sent again.
+    is_repeatable: bool
 
 
 class Registrar:
@@ -293,7 +253,8 @@ class Registrar:
         checks: CheckRules,
     ) -> None:
         self._proposals = proposals
-        self._renewer = renewer
+        # Begins a heartbeat without a report, for callers that need no task to wait.
+        self.renew = renewer.renew
         self._catalog = machine.catalog
         self._clock = clock
         self._new_id = new_id
@@ -308,46 +269,88 @@ class Registrar:
         *,
         deadline_s: float,
         may_replace: bool = True,
+        is_abandoned: Callable[[], bool] = lambda: False,
     ) -> tuple[ServiceId, int]:
         """Make or replace a registration. Returns its id as well as the index.
 
         ``may_replace``: whether it may end the registrations of other services at its
-        address, if addresses are exclusive.
+        address, if addresses are exclusive. If ``is_abandoned`` when it would be
+        proposed, it is not made, and ends as if it had been cancelled.
 
         Raises a leaf of NotReplicated, OutcomeUnknown (with the id to retry under),
         ServiceIdTaken, CatalogFull, AddressDenied, RegistrationChanged, or InvalidField
         for a kind of check.
         """
+        prepared = self.prepare(request, may_replace=may_replace)
+        index, failed = await self.register_all(
+            [prepared], lambda: (0,) if is_abandoned() else (), deadline_s=deadline_s
+        )
+        if failed:
+            raise failed[0] or asyncio.CancelledError
+        return prepared.command.service_id, index
+
+    def prepare(
+        self, request: RegistrationRequest, *, may_replace: bool = True
+    ) -> Prepared:
+        """Choose the id and fill in the defaults. See ``register``.
+
+        Raises AddressDenied, or InvalidField for a kind of check.
+        """
         for check in request.checks:
             if not check.is_reported:
                 self._checks.judge(check.kind, check.host or request.host)
-        if _has_check(request):
+        settings, status = self._settings, Status.HEALTHY
+        if request.check is not None or request.health_endpoint:
             kind = DEFAULT_KIND if request.check is None else request.check.kind
             self._checks.judge(kind, request.host)
-        # The id is chosen here, since nothing behind the log may be random (I1).
-        service_id = request.service_id or ServiceId(self._new_id())
+            status = settings.initial_status
         ttl_s = request.ttl_seconds
         command = Register(
             *description_of(request),
-            service_id=service_id,
+            # The id is chosen here, since nothing behind the log may be random (I1).
+            service_id=request.service_id or ServiceId(self._new_id()),
             at_ms=self._clock.wall_ms(),
-            ttl_seconds=self._settings.ttl_seconds if ttl_s is None else ttl_s,
-            initial_status=self._initial_status(request),
-            exclusive=self._settings.exclusive and may_replace,
+            ttl_seconds=settings.ttl_seconds if ttl_s is None else ttl_s,
+            initial_status=request.initial_status or status,
+            exclusive=settings.exclusive and may_replace,
             expected=request.expected,
         )
-        await self._queue.enter(deadline_s)
+        return Prepared(with_schema(command), request.service_id is not None)
+
+    async def register_all(
+        self, group: Sequence[Prepared], withdrawn: Withdrawn, *, deadline_s: float
+    ) -> tuple[int, dict[int, RegistryError | None]]:
+        """Make registrations of one schema in one entry of the log.
+
+        Returns the index, and by their places those that failed: what ``register``
+        would have raised, or None if it was ``withdrawn`` before it was proposed.
+        """
+        commands = [one.command for one in group]
         try:
-            index = await self._propose(
-                command,
-                service_id,
-                deadline_s,
-                is_repeatable=request.service_id is not None,
-            )
-        finally:
-            self._queue.leave()
-        self._shared.warn_if_shared(request.host, request.port)
-        return service_id, index
+            await self._queue.enter(deadline_s, len(group))
+            try:
+                applied = await self._proposals.propose_all(
+                    commands, withdrawn, deadline_s=deadline_s
+                )
+            finally:
+                self._queue.leave(len(group))
+        except OutcomeUnknown:
+            return 0, {
+                place: _outcome_unknown(
+                    one.command.service_id, is_repeatable=one.is_repeatable
+                )
+                for place, one in enumerate(group)
+            }
+        except RegistryError as error:
+            return 0, dict.fromkeys(range(len(group)), error)
+        if self._catalog.shared_addresses:
+            for place, command in enumerate(commands):
+                if place not in applied.outcome:
+                    self._shared.warn_if_shared(command.host, command.port)
+        return applied.index, {
+            place: None if code is None else _refusal(code, commands[place].service_id)
+            for place, code in applied.outcome.items()
+        }
 
     async def deregister(
         self, service_id: ServiceId, *, deadline_s: float, name: str = ""
@@ -425,20 +428,21 @@ class Registrar:
         )
         return await self._propose(command, service_id, deadline_s)
 
-    def renew(self, service_id: ServiceId, *, deadline_s: float) -> Renewal:
-        """Begin a heartbeat without a report, for callers that need no task to wait."""
-        return self._renewer.renew(service_id, deadline_s=deadline_s)
-
     def renewed(self, service_id: ServiceId, renewal: Renewal) -> int:
         """Return the index of a renewal that is done. Raises like ``heartbeat``."""
-        try:
-            index, code = renewal.result()
-        except OutcomeUnknown as error:
+        error = renewal.exception()
+        if isinstance(error, OutcomeUnknown):
             raise _outcome_unknown(service_id) from error
+        if error is not None:
+            # All its callers raise it, and each would add to the traceback.
+            raise error.with_traceback(None)
+        index, codes = renewal.result()
+        code = codes[service_id]
+        if code in TOOK_EFFECT:
+            return index
         if code is Code.UNKNOWN_SERVICE_ID:
             raise _unknown_id(service_id, ": register again")
-        _raise_refusal(code, service_id)
-        return index
+        raise _refusal(code, service_id)
 
     async def _report(
         self, service_id: ServiceId, report: StatusReport, deadline_s: float, name: str
@@ -485,26 +489,15 @@ class Registrar:
         service_id: ServiceId,
         deadline_s: float,
         accepted: tuple[Code, ...] = (),
-        *,
-        is_repeatable: bool = True,
     ) -> int:
         try:
             applied = await self._proposals.propose(command, deadline_s=deadline_s)
         except OutcomeUnknown as error:
-            unknown = _outcome_unknown(service_id, is_repeatable=is_repeatable)
-            raise unknown from error
-        if applied.outcome.code not in accepted:
-            _raise_refusal(applied.outcome.code, service_id)
+            raise _outcome_unknown(service_id) from error
+        code = applied.outcome.code
+        if code not in TOOK_EFFECT and code not in accepted:
+            raise _refusal(code, service_id)
         return applied.index
-
-    def _initial_status(self, request: RegistrationRequest) -> Status:
-        if request.initial_status is not None:
-            return request.initial_status
-        return self._settings.initial_status if _has_check(request) else Status.HEALTHY
-
-
-def _has_check(request: RegistrationRequest) -> bool:
-    return request.check is not None or bool(request.health_endpoint)
 
 
 def _replaces_cause(report: StatusReport, cause: str) -> bool:

@@ -53,10 +53,10 @@ class Latencies:
         """How many requests the latencies stand for."""
         return sum(self._counts)
 
-    def observe(self, latency_s: float) -> None:
-        """Count one latency."""
-        self._counts[bisect_left(LATENCY_BOUNDS_S, latency_s)] += 1
-        self.sum_s += latency_s
+    def observe(self, latency_s: float, count: int = 1) -> None:
+        """Count a latency, ``count`` times."""
+        self._counts[bisect_left(LATENCY_BOUNDS_S, latency_s)] += count
+        self.sum_s += latency_s * count
 
     def timed(self, ask: Callable[[], T | None]) -> T | None:
         """Call ``ask``, and count how long it took unless it returned None."""
@@ -149,10 +149,10 @@ class Counters:
         key = (method if method in METHODS else OTHER_METHOD, route)
         _observe(self._request_latencies, key, latency_s)
 
-    def observe_proposal(self, result: str, latency_s: float) -> None:
-        """Count one proposal. ``result`` is an outcome or an error's stable code."""
-        _add(self._proposals, result)
-        _observe(self._proposal_latencies, (), latency_s)
+    def observe_proposal(self, result: str, latency_s: float, count: int = 1) -> None:
+        """Count proposals. ``result`` is an outcome or an error's stable code."""
+        _add(self._proposals, result, count=count)
+        _observe(self._proposal_latencies, (), latency_s, count)
 
     def observe_check(self, *, kind: str, passed: bool, latency_s: float) -> None:
         """Count one health check of an instance."""
@@ -234,11 +234,13 @@ def _add(counts: Counts, *labels: str, count: int = 1) -> None:
     counts[labels] = counts.get(labels, 0) + count
 
 
-def _observe(histogram: Histogram, labels: tuple[str, ...], latency_s: float) -> None:
+def _observe(
+    histogram: Histogram, labels: tuple[str, ...], latency_s: float, count: int = 1
+) -> None:
     latencies = histogram.get(labels)
     if latencies is None:
         latencies = histogram[labels] = Latencies()
-    latencies.observe(latency_s)
+    latencies.observe(latency_s, count)
 
 
 RECENT_S = 300.0

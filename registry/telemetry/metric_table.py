@@ -297,7 +297,8 @@ KNOWN_VALUES: dict[str, tuple[str, ...]] = {
     ),
     "registry_refusals_total": _codes(RegistryError),
     "registry_proposals_total": (
-        "committed", "refused", OutcomeUnknown.code, *_codes(NotReplicated),
+        "committed", "refused", "withdrawn", OutcomeUnknown.code,
+        *_codes(NotReplicated),
     ),
     "registry_evictions_total": ("lease_expired", "deregister_after"),
     "registry_task_failures_total": (

@@ -9,6 +9,7 @@ import sys
 from collections.abc import Callable
 from types import ModuleType
 
+from cluster.batcher import Waiter
 from cluster.links.addresses import AddressBook
 from cluster.raft.change_rules import ChangeRules
 from cluster.raft.core import RaftCore
@@ -18,10 +19,12 @@ from cluster.raft.history import History
 from cluster.raft.journal import RaftJournal
 from cluster.raft.removal import Removal
 from cluster.raft.rollback import Rollback
-from registry.catalog import handlers
+from registry.catalog import handlers, machine
 from registry.catalog.commands import Key
+from registry.catalog.history import History as CatalogHistory
 from registry.catalog.policy import BreakerSettings
 from registry.catalog.records import Lease
+from registry.catalog.state import State
 from registry.health.checked_instance import CheckedInstance
 from registry.health.leases.clock import LeaseClock
 from registry.health.leases.expiry_queue import ExpiryQueue, Term
@@ -232,9 +235,33 @@ def _forgets_former_terms() -> None:
     _replace(RaftJournal, "learn_history", lambda *_: None)
 
 
+def _proposes_for_the_gone() -> None:
+    """A batcher that does not ask which clients of a group have left."""
+    _replace(Waiter, "take", lambda waiter: waiter.commands)
+
+
+def _batches_forget_history() -> None:
+    """A catalog that leaves the history out when it applies a batch."""
+
+    def register_new(state: State, *arguments: object) -> list[bytes]:
+        history, state.history = (
+            state.history,
+            CatalogHistory(most=9, most_of_service=9),
+        )
+        try:
+            return right(state, *arguments)
+        finally:
+            state.history = history
+
+    right = machine.register_new
+    _replace(machine, "register_new", register_new)
+
+
 MISTAKES: dict[str, tuple[Callable[[], None], str]] = {
     "forgets-renewals": (_forgets_renewals, "leases"),
     "forgets-reports": (_forgets_reports, "checks"),
+    "proposes-for-the-gone": (_proposes_for_the_gone, "catalog"),
+    "batches-forget-history": (_batches_forget_history, "catalog"),
     "counts-stalls": (_counts_stalls, "leases"),
     "asks-no-other": (_asks_no_other, "leases"),
     "checks-prove-nothing": (_checks_prove_nothing, "leases"),

@@ -31,7 +31,7 @@ from registry.catalog.commands import (
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code, Outcome
 from registry.model import Check, ServiceId, ServiceName, Status
-from tests.simulation.clients import Ask, Caller
+from tests.simulation.clients import Answered, Ask, Caller
 from tests.simulation.judge import place
 from tests.simulation.registration_model import parts, registration_step
 from tests.simulation.spellings import address, demand_one_spelling, others, spelled
@@ -63,6 +63,9 @@ _decoder: msgspec.msgpack.Decoder[AnyCommand] = msgspec.msgpack.Decoder(AnyComma
 class SimCatalog(CatalogMachine):
     """The catalog, comparable as a whole."""
 
+    # See ``WatchedMachine``.
+    takes_batches = True
+
     def content(self) -> tuple[bytes, ...]:
         """Return the snapshot without its header, which names the index."""
         return tuple(self.snapshot())[1:]
@@ -86,7 +89,8 @@ class CatalogWorkload:
     def kinds(self) -> Mapping[Ask, float]:
         """See Workload."""
         kinds: dict[Ask, float] = {
-            self._register: 3.0,
+            self._register: 2.5,
+            self._register_together: 1.0,
             self._renew: 3.0,
             self._deregister: 1.0,
             self._expire: 1.0,
@@ -131,9 +135,21 @@ class CatalogWorkload:
     # -- what clients ask
 
     async def _register(self, node: SimNode) -> bool:
+        return await self._propose(node, self._some_registration())
+
+    async def _register_together(self, node: SimNode) -> None:
+        """As a replica does with the registrations of one turn of its loop."""
+        size = self._caller.random.choice((1, 3, 12))
+        commands = [self._some_registration() for _ in range(size)]
+        encoded = [_encoder.encode(command) for command in commands]
+        fates = await self._caller.propose_all(node, encoded)
+        for command, answered in zip(commands, fates, strict=True):
+            self._note_fate(command, answered)
+
+    def _some_registration(self) -> Register:
         service_id = self._some_id()
         service = service_id.split("-")[1]
-        command = Register(
+        return Register(
             service_id=service_id,
             name=ServiceName(f"service-{service}"),
             host=spelled(_host(service_id), self._caller.random),
@@ -142,7 +158,6 @@ class CatalogWorkload:
             ttl_seconds=30.0,
             check=Check() if self._with_checks and _is_checked(service_id) else None,
         )
-        return await self._propose(node, command)
 
     async def _renew(self, node: SimNode) -> None:
         ids = {self._some_id() for _ in range(self._caller.random.choice((1, 1, 4)))}
@@ -236,12 +251,14 @@ class CatalogWorkload:
             self._history.add(Operation(service_id, "read", None, *read))
 
     async def _propose(self, node: SimNode, command: AnyCommand) -> bool:
-        encoded = _encoder.encode(command)
-        answered = await self._caller.propose(node, encoded)
+        answered = await self._caller.propose(node, _encoder.encode(command))
+        return self._note_fate(command, answered)
+
+    def _note_fate(self, command: AnyCommand, answered: Answered | None) -> bool:
         if answered is None:
             return False
         if answered.applied is None:
-            self._unanswered.append((command, encoded, answered.began_s))
+            self._unanswered.append((command, answered.command, answered.began_s))
             return False
         self._note(
             command,

@@ -8,11 +8,12 @@ clients ask, and what must be true of the state at the end, is the workload's
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
+from math import inf
 from random import Random
 from typing import Protocol, TypeVar
 
 from cluster.errors import ClusterError, Refused
-from cluster.state_machine import Applied
+from cluster.state_machine import LEFT_OUT, Applied
 from tests.simulation.judge import Judge
 from tests.simulation.profiles import Conditions
 from tests.simulation.versions import NEW, marked
@@ -28,6 +29,8 @@ Ask = Callable[[SimNode], Awaitable[object]]
 
 # A client hangs up so long after its deadline (the node may be paused).
 GIVES_UP_AFTER_S = 1.5
+# When the clients of a group disconnect; most never do.
+LEAVES_AFTER_S = (0.0, 0.002, 0.05, *[inf] * 9)
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,6 +141,49 @@ class Caller:
             return None
         self.judge.counts[f"unknown:{type(answer).__name__}"] += 1
         return Answered(command, None, began_s, None)
+
+    async def propose_all(
+        self, node: SimNode, commands: list[bytes]
+    ) -> list[Answered | None]:
+        """Propose a group, some of whose clients leave before or while it waits."""
+        if not node.serving:
+            self.judge.counts["not there"] += 1
+            return [None] * len(commands)
+        began_s, wait_s = self._sim.time(), self._wait_s()
+        leaves_s = [began_s + self.random.choice(LEAVES_AFTER_S) for _ in commands]
+
+        def withdrawn() -> list[int]:
+            return [n for n, at_s in enumerate(leaves_s) if at_s <= self._sim.time()]
+
+        async def ask(replica: ReplicaPort) -> Applied:
+            deadline_s = node.now_s() + wait_s
+            return await replica.propose_all(commands, withdrawn, deadline_s=deadline_s)
+
+        for place in withdrawn():  # Whatever the answer, these must not be in the log.
+            self.judge.on_refused(commands[place], "left at once")
+        answer = await self._answer_of_member(node, ask, wait_s)
+        if isinstance(answer, Refused):
+            for command in commands:
+                self.judge.on_refused(command, type(answer).__name__)
+            return [None] * len(commands)
+        if not isinstance(answer, Applied):
+            self.judge.counts[f"unknown:{type(answer).__name__}"] += 1
+            return [Answered(command, None, began_s, None) for command in commands]
+        fates: list[Answered | None] = []
+        position, left = answer.position, withdrawn()
+        for place, outcome in enumerate(answer.outcome):
+            command = commands[place]
+            if outcome == LEFT_OUT:
+                if place not in left:
+                    self.judge.violated(f"left out, though its client waits: {command}")
+                self.judge.on_refused(command, "withdrawn")
+                fates.append(None)
+                continue
+            applied = Applied(position, outcome)
+            self.judge.on_acknowledged(node.node_id, command, applied)
+            fates.append(Answered(command, applied, began_s, self._sim.time()))
+            position += 1
+        return fates
 
     def _as_new(self, command: bytes) -> bytes:
         """Every other command is one that only the new version understands."""

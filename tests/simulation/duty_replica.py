@@ -279,5 +279,5 @@ class DutyReplica(Replica):
         """Take one heartbeat, as the registrar does; return the item's code."""
         renewal = self.duties.heartbeats.renew(service_id, deadline_s=deadline_s)
         await asyncio.wait((renewal,))
-        _, code = renewal.result()
-        return code
+        _, codes = renewal.result()
+        return codes[service_id]

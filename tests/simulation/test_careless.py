@@ -22,6 +22,8 @@ FIRST = {
 EXPECTED = {
     "forgets-renewals": "FALSE EVICTION",
     "forgets-reports": "ends CheckExpiry",
+    "proposes-for-the-gone": "refused, but in the log",
+    "batches-forget-history": "differ",
     "counts-stalls": "FALSE EVICTION",
     "asks-no-other": "no probe that reached it",
     "checks-prove-nothing": "FALSE EVICTION",

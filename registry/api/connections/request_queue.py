@@ -57,7 +57,7 @@ SHARES: dict[Priority, Share] = {
     Priority.FIRST: Share(8, 1, inf),
     Priority.WATCH: Share(4, 1, inf),
     Priority.BATCH: Share(1, 2, 5.0),
-    Priority.REGISTRATION: Share(32, 1, 5.0),
+    Priority.REGISTRATION: Share(32, 1, 5.0, small_costs=1 / 4),
     Priority.COSTLY: Share(1, 8, 2.0),
 }
 

@@ -29,6 +29,8 @@ class Share(NamedTuple):
     turns: int
     # After it, waiting work is refused.
     max_wait_s: float
+    # How much of a start a small piece of work uses, if it need not wait.
+    small_costs: float = 1
 
 
 class TurnQueue:
@@ -46,7 +48,7 @@ class TurnQueue:
         self._share = share
         self._on_refused = on_refused
         # What may still start in this period.
-        self.room = share.starts
+        self.room: float = share.starts
         # Until the next period; 0: none is scheduled.
         self._turns_left = 0
         # With the time until which each may wait.
@@ -58,12 +60,13 @@ class TurnQueue:
         """Return how many wait."""
         return len(self._waiting)
 
-    def enter(self) -> bool:
+    def enter(self, *, is_small: bool = False) -> bool:
         """Return True if a piece of work may start now."""
         if self._waiting or self.room <= 0:
             return False
-        self.room -= 1
-        self._schedule()
+        self.room -= self._share.small_costs if is_small else 1
+        if not self._turns_left:
+            self._schedule()
         return True
 
     def wait(self) -> "asyncio.Future[None]":

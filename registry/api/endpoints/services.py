@@ -79,6 +79,7 @@ class NativeApi:
             wanted,
             deadline_s=self._deadline_s(),
             may_replace=may(request, Right.REGISTER, EVERY),
+            is_abandoned=lambda: request.transport is None,
         )
         return written_response(service_id, "registered", index)
 

@@ -12,8 +12,6 @@ the replica stops, aiohttp answers everything but the writes in progress.
 
 import asyncio
 from collections import deque
-from functools import partial
-from typing import Any
 
 from aiohttp import web
 
@@ -21,7 +19,6 @@ from registry.api.connections.connection import ApiProtocol, ConnectionSettings
 from registry.api.fast import encoding
 from registry.api.fast.fast_path import AIOHTTP_COSTS, FastPath
 from registry.api.fast.parser import PlainRequest, RequestParser, rest_of
-from registry.api.fast.writes import Write
 
 # What may arrive during a write. Beyond it reading pauses.
 MOST_HELD_BYTES = 64 * 1024
@@ -45,6 +42,7 @@ class FastProtocol(ApiProtocol):
         "_is_reading_paused",
         "_queue",
         "_write",
+        "_write_ended",
     )
 
     def __init__(
@@ -65,8 +63,10 @@ class FastProtocol(ApiProtocol):
         self._held: deque[bytes] = deque()
         self._held_bytes = 0
         self._is_reading_paused = False
-        # The one in progress.
-        self._write: Write | None = None
+        # The one in progress: the requests of its chunk, the chunk, and its number.
+        self._write: tuple[list[PlainRequest], bytes, int] | None = None
+        # Only while ``shutdown`` waits for it.
+        self._write_ended: asyncio.Event | None = None
 
     # -- requests
 
@@ -221,36 +221,40 @@ class FastProtocol(ApiProtocol):
     def _begin(self, requests: list[PlainRequest], data: bytes, number: int) -> None:
         self._is_busy = True
         self._queue.room -= 1
-        self._write = write = self._fast.writes.begin(requests[number], self)
-        write.settled.add_done_callback(
-            partial(self._written, write, requests, data, number)
-        )
+        self._write = (requests, data, number)
+        self._fast.writes.begin(requests[number], self)
 
-    def _written(
-        self,
-        write: Write,
-        requests: list[PlainRequest],
-        data: bytes,
-        number: int,
-        settled: "asyncio.Future[Any]",
-    ) -> None:
-        if settled.cancelled():  # dropped, or the event loop ends
+    def answer_write(self, answer: bytes | None) -> None:
+        """Send the answer to the write in progress, and take what has waited for it.
+
+        None closes the connection instead.
+        """
+        write, self._write = self._write, None
+        if self._write_ended is not None:
+            self._write_ended.set()
+        transport = self.transport
+        if write is None or transport is None:
+            return
+        if answer is None:
             self.force_close()
             return
-        if self._write is not write:
-            settled.exception()  # dropped: read it, or asyncio logs it
-            return
-        self._write = None
-        # Also if the client has gone: this counts the request and notes a refusal.
-        answer = write.answer(settled)
-        self._stay_open()
-        if self._is_ending and number + 1 == len(requests) and not self._has_more():
+        requests, data, number = write
+        is_last = number + 1 == len(requests)
+        self._request_count += 1
+        self._fast.answers += 1
+        self._queue.room -= 1
+        self._next_keepalive_close_time = self._loop.time() + self._keepalive_timeout
+        if self._is_ending and is_last and not self._has_more():
             self._is_busy = False
-            self._send([encoding.last(answer)])
+            transport.write(encoding.last(answer))
             self._hang_up()
             return
-        self._send([answer])
-        if not self._force_close and not self._close:
+        transport.write(answer)
+        if self._force_close or self._close:
+            return
+        if is_last and not self._held:
+            self._is_busy = False  # nearly always
+        else:
             self._continue(requests, data, number + 1)
 
     def _hold(self, data: bytes) -> None:
@@ -305,16 +309,16 @@ class FastProtocol(ApiProtocol):
         """Answer a write in progress, then end like any other connection."""
         if self._write is not None:
             self._force_close = True
-            await asyncio.wait([self._write.settled], timeout=timeout)
-            self._drop_write()
+            self._write_ended = asyncio.Event()
+            try:
+                async with asyncio.timeout(timeout):
+                    await self._write_ended.wait()
+            except TimeoutError:  # For all connections at once.
+                self._write = None
+                self._fast.writes.abandon()
         await super().shutdown(timeout)
 
     def cut_off(self) -> None:
         """End it at once, with a write in progress."""
-        self._drop_write()
+        self.answer_write(None)
         super().cut_off()
-
-    def _drop_write(self) -> None:
-        write, self._write = self._write, None
-        if write is not None:
-            write.drop()

@@ -77,11 +77,11 @@ def parse(body: bytes, warn: Warn = ignore, peer: str = "") -> RegistrationReque
 
     ``peer`` is the address of the client.
     """
-    found = _typical(body)
-    return _by_rules(body, warn, peer) if found is None else found
+    found = parse_typical(body)
+    return by_rules(body, warn, peer) if found is None else found
 
 
-def _by_rules(body: bytes, warn: Warn, peer: str) -> RegistrationRequest:
+def by_rules(body: bytes, warn: Warn, peer: str) -> RegistrationRequest:
     sent = json_object(body)
     if len(sent) == 1 and isinstance(next(iter(sent.values())), dict):
         rule = (
@@ -414,7 +414,7 @@ FIELDS = (
 )
 
 _RULES = tuple((field.name, field.rule) for field in FIELDS)
-_typical = typical(((f.name, f.schema, f.is_required) for f in FIELDS), _NEAR)
+parse_typical = typical(((f.name, f.schema, f.is_required) for f in FIELDS), _NEAR)
 _REQUIRED = frozenset(field.name for field in FIELDS if field.is_required)
 # Words of Consul, Eureka and others.
 _KNOWN = KnownFields(

@@ -11,6 +11,7 @@ gather.
 """
 
 import asyncio
+from collections.abc import Mapping
 
 from registry.catalog.commands import Renew
 from registry.catalog.outcomes import Code
@@ -32,17 +33,25 @@ GRACE_S = 0.08
 # Heartbeats without an answer. More are refused as overloaded.
 MOST_WAITING = 16_384
 
-# The log index, and the outcome for one id.
-Renewed = tuple[int, Code]
+# The log index, and the outcome of each id of a Renew.
+Renewed = tuple[int, Mapping[ServiceId, Code]]
+
+
+class _Shared(asyncio.Future[Renewed]):
+    """A future that no caller can cancel, since others wait for it."""
+
+    def cancel(self, msg: object = None) -> bool:
+        return False
 
 
 class _Gathering:
-    """Heartbeats for one Renew. Several callers may share an id and its answer."""
+    """Heartbeats for one Renew, and their answer. Several callers may share an id."""
 
-    __slots__ = ("answers", "callers", "deadline_s")
+    __slots__ = ("answer", "callers", "deadline_s", "ids")
 
-    def __init__(self) -> None:
-        self.answers: dict[ServiceId, asyncio.Future[Renewed]] = {}
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self.answer = _Shared(loop=loop)
+        self.ids: dict[ServiceId, None] = {}
         self.callers = 0
         self.deadline_s = 0.0
 
@@ -61,7 +70,7 @@ class HeartbeatBatcher:
         self._proposals = proposals
         self._clock = clock
         self._observer = observer
-        self._gathering = _Gathering()
+        self._gathering = _Gathering(self._loop)
         # With so many ids they are sent at once, if no other Renew is in flight.
         self._enough = ENOUGH_IDS
         self._in_flight = 0
@@ -72,29 +81,28 @@ class HeartbeatBatcher:
     def renew(
         self, service_id: ServiceId, *, deadline_s: float
     ) -> "asyncio.Future[Renewed]":
-        """Renew one lease. The result is the index, and OK, REVIVED or a refusal.
+        """Renew one lease. Its outcome in the result is OK, REVIVED or a refusal.
 
-        It is there soon after the latest deadline of the heartbeats that are sent
-        together. Do not cancel the future: others may wait for it, too. It fails with a
+        All heartbeats that are sent together get the same future, which cannot be
+        cancelled. It is done soon after the latest of their deadlines. It fails with a
         subclass of NotReplicated, or with OutcomeUnknown.
         """
-        loop = self._loop
         if self._waiting >= MOST_WAITING:
-            refused: asyncio.Future[Renewed] = loop.create_future()
+            refused: asyncio.Future[Renewed] = self._loop.create_future()
             message = f"{MOST_WAITING} heartbeats already wait for an answer"
             _fail(refused, Overloaded(message))
             return refused
         gathering = self._gathering
-        answers = gathering.answers
-        answer = answers.get(service_id)
-        if answer is None:
-            answer = answers[service_id] = loop.create_future()
-            self._send_when_enough(len(answers))
         if deadline_s > gathering.deadline_s:
             gathering.deadline_s = deadline_s
         gathering.callers += 1
         self._waiting += 1
-        return answer
+        ids = gathering.ids
+        if service_id not in ids:
+            ids[service_id] = None
+            if len(ids) in (1, self._enough, MOST_IDS):
+                self._send_when_enough(len(ids))
+        return gathering.answer
 
     def _send_when_enough(self, ids: int) -> None:
         if ids == 1:
@@ -111,7 +119,7 @@ class HeartbeatBatcher:
 
     def _expect(self, answered: int) -> None:
         """Adjust to this many answers: their clients may be back in a moment."""
-        gathered = len(self._gathering.answers)
+        gathered = len(self._gathering.ids)
         self._enough = max(ENOUGH_IDS, int(ENOUGH_SHARE * (answered + gathered)))
         if gathered >= self._enough:
             self._flush_soon()
@@ -119,10 +127,10 @@ class HeartbeatBatcher:
     def flush(self) -> None:
         """Propose what is gathered now, as another command is proposed anyway."""
         gathering = self._gathering
-        if not gathering.answers:
+        if not gathering.ids:
             return
         self._stop_timer()
-        self._gathering = _Gathering()
+        self._gathering = _Gathering(self._loop)
         self._in_flight += 1
         task = self._loop.create_task(self._propose(gathering))
         self._tasks.add(task)
@@ -134,30 +142,27 @@ class HeartbeatBatcher:
             self._timer = None
 
     async def _propose(self, gathering: _Gathering) -> None:
-        answers = gathering.answers
         try:
             index, codes = await self._renewed(gathering)
         except Exception as error:
             # Callers get an answer at once, whatever the error is.
             known = isinstance(error, RegistryError)
             shown = error if known else InternalRefusal("the renewal failed")
-            for answer in answers.values():
-                _fail(answer, type(shown)(*shown.args))
+            _fail(gathering.answer, shown)
             if not known:
                 raise
             return
         finally:
             self._waiting -= gathering.callers
             self._in_flight -= 1
-            self._expect(len(answers))
+            self._expect(len(gathering.ids))
         self._observer.observe_revivals(codes.count(Code.REVIVED))
-        for answer, code in zip(answers.values(), codes, strict=True):
-            if not answer.done():  # A caller may have cancelled it after all.
-                answer.set_result((index, code))
+        outcomes = dict(zip(gathering.ids, codes, strict=True))
+        gathering.answer.set_result((index, outcomes))
 
     async def _renewed(self, gathering: _Gathering) -> tuple[int, tuple[Code, ...]]:
-        answers, deadline_s = gathering.answers, gathering.deadline_s
-        command = Renew(service_ids=tuple(answers), at_ms=self._clock.wall_ms())
+        ids, deadline_s = gathering.ids, gathering.deadline_s
+        command = Renew(service_ids=tuple(ids), at_ms=self._clock.wall_ms())
         left_s = max(0.0, deadline_s - self._clock.now_s())
         try:
             async with asyncio.timeout(left_s + GRACE_S):
@@ -167,12 +172,11 @@ class HeartbeatBatcher:
         except TimeoutError:
             raise OutcomeUnknown("no answer by the deadline") from None
         codes = proposed.outcome.items
-        if len(codes) != len(answers):
+        if len(codes) != len(ids):
             raise InternalRefusal("the renewal was refused")
         return proposed.index, codes
 
 
 def _fail(answer: "asyncio.Future[Renewed]", error: Exception) -> None:
-    if not answer.done():
-        answer.set_exception(error)
-        answer.exception()  # Marks it as read, as its caller may be gone.
+    answer.set_exception(error)
+    answer.exception()  # Marks it as read, as its callers may be gone.

@@ -58,11 +58,11 @@ class DirectRenewer:
 
     async def _renew(
         self, service_id: ServiceId, deadline_s: float
-    ) -> tuple[int, Code]:
+    ) -> tuple[int, dict[ServiceId, Code]]:
         command = Renew(service_ids=(service_id,), at_ms=self._clock.wall_ms())
         proposed = await self._proposals.propose(command, deadline_s=deadline_s)
         (code,) = proposed.outcome.items
-        return proposed.index, code
+        return proposed.index, {service_id: code}
 
 
 class UseCases:

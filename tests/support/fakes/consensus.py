@@ -7,7 +7,7 @@ now, so nothing waits.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import replace
 
 from cluster.ledger import Ledger
@@ -21,7 +21,15 @@ from registry.errors import (
     UnknownMember,
     UpgradePending,
 )
-from registry.ports import Applied, Clock, ClusterView, Condition, MemberView
+from registry.ports import (
+    LEFT_OUT,
+    Applied,
+    Clock,
+    ClusterView,
+    Condition,
+    MemberView,
+    Withdrawn,
+)
 from registry.replication.membership import Roster
 
 WELL = Condition("1.0.0", 0.001)
@@ -170,18 +178,34 @@ class FakeConsensus:
         self, command: bytes, *, deadline_s: float, schema: int = 1
     ) -> Applied[bytes]:
         """Apply the command, or fail as switched."""
-        self.proposed.append(command)
+        applied = await self.propose_all([command], tuple, deadline_s=deadline_s)
+        return Applied(applied.position, applied.outcome[0])
+
+    async def propose_all(
+        self,
+        commands: Sequence[bytes],
+        withdrawn: Withdrawn,
+        *,
+        deadline_s: float,
+        schema: int = 1,
+    ) -> Applied[list[bytes]]:
+        """Apply the commands in one entry, or fail as switched."""
+        self.proposed += commands
         await self._open.wait()
         if self.breaks is not None:
             raise self.breaks
         await self._wait_for_leader(deadline_s)
         self._index += 1
-        position = self._index << 8
-        outcome = self._machine.apply(position, command)
+        position, left_out = self._index << 8, withdrawn()
+        wanted = [c for place, c in enumerate(commands) if place not in left_out]
+        outcomes: list[bytes] = []
+        self._machine.apply_all(position, wanted, outcomes)
+        for place in sorted(left_out):
+            outcomes.insert(place, LEFT_OUT)
         await self.advance_index(0)
         if self.loses_answers:
             raise OutcomeUnknown("lost")
-        return Applied(position, outcome)
+        return Applied(position, outcomes)
 
     async def finalize(self, *, deadline_s: float) -> int:
         """Agree on what all members know, or fail as switched."""

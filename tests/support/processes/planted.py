@@ -40,24 +40,29 @@ _under_way: set[asyncio.Task[Applied]] = set()
 
 def _acknowledge_before_commit() -> None:
     """Every write is answered as done a moment after it was handed to the log."""
-    propose = Replica.propose
+    propose, propose_all = Replica.propose, Replica.propose_all
 
-    async def hasty(
-        self: Replica, command: bytes, *, deadline_s: float, schema: int = 1
-    ) -> Applied:
-        commit = asyncio.create_task(
-            propose(self, command, deadline_s=deadline_s, schema=schema)
-        )
+    async def hastily(replica: Replica, proposing, count: int | None) -> Applied:
+        commit = asyncio.create_task(proposing)
         _under_way.add(commit)
         commit.add_done_callback(_under_way.discard)
         done, _ = await asyncio.wait([commit], timeout=HASTE_S)
         if done:
             return commit.result()
         commit.add_done_callback(lambda task: task.cancelled() or task.exception())
-        position = (self.applied_index + 1) << 8
-        return Applied(position, encode(Outcome(Code.OK, position, (Code.OK,))))
+        position = (replica.applied_index + 1) << 8
+        outcome = encode(Outcome(Code.OK, position, (Code.OK,)))
+        return Applied(position, outcome if count is None else [outcome] * count)
+
+    async def hasty(self: Replica, command: bytes, **how) -> Applied:
+        return await hastily(self, propose(self, command, **how), None)
+
+    async def hasty_all(self: Replica, commands, withdrawn, **how) -> Applied:
+        proposing = propose_all(self, commands, withdrawn, **how)
+        return await hastily(self, proposing, len(commands))
 
     setattr(Replica, "propose", hasty)  # noqa: B010
+    setattr(Replica, "propose_all", hasty_all)  # noqa: B010
 
 
 def _serve_before_catch_up() -> None:

@@ -6,7 +6,7 @@ from typing import Protocol
 
 from cluster.config import ClusterConfig
 from cluster.ports import Surroundings
-from cluster.state_machine import Applied, StateMachine
+from cluster.state_machine import Applied, StateMachine, Withdrawn
 from cluster.status import ClusterView, Glance
 from tests.support.simulation.loop import SimLoop
 from tests.support.simulation.network import SimNetwork
@@ -32,6 +32,11 @@ class ReplicaPort(Protocol):
 
     async def propose(self, command: bytes, *, deadline_s: float) -> Applied:
         """Replicate one command."""
+
+    async def propose_all(
+        self, commands: list[bytes], withdrawn: Withdrawn, *, deadline_s: float
+    ) -> Applied:
+        """Replicate a group of commands."""
 
     async def barrier(self, *, deadline_s: float) -> int:
         """Wait until everything acknowledged before now is applied here."""

@@ -46,10 +46,10 @@ def test_both_ways_agree() -> None:
     chance, taken = random.Random(1), 0
     for _ in range(5_000):
         body, noted = _body(chance), list[str]()
-        found = registration._typical(body)
+        found = registration.parse_typical(body)
         if found is not None:
             taken += 1
-            read = registration._by_rules(body, noted.append, "10.0.0.7")
+            read = registration.by_rules(body, noted.append, "10.0.0.7")
             assert (repr(found), noted) == (repr(read), []), body
 
     assert taken > 500
@@ -66,4 +66,4 @@ def test_both_ways_agree() -> None:
 def test_usual_bodies_take_the_quick_way(fields: dict[str, object]) -> None:
     body = {"name": "web", "host": "10.0.0.1", "port": 80, **fields}
 
-    assert registration._typical(orjson.dumps(body)) is not None
+    assert registration.parse_typical(orjson.dumps(body)) is not None

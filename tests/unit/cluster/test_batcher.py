@@ -84,7 +84,8 @@ ENOUGH = Limits()
 
 async def waiter(command: bytes | None, deadline_s: float = 1.0) -> Waiter:
     """Return a waiting caller."""
-    return Waiter(command, asyncio.get_running_loop().create_future(), deadline_s)
+    commands, future = [command] if command else [], asyncio.Future()
+    return Waiter(commands, len(command or b""), future, deadline_s)
 
 
 async def test_commands_that_were_put_back_come_first() -> None:
@@ -577,3 +578,50 @@ async def test_a_single_client_does_not_wait() -> None:
         await turns()
         assert len(to.payloads) == number
         to.done(number)
+
+
+@virtually
+async def test_a_group_goes_into_one_entry_without_what_was_withdrawn() -> None:
+    log = Submissions(replace(ENOUGH, entry_commands=4))
+    left: set[int] = set()
+    single = log.batcher.propose(b"single", 5.0)
+    group = log.batcher.propose_all([b"a", b"b", b"c"], 5.0, lambda: left)
+    later = log.batcher.propose_all([b"d", b"e"], 5.0, tuple)
+    assert log.batcher.waiting == 6
+    left.add(1)
+    await turns()
+    assert log.batch().commands == [b"single", b"a", b"c"]
+    left.add(2)  # Too late: it is proposed.
+    log.done(7)
+    await turns()
+    log.done(8)
+
+    assert (await single).outcome == b"did single"
+    assert (await group).position == 7 * 256 + 1
+    assert (await group).outcome == [b"did a", b"", b"did c"]
+    assert (await later).outcome == [b"did d", b"did e"]
+
+
+@virtually
+async def test_commands_can_be_withdrawn_for_as_long_as_there_is_no_leader() -> None:
+    log = Submissions()
+    left: set[int] = set()
+    group = log.batcher.propose_all([b"a", b"b"], 5.0, lambda: left)
+    await turns()
+    left |= {0, 1}
+    log.say(Verdict.REFUSED)
+
+    assert (await group).outcome == [b"", b""]
+    assert len(log.payloads) == 1
+    assert log.batcher.is_idle
+
+
+@virtually
+async def test_the_limits_count_each_command_of_a_group() -> None:
+    log = Submissions(replace(ENOUGH, waiting_commands=3, command_bytes=4))
+    log.batcher.propose_all([b"a", b"b"], 5.0, tuple).cancel()
+
+    with pytest.raises(Overloaded, match="2 commands are waiting"):
+        log.batcher.propose_all([b"c", b"d"], 5.0, tuple)
+    with pytest.raises(TooLarge):
+        log.batcher.propose_all([b"ccc", b"dd"], 5.0, tuple)

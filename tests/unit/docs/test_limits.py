@@ -47,7 +47,7 @@ from registry.protocols.xds.grpc import stream
 from registry.routing.outcomes import pending
 from registry.routing.picks import leases
 from registry.routing.policies import rules
-from registry.services import refusals, registration
+from registry.services import refusals, registration_queue
 from registry.services.watch import MOST_REMEMBERED
 from registry.telemetry import log_writer
 from registry.telemetry.metric_table import METRICS
@@ -89,7 +89,7 @@ BOUNDS = {
     "wait of a listing": WAIT_S[Priority.COSTLY],
     "wait of a registration": WAIT_S[Priority.REGISTRATION],
     "writes that wait": f"{Limits().waiting_commands:,}; {heartbeats.MOST_WAITING:,}; "
-    f"{registration.MOST_WAITING:,}",
+    f"{registration_queue.MOST_WAITING:,}",
     "free disk": _size(Limits().disk_low_bytes),
     "free inodes": str(disk_room.LEAST_INODES),
     "clients that watch": {0.75: "three quarters of the connections"}[

@@ -8,7 +8,7 @@ import pytest
 from registry.catalog.outcomes import Code
 from registry.errors import NoLeader, OutcomeUnknown, Overloaded
 from registry.health.leases import heartbeats
-from registry.health.leases.heartbeats import HeartbeatBatcher, Renewed
+from registry.health.leases.heartbeats import HeartbeatBatcher
 from registry.model import ServiceId
 from tests.support.simulation.virtual import virtually
 from tests.unit.leases.world import World
@@ -22,12 +22,13 @@ def _batcher(world: World) -> HeartbeatBatcher:
 
 def _beat(
     world: World, batcher: HeartbeatBatcher, port: int, *, within_s: float = 5.0
-) -> "asyncio.Task[Renewed]":
+) -> "asyncio.Task[tuple[int, Code]]":
     deadline_s = world.clock.now_s() + within_s
     beat = batcher.renew(ServiceId(f"id-{port}"), deadline_s=deadline_s)
 
-    async def answered() -> Renewed:
-        return await asyncio.shield(beat)
+    async def answered() -> tuple[int, Code]:
+        index, codes = await asyncio.shield(beat)
+        return index, codes[ServiceId(f"id-{port}")]
 
     return asyncio.create_task(answered())
 

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from registry.errors import NoLeader, Overloaded
-from registry.services.registration import RegistrationQueue
+from registry.services.registration_queue import RegistrationQueue
 from tests.support.fakes.clock import LoopClock
 from tests.support.simulation.virtual import virtually
 
@@ -69,3 +69,31 @@ async def test_error_says_that_there_is_no_leader() -> None:
 
     with pytest.raises(NoLeader, match="the cluster has no leader now"):
         await first
+
+
+@virtually
+async def test_a_group_waits_for_all_its_places_and_is_not_overtaken() -> None:
+    queue = RegistrationQueue(LoopClock(), lambda: True, most_under_way=4)
+    await queue.enter(9.0, 2)
+    group = asyncio.create_task(queue.enter(1.0, 3))
+    single = asyncio.create_task(queue.enter(9.0))
+    await asyncio.sleep(0.5)
+    assert not single.done()
+
+    with pytest.raises(Overloaded):
+        await group
+    await single
+
+
+@virtually
+async def test_places_of_a_registration_cancelled_at_its_turn_are_free_again() -> None:
+    queue = RegistrationQueue(LoopClock(), lambda: True, most_under_way=2)
+    await queue.enter(9.0, 2)
+    waiting = asyncio.create_task(queue.enter(9.0, 2))
+    await asyncio.sleep(0)
+    queue.leave(2)
+    waiting.cancel()
+    await queue.enter(9.0, 2)
+
+    with pytest.raises(Overloaded):
+        await queue.enter(1.0)

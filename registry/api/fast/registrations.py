@@ -1,0 +1,207 @@
+"""The fast path of registrations: those of one turn of the loop go together.
+
+    arrived --next turn--> parse all --> prepare all --> groups --> log --> answer all
+
+A group has one task and one place in the log's queue, and each step runs for all of its
+members in a row. That costs less than half of taking them one by one. Each still gets
+its own answer, from the same parser and use case as in the ordinary handler.
+
+A registration whose connection ends before it is proposed is not made: its client could
+never learn the id, and would register again.
+"""
+
+import asyncio
+from collections.abc import Coroutine, Iterator
+from functools import partial
+from typing import Any
+
+import msgspec
+
+from registry.api.connections.connection import CancelWhenLost, remote_of
+from registry.api.connections.turn_queue import TurnQueue
+from registry.api.fast.write_answers import Caller, WriteAnswers
+from registry.api.messages import parse, registration
+from registry.model import RegistrationRequest
+from registry.ports import Clock
+from registry.services.registration import Prepared, Registrar
+
+# Of a group. Its commands together stay below the largest one that the log takes.
+MOST_IN_GROUP = 64
+MOST_GROUP_BYTES = 32 * 1024
+# A registration up to this size uses less of a turn than one that aiohttp handles.
+SMALL_BYTES = 1024
+
+
+class _Arrival(msgspec.Struct):
+    """One registration, from its request to its answer."""
+
+    caller: Caller
+    # Kept, as a connection that has ended no longer knows it.
+    peer: object
+    body: bytes
+    # 0: it is not timed.
+    began_s: float
+    # Its warnings; None if its body is a typical one.
+    noted: list[str] | None = None
+
+
+# Registrations of one schema that go into the log together.
+_Group = tuple[list[_Arrival], list[Prepared]]
+
+
+class FastRegistrations:
+    """Invariant: while any have arrived, a task that takes them is about to start."""
+
+    def __init__(
+        self,
+        registrar: Registrar,
+        answers: WriteAnswers,
+        clock: Clock,
+        *,
+        request_deadline_s: float,
+        queue: TurnQueue,
+    ) -> None:
+        """``queue`` is the one in which registrations wait under overload."""
+        self._loop = asyncio.get_running_loop()
+        self._registrar = registrar
+        self._answers = answers
+        self._now_s = clock.now_s
+        self._request_deadline_s = request_deadline_s
+        self._queue = queue
+        self._arrived: list[_Arrival] = []
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    def begin(self, body: bytes, caller: Caller) -> None:
+        """Begin a registration. The caller gets its answer in a later turn."""
+        now_s, answers = self._now_s(), self._answers
+        began_s = answers.begin_timing(now_s) if now_s >= answers.time_at_s else 0.0
+        arrival = _Arrival(caller, caller.peername, body, began_s)
+        if self._queue.enter(is_small=len(body) <= SMALL_BYTES):
+            self._add(arrival)
+            return
+        turn = self._queue.wait()
+        caller.listener = CancelWhenLost(turn)
+        turn.add_done_callback(partial(self._end_wait, arrival))
+
+    def abandon(self) -> None:
+        """Give up all that are under way. Those that were proposed may take effect."""
+        for task in self._tasks:
+            task.cancel()
+
+    def _end_wait(self, arrival: _Arrival, turn: "asyncio.Future[None]") -> None:
+        arrival.caller.listener = None
+        if turn.cancelled():
+            arrival.caller.answer_write(None)
+        elif isinstance(error := turn.exception(), Exception):
+            self._refuse(arrival, error)
+        else:
+            self._add(arrival)
+
+    def _add(self, arrival: _Arrival) -> None:
+        if not self._arrived:
+            self._start(self._take_arrived())
+        self._arrived.append(arrival)
+
+    def _start(self, work: Coroutine[Any, Any, None]) -> None:
+        task = self._loop.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def _take_arrived(self) -> None:
+        arrived, self._arrived = self._arrived, []
+        groups = list(self._grouped(self._parsed(arrived)))
+        for group in groups[1:]:
+            self._start(self._register(*group))
+        if groups:
+            await self._register(*groups[0])
+
+    def _parsed(
+        self, arrived: list[_Arrival]
+    ) -> list[tuple[_Arrival, RegistrationRequest]]:
+        """Return those with a valid body, and refuse the others."""
+        parsed = []
+        for one in arrived:
+            try:
+                request = registration.parse_typical(one.body)
+                if request is None:
+                    one.noted, peer = [], remote_of(one.peer) or ""
+                    request = registration.by_rules(one.body, one.noted.append, peer)
+            except Exception as error:
+                self._refuse(one, error)
+            else:
+                parsed.append((one, request))
+        return parsed
+
+    def _grouped(
+        self, parsed: list[tuple[_Arrival, RegistrationRequest]]
+    ) -> Iterator[_Group]:
+        """Yield them in groups, and refuse those whose check cannot be made.
+
+        Schemas are kept apart, since one that is not agreed yet refuses a whole group.
+        """
+        groups: dict[int, _Group] = {}
+        size_bytes, prepare = 0, self._registrar.prepare
+        for one, request in parsed:
+            try:
+                prepared = prepare(request)
+            except Exception as error:
+                self._refuse(one, error)
+                continue
+            schema = prepared.command.schema
+            group = groups.get(schema)
+            size_bytes += len(one.body)
+            if size_bytes > MOST_GROUP_BYTES or (
+                group is not None and len(group[0]) == MOST_IN_GROUP
+            ):
+                yield from groups.values()
+                groups, group, size_bytes = {}, None, len(one.body)
+            if group is None:
+                group = groups[schema] = ([], [])
+            group[0].append(one)
+            group[1].append(prepared)
+        yield from groups.values()
+
+    async def _register(self, members: list[_Arrival], group: list[Prepared]) -> None:
+        def withdrawn() -> set[int]:
+            return {n for n, one in enumerate(members) if one.caller.transport is None}
+
+        # The deadline is for the cluster, so it begins after the wait for a turn.
+        deadline_s = self._now_s() + self._request_deadline_s
+        try:
+            index, failed = await self._registrar.register_all(
+                group, withdrawn, deadline_s=deadline_s
+            )
+        except asyncio.CancelledError:
+            for one in members:
+                one.caller.answer_write(None)
+            raise
+        except Exception as error:  # A defect.
+            for one in members:
+                self._refuse(one, error)
+            return
+        answers = self._answers
+        written: list[tuple[Caller, str]] = []
+        for place, one in enumerate(members):
+            if place in failed:
+                if (refusal := failed[place]) is None:
+                    one.caller.answer_write(None)
+                else:
+                    self._refuse(one, refusal)
+                continue
+            if one.began_s:
+                answers.end_timing(one.began_s)
+            service_id = group[place].command.service_id
+            if one.noted:
+                subject = parse.claimed(one.body)
+                answers.done_with_warnings(
+                    one.caller, one.peer, (service_id, index), subject, one.noted
+                )
+            else:
+                written.append((one.caller, service_id))
+        answers.done(written, index)
+
+    def _refuse(self, one: _Arrival, error: Exception) -> None:
+        if one.began_s:
+            self._answers.end_timing(one.began_s)
+        subject = parse.claimed(one.body)
+        self._answers.refuse(one.caller, one.peer, error, subject, one.noted or ())

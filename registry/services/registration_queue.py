@@ -1,0 +1,83 @@
+"""Lets a bounded number of registrations into the log at a time, in their order.
+
+The log takes commands in order, so a heartbeat behind thousands of registrations would
+wait for all of them.
+"""
+
+import asyncio
+from collections import OrderedDict
+from collections.abc import Callable
+
+from registry.errors import NoLeader, NotReplicated, Overloaded
+from registry.ports import Clock
+
+# Registrations on their way into the log at a time: those of two entries.
+MOST_UNDER_WAY = 256
+# Others wait for their turn, but no more than this.
+MOST_WAITING = 16_384
+
+
+class RegistrationQueue:
+    """Each ``enter`` that returns is followed by a ``leave`` with the same count.
+
+    Invariant: while any wait, the first of them needs more places than are free.
+    """
+
+    def __init__(
+        self,
+        clock: Clock,
+        has_leader: Callable[[], bool],
+        most_under_way: int = MOST_UNDER_WAY,
+        most_waiting: int = MOST_WAITING,
+    ) -> None:
+        self._clock = clock
+        self._has_leader = has_leader
+        self._free = most_under_way
+        self._most_waiting = most_waiting
+        # With the number of places that each needs.
+        self._turns: OrderedDict[asyncio.Future[None], int] = OrderedDict()
+        self._waiting = 0
+
+    async def enter(self, deadline_s: float, count: int = 1) -> None:
+        """Wait for a turn for ``count`` registrations, at most MOST_UNDER_WAY.
+
+        Raises Overloaded, or NoLeader if that is the reason.
+        """
+        if count <= self._free and not self._turns:
+            self._free -= count
+            return
+        if self._waiting + count > self._most_waiting:
+            raise self._refusal(f"{self._waiting} registrations are waiting already")
+        turn: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._turns[turn] = count
+        self._waiting += count
+        try:
+            async with asyncio.timeout(max(0.0, deadline_s - self._clock.now_s())):
+                await turn
+        except BaseException as error:
+            self._turns.pop(turn, None)
+            # It may have got its places at the same moment.
+            self.leave(count if turn.done() and not turn.cancelled() else 0)
+            if isinstance(error, TimeoutError):
+                why = "others are still on their way into the log"
+                raise self._refusal(why) from error
+            raise
+        finally:
+            self._waiting -= count
+
+    def _refusal(self, why: str) -> NotReplicated:
+        if self._has_leader():
+            return Overloaded(why)
+        return NoLeader(f"the cluster has no leader now, and {why}")
+
+    def leave(self, count: int = 1) -> None:
+        """Give places back, and let the next ones in."""
+        self._free += count
+        while self._turns:
+            turn, needed = next(iter(self._turns.items()))
+            if not turn.cancelled():
+                if needed > self._free:
+                    return
+                self._free -= needed
+                turn.set_result(None)
+            del self._turns[turn]

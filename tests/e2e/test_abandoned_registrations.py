@@ -1,0 +1,66 @@
+"""A registration whose client gives up before it is proposed is not made."""
+
+import socket
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import orjson
+import pytest
+
+from tests.support.api.http_bytes import request
+from tests.support.processes.cluster import process_cluster
+from tests.support.processes.http import ask
+from tests.support.processes.waiting import wait_until
+
+pytestmark = pytest.mark.e2e
+
+PATIENT = {"SERVICE_REGISTRY_REQUEST_DEADLINE": "30"}
+# With the second, aiohttp takes the request instead of the fast path.
+HEADERS = ((), ("Connection: close",))
+
+
+def _body(port: int) -> dict[str, object]:
+    return {"name": "web", "host": "10.0.0.1", "port": port}
+
+
+def _metric(url: str, name: str) -> float:
+    lines = ask(url, "/metrics").body.decode().splitlines()
+    return sum(float(line.split()[-1]) for line in lines if line.startswith(name))
+
+
+def test_only_clients_that_wait_for_the_election_are_registered(tmp_path: Path) -> None:
+    with process_cluster(tmp_path, settings=lambda _: PATIENT) as cluster:
+        alone = cluster.others(cluster.leader())[0]
+        assert ask(alone.url, "/register", method="POST", body=_body(80)).status == 200
+        for other in cluster.others(alone):
+            other.kill()
+        wait_until(
+            lambda: sum(m["connected"] for m in alone.state()["members"]) == 1,
+            "the loss of the others",
+        )
+        where = urlsplit(alone.url)
+        with ThreadPoolExecutor() as threads:
+            waits = threads.submit(
+                ask, alone.url, "/register", method="POST", body=_body(81), timeout_s=30
+            )
+            clients = []
+            for port, headers in enumerate(HEADERS, 1):
+                body = orjson.dumps(_body(port))
+                client = socket.create_connection((where.hostname, where.port))
+                client.sendall(request("POST", "/register", *headers, body=body))
+                clients.append(client)
+            wait_until(
+                lambda: _metric(alone.url, "registry_raft_waiting") == 3,
+                "three to wait",
+            )
+            for client in clients:
+                client.close()
+            cluster.start()
+            assert waits.result().status == 200
+
+        listed = ask(alone.url, "/services/web?consistent=true")["instances"]
+        assert sorted(instance["port"] for instance in listed) == [80, 81]
+        assert _metric(alone.url, 'registry_proposals_total{result="withdrawn"}') == 2
+        log = cluster.leader().log
+        wait_until(lambda: "10.0.0.1:81" in log.read_text(), "its line in the log")
