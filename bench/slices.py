@@ -65,6 +65,21 @@ def measure(folder: Path) -> list[Figure]:
     ]
 
 
+def compared(
+    mine: Peer, other: Peer, read: bytes, turns: int
+) -> tuple[list[float], list[float]]:
+    """Return the CPU per read of two servers of one kind, in microseconds, by turn."""
+    found: tuple[list[float], list[float]] = ([], [])
+    with on_one_core():
+        servers = Server(mine, read), Server(other, read)
+        for _ in range(turns):
+            rounds = [[server.asked() for server in servers] for _ in range(ROUNDS)]
+            for values, own in zip(found, zip(*rounds, strict=True), strict=True):
+                used_s = sum(one.used_s for one in own)
+                values.append(used_s / sum(one.reads for one in own) * 1e6)
+    return found
+
+
 class Slice(msgspec.Struct, frozen=True):
     """What one server used for so many reads."""
 

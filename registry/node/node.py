@@ -451,11 +451,8 @@ class LoopClock:
     """The time of the running event loop, and the wall clock for people."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
-        self._loop = loop
-
-    def now_s(self) -> float:
-        """Return monotonic seconds."""
-        return self._loop.time()
+        # Returns monotonic seconds. Not a method: each write calls it.
+        self.now_s = loop.time
 
     def wall_ms(self) -> int:
         """Return milliseconds since the epoch."""
