@@ -230,9 +230,11 @@ class RequestParser:
 
     def _remember_post(self, request: PlainRequest, data: bytes) -> None:
         line = _POST.match(data)
-        if line is not None and len(data) <= _MOST_POST_BYTES:
-            self._post = request
-            self._post_head = data[line.end() : len(data) - len(request.body)]
+        if line is None or len(data) > _MOST_POST_BYTES:
+            return
+        body_at = data.find(_END_OF_HEAD) + len(_END_OF_HEAD)
+        if body_at + len(request.body) == len(data):  # httptools skips a "\r" after it.
+            self._post, self._post_head = request, data[line.end() : body_at]
 
 
 def _split(data: bytes, count: int) -> list[PlainRequest] | None:

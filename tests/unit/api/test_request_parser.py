@@ -121,6 +121,14 @@ def test_a_repeated_chunk_gives_the_same_requests() -> None:
     assert parser.scan(GET) is None
 
 
+def test_a_stray_return_after_a_post_is_no_part_of_the_next_body() -> None:
+    parser = RequestParser()
+    parser.scan(POST + b"\r")
+
+    (request,) = parser.scan(POST.replace(b"{\n}\n", b"{ab}") + b"\r")
+    assert request.body == b"{ab}"
+
+
 @pytest.mark.parametrize("seed", range(4))
 def test_a_post_is_read_the_same_after_a_similar_one(seed: int) -> None:
     """The second one may skip httptools."""
