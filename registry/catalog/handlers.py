@@ -64,7 +64,7 @@ from registry.model import Drain as DrainRecord
 
 # How many registrations and drains one Forget removes: a millisecond or two.
 FORGOTTEN_AT_ONCE = 1_000
-# How many renewals of a service are left to its next reader: under a millisecond.
+# How many renewals of a service are left to its next reader: a millisecond or two.
 MOST_UNSHOWN = 1_000
 # How many instances at an address are searched for a new owner, newest first.
 OWNERS_LOOKED_AT = 100

@@ -127,7 +127,7 @@ class Service(msgspec.Struct, gc=False):
     ejected: int = 0
     view: ServiceView | None = None
     # Registrations whose last renewal may be missing in ``shown``. Some may have ended.
-    # Whoever reads ``last_heartbeat_ms`` calls ``State.show_renewals`` first.
+    # So readers go through ``State.shown``, or call ``State.show_renewals`` first.
     renewed: set[ServiceId] = set()
 
 

@@ -145,35 +145,26 @@ class State:
         if lease is None:
             return None
         key = key_of(lease.registration)
-        service = self.services[key[0]]
-        if service.renewed:
-            self.show_renewals(service)
-        return service.shown[key]
+        return self.shown(self.services[key[0]], key)
+
+    def shown(self, service: Service, key: Key) -> Instance | None:
+        """Return one instance of a service, with the time of its last renewal."""
+        if service.renewed and (slot := self.slots.get(key)) is not None:
+            for service_id in slot.ids:
+                if service_id in service.renewed:
+                    service.renewed.remove(service_id)
+                    _show_renewal(service, self.leases[service_id])
+        return service.shown.get(key)
 
     def show_renewals(self, service: Service) -> None:
-        """Bring ``last_heartbeat_ms`` of a service's instances up to date.
+        """Bring ``last_heartbeat_ms`` of all instances of a service up to date.
 
         A renewal leaves that to the next reader, as most are followed by another one
         before anybody looks.
         """
-        shown = service.shown
         for service_id in service.renewed:
-            lease = self.leases.get(service_id)
-            if lease is None:
-                continue
-            key = key_of(lease.registration)
-            former = shown.get(key)  # The id may belong to another service by now.
-            if former is not None and lease.heartbeat_ms > former.last_heartbeat_ms:
-                shown[key] = Instance(
-                    former.registration,
-                    former.status,
-                    former.cause,
-                    lease.heartbeat_ms,
-                    former.registrations,
-                    former.since_ms,
-                    former.breaker,
-                    former.results,
-                )
+            if (lease := self.leases.get(service_id)) is not None:
+                _show_renewal(service, lease)
         service.renewed.clear()
 
     def place(
@@ -431,3 +422,19 @@ class State:
             index.discard(count)
         parts: tuple[Sized, ...] = (self.slots, self.services, *maps, *indexes)
         return not any(len(part) for part in parts)
+
+
+def _show_renewal(service: Service, lease: Lease) -> None:
+    key = key_of(lease.registration)
+    former = service.shown.get(key)  # The id may belong to another service by now.
+    if former is not None and lease.heartbeat_ms > former.last_heartbeat_ms:
+        service.shown[key] = Instance(
+            former.registration,
+            former.status,
+            former.cause,
+            lease.heartbeat_ms,
+            former.registrations,
+            former.since_ms,
+            former.breaker,
+            former.results,
+        )

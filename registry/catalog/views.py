@@ -3,7 +3,8 @@
 A view is built at the first read after a change, and all later reads get the same
 object. So a reader that gets the same object again knows that nothing changed. Building
 one copies the service's ``shown`` instances into a tuple. The state keeps the instances
-ready, so this takes microseconds per hundred instances.
+ready, so this takes microseconds per hundred instances, and about one more for each
+that was renewed since. Do not build the views of many services in one turn of the loop.
 
 ``last_heartbeat_ms`` is always up to date: a renewal drops the view, and the next read
 replaces the instance. The service's index stays. A caller may keep an expensive
@@ -204,11 +205,7 @@ class Catalog:
     def shown(self, key: Key) -> Instance | None:
         """Return the instance with this key, as readers see it."""
         service = self._state.services.get(key[0])
-        if service is None:
-            return None
-        if service.renewed:
-            self._state.show_renewals(service)
-        return service.shown.get(key)
+        return None if service is None else self._state.shown(service, key)
 
     def keys_of(self, name: str, host: str, port: int) -> list[Key]:
         """Return the keys of a service's instance, by any spelling of its host.

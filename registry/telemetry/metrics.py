@@ -159,8 +159,7 @@ def _with_errors(requests: Counts) -> Counts:
 
 def _panicking(catalog: Catalog) -> int:
     names = {key[0] for key in catalog.breakers()}
-    views = (catalog.service(name) for name in names)
-    return sum(view is not None and view.is_panic for view in views)
+    return sum(map(catalog.is_panic, names))
 
 
 def _number(name: str, value: float) -> Metric:

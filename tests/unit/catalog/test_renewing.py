@@ -177,3 +177,14 @@ def test_a_reader_finds_a_bounded_number_of_renewals_to_show() -> None:
 
     shown = log.catalog.service("web").instances
     assert {instance.last_heartbeat_ms for instance in shown} == {T0_MS + 5}
+
+
+def test_reading_one_instance_leaves_the_renewals_of_the_others() -> None:
+    """Listeners read single instances of many services within one entry."""
+    log = CatalogDriver()
+    for service_id, port in (("a", 1), ("behind-a", 1), ("b", 2)):
+        log.register(service_id, port=port)
+    log.renew("a", "b", at_ms=T0_MS + 5)
+
+    assert log.instance("behind-a").last_heartbeat_ms == T0_MS + 5
+    assert log.machine.state.services["web"].renewed == {"b"}
