@@ -1,5 +1,6 @@
 """Ours: three durable replicas, each a process, as anyone would run them."""
 
+import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -11,6 +12,7 @@ from tests.support.processes.cluster import process_cluster
 from tests.support.processes.other_version import serve_command
 
 NAME = "ours"
+LOG_LEVEL = "SERVICE_REGISTRY_LOG_LEVEL"
 
 
 @contextmanager
@@ -22,7 +24,7 @@ def ours(
     Reads go to one that follows, as most do.
     """
     folder = setting.own_folder(name)
-    quiet = {"SERVICE_REGISTRY_LOG_LEVEL": "warning"}
+    quiet = {LOG_LEVEL: os.environ.get(LOG_LEVEL, "warning")}
     with process_cluster(folder, settings=lambda _: quiet, start=False) as cluster:
         if tree is not None:
             for replica in cluster:
