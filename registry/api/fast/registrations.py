@@ -1,6 +1,6 @@
 """The fast path of registrations: those of one turn of the loop go together.
 
-    arrived --next turn--> parse all --> prepare all --> groups --> log --> answer all
+    arrived --next turn--> prepare all --> groups --> log --> answer all
 
 A group has one task and one place in the log's queue, and each step runs for all of its
 members in a row. That costs less than half of taking them one by one. Each still gets
@@ -28,7 +28,7 @@ from registry.services.registration import Prepared, Registrar
 # Of a group. Its commands together stay below the largest one that the log takes.
 MOST_IN_GROUP = 64
 MOST_GROUP_BYTES = 32 * 1024
-# A registration up to this size uses less of a turn than one that aiohttp handles.
+# A typical body up to this size uses only a part of a start in the queue.
 SMALL_BYTES = 1024
 
 
@@ -41,7 +41,9 @@ class _Arrival(msgspec.Struct):
     body: bytes
     # 0: it is not timed.
     began_s: float
-    # Its warnings; None if its body is a typical one.
+    # None: its body is not small and typical, and is parsed when its turn has come.
+    request: RegistrationRequest | None
+    # The warnings about such a body.
     noted: list[str] | None = None
 
 
@@ -75,8 +77,9 @@ class FastRegistrations:
         """Begin a registration. The caller gets its answer in a later turn."""
         now_s, answers = self._now_s(), self._answers
         began_s = answers.begin_timing(now_s) if now_s >= answers.time_at_s else 0.0
-        arrival = _Arrival(caller, caller.peername, body, began_s)
-        if self._queue.enter(is_small=len(body) <= SMALL_BYTES):
+        request = registration.parse_typical(body) if len(body) <= SMALL_BYTES else None
+        arrival = _Arrival(caller, caller.peername, body, began_s, request)
+        if self._queue.enter(is_small=request is not None):
             self._add(arrival)
             return
         turn = self._queue.wait()
@@ -109,41 +112,22 @@ class FastRegistrations:
 
     async def _take_arrived(self) -> None:
         arrived, self._arrived = self._arrived, []
-        groups = list(self._grouped(self._parsed(arrived)))
+        groups = list(self._grouped(arrived))
         for group in groups[1:]:
             self._start(self._register(*group))
         if groups:
             await self._register(*groups[0])
 
-    def _parsed(
-        self, arrived: list[_Arrival]
-    ) -> list[tuple[_Arrival, RegistrationRequest]]:
-        """Return those with a valid body, and refuse the others."""
-        parsed = []
-        for one in arrived:
-            try:
-                request = registration.parse_typical(one.body)
-                if request is None:
-                    one.noted, peer = [], remote_of(one.peer) or ""
-                    request = registration.by_rules(one.body, one.noted.append, peer)
-            except Exception as error:
-                self._refuse(one, error)
-            else:
-                parsed.append((one, request))
-        return parsed
-
-    def _grouped(
-        self, parsed: list[tuple[_Arrival, RegistrationRequest]]
-    ) -> Iterator[_Group]:
-        """Yield them in groups, and refuse those whose check cannot be made.
+    def _grouped(self, arrived: list[_Arrival]) -> Iterator[_Group]:
+        """Yield them in groups, and refuse those with a wrong body or check.
 
         Schemas are kept apart, since one that is not agreed yet refuses a whole group.
         """
         groups: dict[int, _Group] = {}
         size_bytes, prepare = 0, self._registrar.prepare
-        for one, request in parsed:
+        for one in arrived:
             try:
-                prepared = prepare(request)
+                prepared = prepare(one.request or _parse(one))
             except Exception as error:
                 self._refuse(one, error)
                 continue
@@ -205,3 +189,8 @@ class FastRegistrations:
             self._answers.end_timing(one.began_s)
         subject = parse.claimed(one.body)
         self._answers.refuse(one.caller, one.peer, error, subject, one.noted or ())
+
+
+def _parse(one: _Arrival) -> RegistrationRequest:
+    one.noted = []
+    return registration.parse(one.body, one.noted.append, remote_of(one.peer) or "")

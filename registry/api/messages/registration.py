@@ -78,10 +78,10 @@ def parse(body: bytes, warn: Warn = ignore, peer: str = "") -> RegistrationReque
     ``peer`` is the address of the client.
     """
     found = parse_typical(body)
-    return by_rules(body, warn, peer) if found is None else found
+    return _by_rules(body, warn, peer) if found is None else found
 
 
-def by_rules(body: bytes, warn: Warn, peer: str) -> RegistrationRequest:
+def _by_rules(body: bytes, warn: Warn, peer: str) -> RegistrationRequest:
     sent = json_object(body)
     if len(sent) == 1 and isinstance(next(iter(sent.values())), dict):
         rule = (

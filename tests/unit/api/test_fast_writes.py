@@ -85,6 +85,15 @@ async def test_a_group_is_bounded_by_number_and_bytes(count, text_chars, entries
     assert len({index for _, index, _ in told}) == entries
 
 
+@pytest.mark.parametrize(("fields", "entries"), [({}, 1), ({"Zone": "eu"}, 2)])
+async def test_only_typical_bodies_use_less_than_a_start_of_the_turn(fields, entries):
+    writes = _writes(UseCases())
+    count = 2 * SHARES[Priority.REGISTRATION].starts
+    clients = [Client(writes, port=1 + n, **fields) for n in range(count)]
+
+    assert len({(await client.told())[1] for client in clients}) == entries
+
+
 async def test_a_registration_that_needs_an_upgrade_is_refused_alone():
     cases = UseCases()
     propose_all = cases.consensus.propose_all

@@ -49,7 +49,7 @@ def test_both_ways_agree() -> None:
         found = registration.parse_typical(body)
         if found is not None:
             taken += 1
-            read = registration.by_rules(body, noted.append, "10.0.0.7")
+            read = registration._by_rules(body, noted.append, "10.0.0.7")
             assert (repr(found), noted) == (repr(read), []), body
 
     assert taken > 500
