@@ -152,7 +152,12 @@ def _choice(given: list[str]) -> running.Choice:
         action="store_true",
         help="compare reads and writes only with the peers that --peer names",
     )
-    add("--turns", type=int, metavar="N", help="turns of each side, instead of five")
+    add(
+        "--turns",
+        type=int,
+        metavar="N",
+        help="turns of each side, instead of five; not with --quick",
+    )
     add("--consul", metavar="URL", help="the same as --peer consul=URL")
     add("--json", type=Path, metavar="FILE", help="where the results are written")
     add("--html", type=Path, metavar="FILE", help="where the report is written")
@@ -204,7 +209,9 @@ def _all() -> tuple[str, ...]:
 def _peer(text: str) -> tuple[str, str]:
     name, is_given, where = text.partition("=")
     if not (name and is_given and where):
-        raise argparse.ArgumentTypeError(f"{text!r} is not NAME=URL")
+        raise argparse.ArgumentTypeError(
+            f"{text!r} is not NAME=URL, NAME=PROGRAM or NAME=COMMIT"
+        )
     return name, where
 
 

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from bench.peers.peer import NotHere
-from bench.peers.table import extra
+from bench.peers.table import PEERS, extra
 from tests.support.processes.other_version import (
     NoSuchVersion,
     compile_packages,
@@ -30,6 +30,9 @@ def prepare(named: Mapping[str, str], folder: Path) -> dict[str, Path]:
     trees = {}
     for number, (name, given) in enumerate(among(named).items()):
         tree = Path(given).expanduser()
+        if tree.is_file():
+            known = ", ".join(PEERS)
+            raise NotHere(f"{name} is no known peer, so it takes no program: {known}")
         try:
             if not tree.is_dir():
                 tree = folder / str(number)
