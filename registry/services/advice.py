@@ -328,6 +328,7 @@ ADVICE = {
     "not_replicated": "send it again",
     "overloaded": "send it again a little later",
     "outcome_unknown": "send it again, with the same service_id",
+    "client_gone": "let the client wait for the answer; an election can take seconds",
     "not_drained": "nothing: it was not drained",
     "unknown_service_id": "register again",
     "unknown_check": "register again, with this check",

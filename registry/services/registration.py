@@ -32,6 +32,7 @@ from registry.catalog.records import Slot, key_of
 from registry.catalog.views import Catalog
 from registry.errors import (
     AddressDenied,
+    ClientGone,
     InternalRefusal,
     InvalidField,
     OutcomeUnknown,
@@ -182,8 +183,12 @@ def _unknown_id(service_id: ServiceId, remedy: str = "") -> UnknownServiceId:
     return UnknownServiceId(f"no registration has the id {service_id}{remedy}")
 
 
-def _refusal(code: Code, service_id: ServiceId) -> RegistryError:
-    """Return the error for a command that did not take effect."""
+def _refusal(code: Code | None, service_id: ServiceId) -> RegistryError:
+    """Return the error for a command that did not take effect; None: withdrawn."""
+    if code is None:
+        return ClientGone(
+            "not registered: the client disconnected without waiting for the answer"
+        )
     if code is Code.UNKNOWN_SERVICE_ID:
         return _unknown_id(service_id)
     if code is Code.SERVICE_ID_TAKEN:
@@ -275,7 +280,7 @@ class Registrar:
 
         ``may_replace``: whether it may end the registrations of other services at its
         address, if addresses are exclusive. If ``is_abandoned`` when it would be
-        proposed, it is not made, and ends as if it had been cancelled.
+        proposed, it is not made: ClientGone.
 
         Raises a leaf of NotReplicated, OutcomeUnknown (with the id to retry under),
         ServiceIdTaken, CatalogFull, AddressDenied, RegistrationChanged, or InvalidField
@@ -286,7 +291,7 @@ class Registrar:
             [prepared], lambda: (0,) if is_abandoned() else (), deadline_s=deadline_s
         )
         if failed:
-            raise failed[0] or asyncio.CancelledError
+            raise failed[0]
         return prepared.command.service_id, index
 
     def prepare(
@@ -319,11 +324,11 @@ class Registrar:
 
     async def register_all(
         self, group: Sequence[Prepared], withdrawn: Withdrawn, *, deadline_s: float
-    ) -> tuple[int, dict[int, RegistryError | None]]:
+    ) -> tuple[int, dict[int, RegistryError]]:
         """Make registrations of one schema in one entry of the log.
 
         Returns the index, and by their places those that failed: what ``register``
-        would have raised, or None if it was ``withdrawn`` before it was proposed.
+        would have raised. Those that are ``withdrawn`` count as abandoned.
         """
         commands = [one.command for one in group]
         try:
@@ -348,7 +353,7 @@ class Registrar:
                 if place not in applied.outcome:
                     self._shared.warn_if_shared(command.host, command.port)
         return applied.index, {
-            place: None if code is None else _refusal(code, commands[place].service_id)
+            place: _refusal(code, commands[place].service_id)
             for place, code in applied.outcome.items()
         }
 

@@ -62,5 +62,7 @@ def test_only_clients_that_wait_for_the_election_are_registered(tmp_path: Path) 
         listed = ask(alone.url, "/services/web?consistent=true")["instances"]
         assert sorted(instance["port"] for instance in listed) == [80, 81]
         assert _metric(alone.url, 'registry_proposals_total{result="withdrawn"}') == 2
+        refusals = ask(alone.url, "/refusals?name=web")["refusals"]
+        assert [one["code"] for one in refusals] == ["client_gone"] * 2
         log = cluster.leader().log
         wait_until(lambda: "10.0.0.1:81" in log.read_text(), "its line in the log")

@@ -167,10 +167,7 @@ class FastRegistrations:
         written: list[tuple[Caller, str]] = []
         for place, one in enumerate(members):
             if place in failed:
-                if (refusal := failed[place]) is None:
-                    one.caller.answer_write(None)
-                else:
-                    self._refuse(one, refusal)
+                self._refuse(one, failed[place])
                 continue
             if one.began_s:
                 answers.end_timing(one.began_s)

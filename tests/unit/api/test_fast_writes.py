@@ -123,7 +123,7 @@ async def test_a_registration_whose_client_has_left_is_not_made():
     cases.consensus.release()
 
     assert (await stays.told())[2]["service_id"] == "stays"
-    assert await left.answer is None
+    assert (await left.told())[2]["code"] == "client_gone"
     assert cases.machine.catalog.registration("left") is None
 
 
