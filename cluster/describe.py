@@ -70,6 +70,7 @@ def glance(node: RaftNode) -> Glance:
 def describe(node: RaftNode, *, stopping: bool) -> ClusterView:
     """Return the status of a replica that takes part."""
     core, identity = node.core, node.identity
+    voters = identity.member_list.voters
     me = MemberView(
         node_id=identity.node_id,
         advertise=node.config.advertise,
@@ -79,15 +80,11 @@ def describe(node: RaftNode, *, stopping: bool) -> ClusterView:
         schema=node.config.schema,
         address=node.config.address,
     )
-    voters = identity.member_list.voters
-    members = [
-        replace(
-            member,
-            votes=member.node_id in voters,
-            trouble=_trouble(node, member.node_id),
-        )
-        for member in sorted([me, *node.peers.status()], key=lambda one: one.node_id)
-    ]
+    members = sorted([me, *node.peers.status()], key=lambda one: one.node_id)
+    for place, member in enumerate(members):
+        votes, trouble = member.node_id in voters, _trouble(node, member.node_id)
+        if (votes, trouble) != (member.votes, member.trouble):  # Seldom, and slow.
+            members[place] = replace(member, votes=votes, trouble=trouble)
     return ClusterView(
         node_id=identity.node_id,
         cluster_id=identity.cluster_id,

@@ -152,7 +152,8 @@ class Catalog:
 
     def service_index(self, name: str) -> int:
         """Return the index of the service's last change, without building its view."""
-        service = self._state.services.get(ServiceName(name))
+        # Without the call of ServiceName, as each read comes here.
+        service: Service | None = self._state.services.get(name)  # type: ignore[call-overload]
         return self._state.removal_index if service is None else service.index
 
     @property

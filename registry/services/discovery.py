@@ -134,6 +134,8 @@ class Discovery:
     def __init__(self, *, consensus: Consensus, machine: CatalogMachine) -> None:
         self._consensus = consensus
         self._catalog = machine.catalog
+        # The index of a service's last change. Not a method: each read calls it.
+        self.service_index = machine.catalog.service_index
 
     async def reach(self, wanted: Consistency, *, deadline_s: float) -> Provenance:
         """Wait until this replica may answer with the wanted consistency.
@@ -180,10 +182,6 @@ class Discovery:
     def index(self) -> int:
         """The log index up to which this replica has applied everything."""
         return self._catalog.index
-
-    def service_index(self, name: str) -> int:
-        """Return the index of a service's last change."""
-        return self._catalog.service_index(name)
 
     def service(self, name: str, wanted: InstanceFilter) -> ServiceAnswer:
         """List one service. An unknown one is empty, at the index of its removal."""
