@@ -7,6 +7,9 @@ made, and starves; one that is there falls silent; what is under way comes late,
 the way is whole again, as TCP would retransmit it. (Unlike there, a way is not stopped
 by the acknowledgements lost on the other.)
 
+Replicas tell each other where they reach a peer. Here that is a relay of their own, so
+a relay hangs up on every other replica: its link would be cut with the wrong way.
+
 Runs on an event loop in a thread of its own. Its methods are called from another one,
 and return when what they say is so.
 """
@@ -22,6 +25,9 @@ from weakref import WeakSet
 
 import uvloop
 
+from cluster.links.framing import prefix
+from cluster.links.reasons import HandshakeFailed
+from cluster.links.wire import decode_offer
 from tests.support.processes.ports import LOOPBACK
 
 PIECE_BYTES = 64 * 1024
@@ -179,8 +185,16 @@ class Relays:
             self._writers.add(far_writer)
             with closing(far_writer):
                 await _until_one_ends(
-                    _forward(there, reader, far_writer), _forward(back, far, writer)
+                    _forward(there, reader, far_writer, dialler),
+                    _forward(back, far, writer),
                 )
+
+
+def _is_offer_of_another(data: bytes, dialler: str) -> bool:
+    try:
+        return decode_offer(data[len(prefix(0)) :]).initiator != dialler
+    except HandshakeFailed:
+        return False  # Not a link between replicas.
 
 
 async def _until_one_ends(*works: Coroutine[Any, Any, None]) -> None:
@@ -195,7 +209,10 @@ async def _until_one_ends(*works: Coroutine[Any, Any, None]) -> None:
 
 
 async def _forward(
-    way: Way, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    way: Way,
+    reader: asyncio.StreamReader,
+    writer: asyncio.StreamWriter,
+    dialler: str | None = None,
 ) -> None:
     """Bring bytes from one to the other, in their order, up to the last."""
     loop = asyncio.get_running_loop()
@@ -208,6 +225,8 @@ async def _forward(
             data = b""
             with suppress(OSError):  # reset: the same, with nothing to come
                 data = await reader.read(PIECE_BYTES)
+            if dialler and not due_s and _is_offer_of_another(data, dialler):
+                return
             due_s = max(due_s, loop.time() + way.trip_s())
             await pieces.put((due_s, data))
         await asyncio.Event().wait()  # the last of them is still under way
