@@ -3,8 +3,8 @@
     arrived --next turn--> prepare all --> groups --> log --> answer all
 
 A group has one task and one place in the log's queue, and each step runs for all of its
-members in a row. That costs less than half of taking them one by one. Each still gets
-its own answer, from the same parser and use case as in the ordinary handler.
+members in a row. Each still gets its own answer, from the same parser and use case as
+in the ordinary handler.
 
 A registration whose connection ends before it is proposed is not made: its client could
 never learn the id, and would register again.
