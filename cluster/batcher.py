@@ -71,7 +71,7 @@ class Waiter(msgspec.Struct):
     size_bytes: int
     future: "asyncio.Future[Applied[Any]]"
     deadline_s: float
-    # Only of a group, whose outcome is a list. See ``Batcher.propose_all``.
+    # Set only for a group, which gets a list of outcomes. See ``Batcher.propose_all``.
     withdrawn: Withdrawn | None = None
     # What it returned when the commands were last taken into a batch.
     left_out: Collection[int] = ()

@@ -99,7 +99,7 @@ class Addresses:
         by_address = self._keys
         for key in keys:
             _name, host, port = key
-            canonical = canonical_host(host).lower()  # ``_value_of``, written out.
+            canonical = _value_of(host)
             # Nearly always equal. Then both can use one string.
             address = (host if canonical == host else canonical, port)
             found = by_address.setdefault(address, key)

@@ -1,7 +1,7 @@
 """Applies the registrations of new instances in one log entry as a batch. Pure.
 
-Most registrations are of this kind: nobody has or had the id, the service is known but
-has no instance or drain at the address, and there is room. ``handlers.register`` needs
+Most registrations are of this kind: the catalog does not know the id, the service has
+no instance or drain at the address yet, and there is room. ``handlers.register`` needs
 thirty calls to find that out and to store one. Here the maps are looked up once for all
 of them, and the indexes, the history and the events get them together.
 

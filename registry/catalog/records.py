@@ -126,7 +126,7 @@ class Service(msgspec.Struct, gc=False):
     # How many of those an operator did not force open.
     ejected: int = 0
     view: ServiceView | None = None
-    # Registrations whose last renewal may be missing in ``shown``. Some may have ended.
+    # Ids that were renewed since ``shown`` was updated. Some may have ended.
     # So readers go through ``State.shown``, or call ``State.show_renewals`` first.
     renewed: set[ServiceId] = set()
 

@@ -160,7 +160,7 @@ class State:
         """Bring ``last_heartbeat_ms`` of all instances of a service up to date.
 
         A renewal leaves that to the next reader, as most are followed by another one
-        before anybody looks.
+        before the next read.
         """
         for service_id in service.renewed:
             if (lease := self.leases.get(service_id)) is not None:

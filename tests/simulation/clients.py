@@ -145,7 +145,7 @@ class Caller:
     async def propose_all(
         self, node: SimNode, commands: list[bytes]
     ) -> list[Answered | None]:
-        """Propose a group, some of whose clients leave before or while it waits."""
+        """Propose a group. Some of its clients leave before or while it waits."""
         if not node.serving:
             self.judge.counts["not there"] += 1
             return [None] * len(commands)
