@@ -37,16 +37,14 @@ def lose_a_leader_that_is_cut_off(scene: Scene) -> None:
 
 
 def start_one_with_an_empty_disk(scene: Scene) -> None:
-    """Its links are slow, so it is a while until it knows; its clients ask at once.
-
-    It joins two seconds after its start, on a busy machine after five.
-    """
+    """Its links stay slow until it has joined, so its clients ask before it knows."""
     wiped = scene.follower()
     scene.bed.kill(wiped)
     scene.bed.wipe(wiped)
     scene.bed.slow_link(wiped, delay_ms=300.0)
     scene.bed.start(wiped)
-    scene.wait(8.0)
+    scene.bed.wait_ready()
+    scene.wait(1.0)  # With the defect, it is ready before it has caught up.
 
 
 def set_the_clock_of_a_follower(scene: Scene) -> None:
