@@ -134,11 +134,13 @@ class AsyncRegistry:
         Raises Refused, for example for a wrong field. If no replica can be reached, the
         block runs all the same, and the instance is listed as soon as one answers.
         """
-        keeper = await self.registrations.begin(
+        keeper = await self.registrations.prepare(
             name, host=host, port=port, drain_s=drain_s, details=details
         )
         loop, within_s = asyncio.get_running_loop(), keeper.leaves_within_s
+        # Before the request, as the instance is listed before the answer arrives.
         with DEPARTURES.first(keeper.leave, loop, within_s=within_s):
+            await self.registrations.begin(keeper)
             try:
                 yield keeper
             finally:

@@ -134,12 +134,13 @@ class Registry:
         registrations, pid = inner.registrations, os.getpid()
         keeper = wait_for(
             loop,
-            registrations.begin(
+            registrations.prepare(
                 name, host=host, port=port, drain_s=drain_s, details=details
             ),
         )
         # In this thread, as only the main thread can handle signals.
         with DEPARTURES.first(keeper.leave, loop, within_s=keeper.leaves_within_s):
+            wait_for(loop, registrations.begin(keeper))
             try:
                 yield keeper
             finally:

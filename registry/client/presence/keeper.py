@@ -11,7 +11,7 @@
 It keeps its id when it is registered again. After leaving, the service has ``drain_s``
 seconds for callers with an older list.
 
-Each registration has one task, which ends only with `leave`.
+`leave` may be called at any time, also while `start` waits for the registry.
 """
 
 import asyncio
@@ -86,7 +86,8 @@ class Registered(Protocol):
 class Keeper:
     """Keeps one registration alive until it leaves.
 
-    Invariant: the task ``_keeper`` runs from ``start`` to ``leave``.
+    Invariant: only the task ``_keeper`` registers and renews, and ``leave`` ends it
+    before it deregisters.
     """
 
     def __init__(
@@ -166,11 +167,19 @@ class Keeper:
         registered as soon as one does: an outage of the registry must not stop
         services.
         """
+        if self._leaving is not None:
+            return
+        name = f"keep {self.claim.name}"
+        self._keeper = asyncio.create_task(self._register(timeout_s), name=name)
+        await asyncio.wait([self._keeper])
+        if self._keeper.cancelled():
+            return
         try:
-            await self._register(timeout_s)
+            self._keeper.result()
         except Unavailable as error:
             self._on_failure(error)
-        self._keeper = asyncio.create_task(self._keep(), name=f"keep {self.claim.name}")
+        if self._leaving is None:
+            self._keeper = asyncio.create_task(self._keep(), name=name)
 
     def report(self, status: str, note: str = "") -> None:
         """See Registered."""
@@ -301,6 +310,7 @@ class Keeper:
         path = f"/deregister/{quote(self.service_id, safe='')}"
         try:
             await self._asker.write("DELETE", path, timeout_s=LEAVE_S)
+            was_listed = True  # Also if the answer to its registration never came.
         except UnknownServiceId:
             was_listed = False
         except RegistryError as error:

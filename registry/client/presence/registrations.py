@@ -28,7 +28,7 @@ class Registrations:
         self._own_host = OwnHost(asker)
         self._kept: set[Keeper] = set()
 
-    async def begin(
+    async def prepare(
         self,
         name: str,
         *,
@@ -37,7 +37,9 @@ class Registrations:
         drain_s: float | None,
         details: Details,
     ) -> Keeper:
-        """Register an instance, and keep it registered. Raises Refused.
+        """Make a registration for ``begin``; it sends nothing. Raises InvalidRequest.
+
+        A coroutine, as the result belongs to the loop on which this runs.
 
         Without a host, or with one such as 0.0.0.0, where a server listens but which
         names no machine, it is registered at this machine's own address.
@@ -49,13 +51,16 @@ class Registrations:
         claim = claim_of(name, host, port, details, new_id=new_id)
         if claim.ttl_seconds is None:
             claim = msgspec.structs.replace(claim, ttl_seconds=TTL_S)
-        keeper = Keeper(
+        return Keeper(
             self._asker,
             claim,
             own_host=None if host else self._own_host,
             rivals=None if claim.service_id == new_id else Rivals(self._asker),
             drain_s=drain_s,
         )
+
+    async def begin(self, keeper: Keeper) -> None:
+        """Register an instance, and keep it registered. Raises Refused."""
         try:
             await keeper.start(timeout_s=self._timeout_s)
         except asyncio.CancelledError:
@@ -63,7 +68,6 @@ class Registrations:
             await self.end(keeper)  # The request may still take effect.
             raise
         self._kept.add(keeper)
-        return keeper
 
     async def end(self, keeper: Keeper) -> None:
         """End a registration. It never raises."""

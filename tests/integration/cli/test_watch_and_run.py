@@ -4,6 +4,7 @@ import json
 import signal
 import sys
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -42,6 +43,12 @@ def _handlers() -> Iterator[None]:
         yield
 
 
+@pytest.fixture
+def port() -> Iterator[str]:
+    with closing(ReservedPorts()) as ports:
+        yield str(ports.take())
+
+
 async def test_watch_writes_a_line_for_each_change() -> None:
     async with scripted_registry() as replica:
         command = (*REGISTRY, "watch", "web", "--output", "json", "--url", replica.url)
@@ -78,10 +85,12 @@ async def test_watch_runs_a_command_with_the_list(tmp_path: Path) -> None:
     assert [len(instances) for instances in lists] == [0, 1, 0]
 
 
-async def test_run_registers_what_serves_and_passes_signals_and_exit_code() -> None:
-    ports = ReservedPorts()
-    port = str(ports.take())
+@pytest.mark.parametrize("answer_s", [0.0, 60.0], ids=["answered", "not answered yet"])
+async def test_run_registers_what_serves_and_passes_signals_and_exit_code(
+    port: str, answer_s: float
+) -> None:
     async with scripted_registry() as replica:
+        replica.delays["POST /register"] = answer_s
         command = (*REGISTRY, "run", "--url", replica.url, "--name", "web", "--port")
         service = (sys.executable, "-c", SERVICE, port)
         async with program(*command, port, "--drain", "0", "--", *service) as process:
@@ -93,20 +102,18 @@ async def test_run_registers_what_serves_and_passes_signals_and_exit_code() -> N
             assert await line(process) == "told to end"
             assert replica.asked[-1].startswith("DELETE /deregister/")
             assert await process.wait() == 7
-    ports.close()
 
 
 @pytest.mark.parametrize("host", ["shop.invalid", "0.0.0.0"], ids=["public", "any"])
-async def test_run_registers_what_has_another_address_outside(host: str) -> None:
-    ports = ReservedPorts()
-    port = str(ports.take())
+async def test_run_registers_what_has_another_address_outside(
+    host: str, port: str
+) -> None:
     async with scripted_registry() as replica:
         command = (*REGISTRY, "run", "--url", replica.url, "--name", "web", "--port")
         service = (sys.executable, "-c", SERVICE, port)
         async with program(*command, port, "--host", host, "--", *service):
             await until(lambda: "POST /register" in replica.asked)
         registered = replica.bodies[replica.asked.index("POST /register")]
-    ports.close()
 
     assert isinstance(registered, dict)
     assert registered["host"] == {"0.0.0.0": "127.0.0.1"}.get(host, host)

@@ -65,6 +65,19 @@ async def test_sigterm_ends_a_service_after_it_has_left_the_list(
         assert leaves(replica) == 1
 
 
+@pytest.mark.parametrize("text", [BLOCKING, ON_A_LOOP], ids=["blocking", "asyncio"])
+async def test_sigterm_before_the_registration_is_answered_deregisters(
+    text: str,
+) -> None:
+    async with service(text) as (replica, process):
+        replica.delays["POST /register"] = 60.0
+        await until(lambda: "POST /register" in replica.asked)
+        process.terminate()
+
+        assert await process.wait() == -signal.SIGTERM
+        assert leaves(replica) == 1
+
+
 async def test_own_sigterm_handler_is_called_after_leaving() -> None:
     own = "signal.signal(signal.SIGTERM, lambda *_: (say('handled'), os._exit(7)))\n"
     async with service(own + BLOCKING) as (replica, process):

@@ -113,7 +113,8 @@ async def test_unresolvable_replica_does_not_prevent_registration() -> None:
             random=lambda: 0.0,
         )
         registrations = Registrations(asker, timeout_s=5.0)
-        me = await registrations.begin("web", host="", port=80, drain_s=0, details={})
+        me = await registrations.prepare("web", host="", port=80, drain_s=0, details={})
+        await registrations.begin(me)
 
         assert (me.status, me.host) == (RegistrationStatus.REGISTERED, "127.0.0.1")
         await registrations.end_all()
