@@ -9,6 +9,7 @@ import time
 import traceback
 from collections.abc import Mapping
 from datetime import UTC, datetime
+from functools import lru_cache
 
 import orjson
 import structlog
@@ -83,7 +84,7 @@ class LineRenderer:
         level = str(fields.pop("level", "info"))
         exception = _exception_text(fields.pop("exc_info", None))
         line: dict[str, object] = {
-            "timestamp": _timestamp(),
+            "timestamp": _timestamp(time.time_ns() // 1_000_000),
             "level": level,
             "service": SERVICE,
             "message": bounded(message),
@@ -172,10 +173,14 @@ def _as_utf_8(text: str) -> str:
     return text.encode("utf-8", "backslashreplace").decode()
 
 
-def _timestamp(at_ms: int | None = None) -> str:
-    seconds = time.time() if at_ms is None else at_ms / 1000
-    at = datetime.fromtimestamp(seconds, UTC)
-    return at.isoformat(timespec="milliseconds")[:-6] + "Z"
+def _timestamp(at_ms: int) -> str:
+    return f"{_second(at_ms // 1000)}.{at_ms % 1000:03}Z"
+
+
+# Events have the times of several replicas, whose clocks differ.
+@lru_cache(16)
+def _second(at_s: int) -> str:
+    return datetime.fromtimestamp(at_s, UTC).isoformat().removesuffix("+00:00")
 
 
 def _exception_text(exc_info: object) -> str:

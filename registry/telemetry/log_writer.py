@@ -10,6 +10,7 @@ import io
 import os
 import select
 import threading
+import time
 from collections import deque
 from collections.abc import Callable
 from typing import TextIO
@@ -17,6 +18,7 @@ from typing import TextIO
 MAX_LINES = 10_000
 MAX_BYTES = 8 * 1024 * 1024
 _BATCH_LINES = 256
+BURST_LINES = 8
 # For the report of a loss, as the next line may come only after hours.
 _TRY_AGAIN_S = 10.0
 
@@ -39,10 +41,16 @@ class LineWriter:
         max_lines: int = MAX_LINES,
         max_bytes: int = MAX_BYTES,
         name: str = "log-lines",
+        gather_s: float = 0.0,
     ) -> None:
-        """``write`` may block and raise. ``dropped`` returns the line for a loss."""
+        """``write`` may block and raise. ``dropped`` returns the line for a loss.
+
+        After a burst of lines, the thread lets the next ones gather for ``gather_s``:
+        waking it costs as much as ten lines.
+        """
         self._write = write
         self._dropped_line = dropped
+        self._gather_s = gather_s
         self._max_lines = max_lines
         self._max_bytes = max_bytes
         # The lock of a Condition is reentrant. It must be, as a __del__ that logs can
@@ -124,6 +132,9 @@ class LineWriter:
                 if self._dropped and self._is_half_empty():
                     self._tell_loss()
                 self._changed.notify_all()
+            # A full batch means that more lines wait already.
+            if self._gather_s and BURST_LINES <= count < _BATCH_LINES:
+                time.sleep(self._gather_s)
 
     def _try_to_write(self, batch: bytes) -> bool:
         """Write lines, after a report of those that the stream refused before."""

@@ -35,6 +35,8 @@ _LEVELS = {
     "error": logging.ERROR,
 }
 _QUIET_LIBRARIES = ("aiohttp.access", "asyncio")
+# The pause between two writes to stdout under load. A `kill -9` loses the lines in it.
+GATHER_S = 0.01
 
 _writers: list[LineWriter] = []
 # The sink of this process, once logging is configured.
@@ -53,7 +55,7 @@ def configure(
     renderer = LineRenderer(
         console=console, colors=_is_terminal(stream), node_id=node_id
     )
-    writer = LineWriter(writing_to(stream), dropped=renderer.loss)
+    writer = LineWriter(writing_to(stream), dropped=renderer.loss, gather_s=GATHER_S)
     _writers[:] = [writer]
     sink = LineSink(renderer, writer.put, threshold=threshold)
     _sinks[:] = [sink]

@@ -6,7 +6,7 @@ from errno import ENOSPC
 import pytest
 
 from registry.telemetry import log_writer
-from registry.telemetry.log_writer import MAX_BYTES, MAX_LINES, LineWriter
+from registry.telemetry.log_writer import BURST_LINES, LineWriter
 
 WAIT_S = 60.0
 COUNT_LOST = "{} lost".format
@@ -29,13 +29,9 @@ class Stream:
         self.lines += data.decode().splitlines()
 
 
-def blocked_writer(
-    stream: Stream, *, max_lines: int = MAX_LINES, max_bytes: int = MAX_BYTES
-) -> LineWriter:
+def blocked_writer(stream: Stream, **settings: float) -> LineWriter:
     """Make a writer whose thread is stuck in writing the line ``first``."""
-    writer = LineWriter(
-        stream.write, dropped=COUNT_LOST, max_lines=max_lines, max_bytes=max_bytes
-    )
+    writer = LineWriter(stream.write, dropped=COUNT_LOST, **settings)
     writer.put("first")
     assert stream.is_called.wait(WAIT_S)
     return writer
@@ -51,6 +47,24 @@ def test_lines_come_out_in_their_order() -> None:
 
     assert writer.flush(WAIT_S)
     assert stream.lines == lines
+
+
+@pytest.mark.parametrize(
+    ("count", "gathers"),
+    [(BURST_LINES - 1, False), (BURST_LINES, True), (1_024, False)],
+    ids=["a few", "a burst", "a backlog"],
+)
+def test_lines_gather_only_after_a_burst(count: int, gathers: bool) -> None:
+    stream = Stream(blocked=True)
+    writer = blocked_writer(stream, gather_s=3_600.0)
+    for n in range(count):
+        writer.put(f"line {n}")
+    stream.may_go_on.set()
+    assert writer.flush(WAIT_S)
+
+    writer.put("next")
+
+    assert writer.flush(0.1 if gathers else WAIT_S) != gathers
 
 
 def test_blocked_stream_blocks_no_caller_and_lost_lines_are_counted() -> None:

@@ -41,6 +41,19 @@ def test_a_line_has_the_seeds_fields_in_its_order() -> None:
     )
 
 
+def test_an_event_has_its_own_time_to_the_millisecond() -> None:
+    renderer = LineRenderer(console=False)
+    times_ms = [1_700_000_000_007, 1_700_000_000_999, 1_700_000_001_000]
+
+    lines = [renderer.known("info", "x", at_ms, {}) for at_ms in times_ms]
+
+    assert [line["timestamp"] for line in lines] == [
+        "2023-11-14T22:13:20.007Z",
+        "2023-11-14T22:13:20.999Z",
+        "2023-11-14T22:13:21.000Z",
+    ]
+
+
 def test_a_field_cannot_pass_for_one_of_ours() -> None:
     line = json_line(event="x", service="evil", timestamp="never")
 
