@@ -46,7 +46,7 @@ class LineWriter:
         """``write`` may block and raise. ``dropped`` returns the line for a loss.
 
         After a burst of lines, the thread lets the next ones gather for ``gather_s``:
-        waking it costs as much as ten lines.
+        waking it costs as much CPU as writing ten lines.
         """
         self._write = write
         self._dropped_line = dropped
