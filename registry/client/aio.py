@@ -139,8 +139,8 @@ class AsyncRegistry:
         )
         loop, within_s = asyncio.get_running_loop(), keeper.leaves_within_s
         # Before the request, as the instance is listed before the answer arrives.
-        with DEPARTURES.first(keeper.leave, loop, within_s=within_s):
-            await self.registrations.begin(keeper)
+        with DEPARTURES.first(keeper.leave, loop, within_s=within_s) as is_ending:
+            await self.registrations.begin(keeper, is_ending=is_ending)
             try:
                 yield keeper
             finally:

@@ -138,9 +138,10 @@ class Registry:
                 name, host=host, port=port, drain_s=drain_s, details=details
             ),
         )
+        within_s = keeper.leaves_within_s
         # In this thread, as only the main thread can handle signals.
-        with DEPARTURES.first(keeper.leave, loop, within_s=keeper.leaves_within_s):
-            wait_for(loop, registrations.begin(keeper))
+        with DEPARTURES.first(keeper.leave, loop, within_s=within_s) as is_ending:
+            wait_for(loop, registrations.begin(keeper, is_ending=is_ending))
             try:
                 yield keeper
             finally:

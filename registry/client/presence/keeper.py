@@ -35,7 +35,8 @@ from registry.client.presence.listeners import is_reached_at, listening_hosts
 from registry.client.presence.renewal import Renewal
 from registry.client.presence.rivals import Rivals
 
-# Time limit for the deregistration. Without it, the lease expires.
+# Time limit for the deregistration. Without it, the lease expires. Up to half of it is
+# for the answer to a first registration that is still under way.
 LEAVE_S = 3.0
 LEAST_TRY_S = 0.5
 # Time limit of a heartbeat during an outage, so that its end is noticed soon.
@@ -86,8 +87,8 @@ class Registered(Protocol):
 class Keeper:
     """Keeps one registration alive until it leaves.
 
-    Invariant: only the task ``_keeper`` registers and renews, and ``leave`` ends it
-    before it deregisters.
+    Invariant: only the tasks ``_first`` and then ``_keeper`` register and renew, and
+    ``leave`` ends them before it deregisters.
     """
 
     def __init__(
@@ -120,6 +121,7 @@ class Keeper:
         # When its lease ends, by the last heartbeat.
         self._listed_until_s = math.inf
         self._wake = asyncio.Event()
+        self._first: asyncio.Task[None] | None = None
         self._keeper: asyncio.Task[None] | None = None
         self._leaving: asyncio.Task[None] | None = None
         self._loop = asyncio.get_running_loop()
@@ -167,19 +169,16 @@ class Keeper:
         registered as soon as one does: an outage of the registry must not stop
         services.
         """
-        if self._leaving is not None:
-            return
         name = f"keep {self.claim.name}"
-        self._keeper = asyncio.create_task(self._register(timeout_s), name=name)
-        await asyncio.wait([self._keeper])
-        if self._keeper.cancelled():
-            return
-        try:
-            self._keeper.result()
-        except Unavailable as error:
-            self._on_failure(error)
+        if self._leaving is None:
+            self._first = asyncio.create_task(self._try_first(timeout_s), name=name)
+            await asyncio.wait([self._first])
+            if not self._first.cancelled():
+                self._first.result()
         if self._leaving is None:
             self._keeper = asyncio.create_task(self._keep(), name=name)
+        else:
+            await self.leave()  # What the program does next might block the loop.
 
     def report(self, status: str, note: str = "") -> None:
         """See Registered."""
@@ -202,7 +201,13 @@ class Keeper:
             self._leaving = asyncio.create_task(self._leave(), name="leave")
         await asyncio.shield(self._leaving)
 
-    # -- the task
+    # -- the tasks
+
+    async def _try_first(self, timeout_s: float) -> None:
+        try:
+            await self._register(timeout_s)
+        except Unavailable as error:
+            self._on_failure(error)
 
     async def _keep(self) -> None:
         while True:
@@ -302,27 +307,53 @@ class Keeper:
             self._is_logged = True
             _log.warning("%s: %s; the client keeps trying", self._name, error)
 
+    # -- leaving
+
     async def _leave(self) -> None:
-        if self._keeper is not None:
-            self._keeper.cancel()
-            await asyncio.wait([self._keeper])
-        was_listed = self._status is not RegistrationStatus.REGISTERING
-        path = f"/deregister/{quote(self.service_id, safe='')}"
-        try:
-            await self._asker.write("DELETE", path, timeout_s=LEAVE_S)
-            was_listed = True  # Also if the answer to its registration never came.
-        except UnknownServiceId:
-            was_listed = False
-        except RegistryError as error:
-            if was_listed:
-                until = "until its lease ends" if self.claim.ttl_seconds else "for good"
-                _log.warning("%s stays listed %s: %s", self._name, until, error)
-        except Exception:
-            # A defect must not keep the process from ending.
-            _log.exception("Deregistering failed unexpectedly")
+        until_s = now_s() + LEAVE_S
+        may_be_listed = await self._end_tasks()
+        was_listed = may_be_listed and await self._deregister(until_s)
         self._status = RegistrationStatus.LEFT
         if was_listed:
             await asyncio.sleep(self.drain_s)
+
+    async def _end_tasks(self) -> bool:
+        """Return False if the registration was never sent, or was refused."""
+        first = self._first
+        if first is None:
+            return False
+        if not first.done():  # The deregistration must not overtake it.
+            await asyncio.wait([first], timeout=LEAVE_S / 2)
+        last = self._keeper or first
+        last.cancel()
+        await asyncio.wait([last])
+        return first.cancelled() or first.exception() is None
+
+    async def _deregister(self, until_s: float) -> bool:
+        """Return True if callers may have it in their lists."""
+        was_listed = self._status is not RegistrationStatus.REGISTERING
+        path = f"/deregister/{quote(self.service_id, safe='')}"
+        until = "until its lease ends" if self.claim.ttl_seconds else "for good"
+        left_s = max(LEAST_TRY_S, until_s - now_s())
+        try:
+            await self._asker.write("DELETE", path, timeout_s=left_s)
+        except UnknownServiceId:
+            if self._first is not None and self._first.cancelled():
+                _log.warning(
+                    "%s may still be listed %s: its registration was not answered",
+                    self._name,
+                    until,
+                )
+            return False
+        except RegistryError as error:
+            if was_listed:
+                _log.warning("%s stays listed %s: %s", self._name, until, error)
+            return was_listed
+        except Exception:
+            # A defect must not keep the process from ending.
+            _log.exception("Deregistering failed unexpectedly")
+            return was_listed
+        return True
 
     @property
     def _name(self) -> str:

@@ -8,6 +8,7 @@ import msgspec
 
 from registry.addresses import is_wildcard
 from registry.client.asking.asker import Asker
+from registry.client.errors import ClientClosed
 from registry.client.presence.claim import Details, claim_of, number
 from registry.client.presence.hosts import OwnHost
 from registry.client.presence.keeper import Keeper
@@ -27,6 +28,7 @@ class Registrations:
         self._timeout_s = timeout_s
         self._own_host = OwnHost(asker)
         self._kept: set[Keeper] = set()
+        self._is_closed = False
 
     async def prepare(
         self,
@@ -59,15 +61,22 @@ class Registrations:
             drain_s=drain_s,
         )
 
-    async def begin(self, keeper: Keeper) -> None:
-        """Register an instance, and keep it registered. Raises Refused."""
+    async def begin(self, keeper: Keeper, *, is_ending: bool = False) -> None:
+        """Register an instance, and keep it registered. Raises Refused or ClientClosed.
+
+        ``is_ending``: the process is about to end, so nothing is registered.
+        """
+        self._kept.add(keeper)  # So that closing the client waits for it.
         try:
-            await keeper.start(timeout_s=self._timeout_s)
-        except asyncio.CancelledError:
-            self._kept.add(keeper)  # So that closing the client waits for it.
-            await self.end(keeper)  # The request may still take effect.
+            if is_ending or self._is_closed:
+                await keeper.leave()
+            else:
+                await keeper.start(timeout_s=self._timeout_s)
+            if self._is_closed:
+                raise ClientClosed("this client is closed")
+        except (Exception, asyncio.CancelledError):
+            await self.end(keeper)  # A cancelled request may still take effect.
             raise
-        self._kept.add(keeper)
 
     async def end(self, keeper: Keeper) -> None:
         """End a registration. It never raises."""
@@ -75,7 +84,8 @@ class Registrations:
         self._kept.discard(keeper)
 
     async def end_all(self) -> None:
-        """End all registrations at the same time."""
+        """End all registrations at the same time, and begin no more."""
+        self._is_closed = True
         await asyncio.gather(*map(self.end, tuple(self._kept)))
         self._own_host.close()
 

@@ -52,8 +52,10 @@ class Departures:
     @contextmanager
     def first(
         self, leave: Leave, loop: asyncio.AbstractEventLoop, *, within_s: float
-    ) -> Iterator[None]:
+    ) -> Iterator[bool]:
         """Call ``leave`` on its loop if SIGTERM comes during the ``with`` block.
+
+        Gives True if others are leaving already. The process does not wait for this.
 
         ``leave`` takes ``within_s`` at most. This has no effect outside the main
         thread, as only that one can handle signals.
@@ -62,8 +64,9 @@ class Departures:
             with self._lock:
                 if self._waiting or self._install():
                     self._waiting[leave] = _Departure(loop, within_s)
+        leaving = self._leaving or ()
         try:
-            yield
+            yield bool(leaving) and leave not in leaving
         finally:
             self._remove(leave)
 

@@ -78,6 +78,32 @@ async def test_sigterm_before_the_registration_is_answered_deregisters(
         assert leaves(replica) == 1
 
 
+@pytest.mark.parametrize("text", [BLOCKING, ON_A_LOOP], ids=["blocking", "asyncio"])
+async def test_nothing_is_registered_after_sigterm(text: str) -> None:
+    first = 'registry.registered("mail", port=81, drain_s=0), registry.registered('
+    async with service(text.replace("registry.registered(", first)) as (
+        replica,
+        process,
+    ):
+        replica.delays["POST /register"] = 60.0
+        await until(lambda: "POST /register" in replica.asked)
+        process.terminate()
+
+        assert await process.wait() == -signal.SIGTERM
+        assert (replica.asked.count("POST /register"), leaves(replica)) == (1, 1)
+
+
+async def test_sigterm_while_registering_deregisters_before_the_block_runs() -> None:
+    text = ON_A_LOOP.replace("await asyncio.sleep(60)", "time.sleep(60)")
+    async with service(text) as (replica, process):
+        replica.delays["POST /register"] = 60.0
+        await until(lambda: "POST /register" in replica.asked)
+        process.terminate()
+
+        assert await process.wait() == -signal.SIGTERM
+        assert leaves(replica) == 1
+
+
 async def test_own_sigterm_handler_is_called_after_leaving() -> None:
     own = "signal.signal(signal.SIGTERM, lambda *_: (say('handled'), os._exit(7)))\n"
     async with service(own + BLOCKING) as (replica, process):

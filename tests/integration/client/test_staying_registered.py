@@ -103,6 +103,53 @@ async def test_log_says_if_a_service_could_not_leave_the_list(
     assert ("stays listed until its lease ends" in caplog.text) == was_listed
 
 
+async def close_while_registering(replica: ScriptedRegistry) -> Exception:
+    """Close a client whose registration is under way; return what that raises."""
+    registry = AsyncRegistry(replica.url)
+    entering = asyncio.create_task(
+        registry.registered(
+            "billing", port=80, service_id="own", drain_s=0
+        ).__aenter__()
+    )
+    await until(lambda: REGISTER in replica.asked)
+    await registry.close()
+    [error] = await asyncio.gather(entering, return_exceptions=True)
+    return error
+
+
+async def test_closing_deregisters_what_is_being_registered() -> None:
+    async with scripted_registry() as replica:
+        replica.delays[REGISTER] = 0.2
+        error = await close_while_registering(replica)
+
+    assert isinstance(error, ClientClosed)
+    assert times(replica, "DELETE") == 1
+
+
+async def test_leaving_waits_for_the_answer_and_keeps_the_id_of_another(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("registry.client.presence.keeper.LEAVE_S", 60.0)
+    async with scripted_registry() as replica:
+        replica.delays[REGISTER] = 0.2
+        replica.answers[REGISTER] = (409, {"code": "service_id_taken", "detail": "no"})
+        error = await close_while_registering(replica)
+
+    assert error.code == "service_id_taken"
+    assert times(replica, "DELETE") == 0
+
+
+async def test_log_says_if_an_unanswered_registration_may_still_arrive(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    async with scripted_registry() as replica:
+        replica.delays[REGISTER] = 60.0
+        replica.answers["DELETE /deregister/own"] = UNKNOWN
+        await close_while_registering(replica)
+
+    assert "may still be listed until its lease ends" in caplog.text
+
+
 async def test_unresolvable_replica_does_not_prevent_registration() -> None:
     async with scripted_registry() as replica:
         transport = HttpTransport()
