@@ -41,6 +41,8 @@ QUIET = (
     "--remote-debugging-port=0",
     "--disable-gpu",
     "--disable-dev-shm-usage",
+    # It drops a key such as Home that comes just as a scroll animation ends.
+    "--disable-smooth-scrolling",
     # It must connect to the page's server only.
     "--disable-background-networking",
     "--disable-component-update",
