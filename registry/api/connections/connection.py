@@ -179,12 +179,16 @@ class ApiProtocol(web.RequestHandler):
         self.listener: ConnectionListener | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Bound the wait for the first request; aiohttp would wait for ever."""
-        super().connection_made(transport)
-        self._open_transport = cast(asyncio.Transport, transport)
+        """Bound the wait for the first request.
+
+        Older versions of aiohttp would wait for ever. Newer ones set a timer, too, but
+        do not count the connection. So ours is set first.
+        """
         self._first_request_timer = self._loop.call_later(
             self._settings.keep_alive_s, self._close_if_silent
         )
+        super().connection_made(transport)
+        self._open_transport = cast(asyncio.Transport, transport)
 
     def connection_lost(self, exc: BaseException | None) -> None:
         """Tell all that hold on to this connection."""

@@ -1,8 +1,10 @@
 """Slow, silent, interrupted and pipelined connections."""
 
 import asyncio
+import time
 
 import pytest
+from aiohttp import web
 
 from tests.support.api.harness import LOOPBACK, Harness, running
 
@@ -18,7 +20,18 @@ async def test_a_body_that_does_not_arrive_is_408() -> None:
     assert b'"code":"body_timeout"' in received
 
 
-async def test_a_connection_without_a_request_is_closed() -> None:
+@pytest.mark.parametrize("pause_s", [0.0, 0.03], ids=["usual", "process pauses"])
+async def test_a_connection_without_a_request_is_closed(
+    pause_s: float, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It is counted, although aiohttp has a timer of its own for it."""
+    accept = web.RequestHandler.connection_made
+
+    def accept_and_pause(handler, transport) -> None:
+        accept(handler, transport)
+        time.sleep(pause_s)
+
+    monkeypatch.setattr(web.RequestHandler, "connection_made", accept_and_pause)
     async with running(keep_alive_s=0.05) as harness:
         assert await _exchange(harness, b"") == b""
         assert await _exchange(harness, b"GET /hea") == b""
