@@ -4,7 +4,7 @@ Both are replicas alone, on one core, and asked in turns as in `slices`. Each cl
 sends the token of a holder that may discover all services, as most do.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -50,7 +50,7 @@ def measure(folder: Path) -> list[Figure]:
             fill(one, {SERVICE: INSTANCES})
             servers.append(Server(one, one.words.read(SERVICE)))
         with on_one_core():
-            turns = [[_least_us(server) for server in servers] for _ in range(TURNS)]
+            turns = [_turn(servers) for _ in range(TURNS)]
     closed_us, free_us = zip(*turns, strict=True)
     return [ratio(NAME, free_us, closed_us, floor=FLOOR)]
 
@@ -91,12 +91,16 @@ def _replica(
         yield Peer(folder.name, (peer.Server(replica.url, (replica.pid,)),), words)
 
 
-def _least_us(server: Server) -> float:
-    """Return the CPU time of each read of a turn, of its best slice."""
-    idle: list[Slice] = []
-    asked: list[Slice] = []
-    for _ in range(ROUNDS):
-        idle.append(server.idle())
-        asked.append(server.asked())
+def _turn(servers: list[Server]) -> list[float]:
+    """Return each server's CPU time per read.
+
+    Their slices alternate, as a machine's speed can halve within a second.
+    """
+    rounds = [[(one.idle(), one.asked()) for one in servers] for _ in range(ROUNDS)]
+    return [_least_us(*zip(*own, strict=True)) for own in zip(*rounds, strict=True)]
+
+
+def _least_us(idle: Sequence[Slice], asked: Sequence[Slice]) -> float:
+    """Return the CPU time per read of the best slice."""
     idle_share = sum(s.used_s for s in idle) / sum(s.seconds for s in idle)
     return min(one.cpu_us(idle_share) for one in asked)
