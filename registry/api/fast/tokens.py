@@ -70,14 +70,19 @@ class KnownTokens:
     def permit(self, requests: list[PlainRequest]) -> bool:
         """Return True if all of these are known to be permitted."""
         self._forget_if_changed()
-        return all(self._is_permitted(request) for request in requests)
+        # Each read comes here, so it makes no generator and no further call.
+        for request in requests:
+            known = self._known.get(request.authorization or b"")
+            if known is None:
+                return False
+            if request.method == b"GET":
+                if request.target not in known.targets:
+                    return False
+            elif not self._may_write(known, request):
+                return False
+        return True
 
-    def _is_permitted(self, request: PlainRequest) -> bool:
-        known = self._known.get(request.authorization or b"")
-        if known is None:
-            return False
-        if request.method == b"GET":
-            return request.target in known.targets
+    def _may_write(self, known: _Known, request: PlainRequest) -> bool:
         if not request.target.startswith(_HEARTBEAT):
             return False  # The body names the service, so the handler decides.
         name = self._name_of(request.target[len(_HEARTBEAT) :].decode("latin-1"))
