@@ -177,7 +177,7 @@ def _timestamp(at_ms: int) -> str:
     return f"{_second(at_ms // 1000)}.{at_ms % 1000:03}Z"
 
 
-# Events have the times of several replicas, whose clocks differ.
+# It keeps several seconds, because the clocks of the replicas differ.
 @lru_cache(16)
 def _second(at_s: int) -> str:
     return datetime.fromtimestamp(at_s, UTC).isoformat().removesuffix("+00:00")

@@ -55,7 +55,8 @@ class Departures:
     ) -> Iterator[bool]:
         """Call ``leave`` on its loop if SIGTERM comes during the ``with`` block.
 
-        Gives True if others are leaving already. The process does not wait for this.
+        Yields True if SIGTERM has come already, and others are leaving. Then the caller
+        must not register, as the process would end without calling ``leave``.
 
         ``leave`` takes ``within_s`` at most. This has no effect outside the main
         thread, as only that one can handle signals.

@@ -65,43 +65,26 @@ async def test_sigterm_ends_a_service_after_it_has_left_the_list(
         assert leaves(replica) == 1
 
 
-@pytest.mark.parametrize("text", [BLOCKING, ON_A_LOOP], ids=["blocking", "asyncio"])
-async def test_sigterm_before_the_registration_is_answered_deregisters(
-    text: str,
-) -> None:
+ONE = "registry.registered("
+TWO = f'{ONE}"mail", port=81, drain_s=0), {ONE}'
+STARTING = {
+    "blocking": BLOCKING,
+    "asyncio": ON_A_LOOP,
+    "blocking, a second one follows": BLOCKING.replace(ONE, TWO),
+    "asyncio, a second one follows": ON_A_LOOP.replace(ONE, TWO),
+    "asyncio, a blocked loop follows": ON_A_LOOP.replace("await asyncio.", "time."),
+}
+
+
+@pytest.mark.parametrize("text", STARTING.values(), ids=list(STARTING))
+async def test_sigterm_during_a_registration_leaves_nothing_listed(text: str) -> None:
     async with service(text) as (replica, process):
-        replica.delays["POST /register"] = 60.0
-        await until(lambda: "POST /register" in replica.asked)
-        process.terminate()
-
-        assert await process.wait() == -signal.SIGTERM
-        assert leaves(replica) == 1
-
-
-@pytest.mark.parametrize("text", [BLOCKING, ON_A_LOOP], ids=["blocking", "asyncio"])
-async def test_nothing_is_registered_after_sigterm(text: str) -> None:
-    first = 'registry.registered("mail", port=81, drain_s=0), registry.registered('
-    async with service(text.replace("registry.registered(", first)) as (
-        replica,
-        process,
-    ):
         replica.delays["POST /register"] = 60.0
         await until(lambda: "POST /register" in replica.asked)
         process.terminate()
 
         assert await process.wait() == -signal.SIGTERM
         assert (replica.asked.count("POST /register"), leaves(replica)) == (1, 1)
-
-
-async def test_sigterm_while_registering_deregisters_before_the_block_runs() -> None:
-    text = ON_A_LOOP.replace("await asyncio.sleep(60)", "time.sleep(60)")
-    async with service(text) as (replica, process):
-        replica.delays["POST /register"] = 60.0
-        await until(lambda: "POST /register" in replica.asked)
-        process.terminate()
-
-        assert await process.wait() == -signal.SIGTERM
-        assert leaves(replica) == 1
 
 
 async def test_own_sigterm_handler_is_called_after_leaving() -> None:

@@ -104,7 +104,7 @@ async def test_log_says_if_a_service_could_not_leave_the_list(
 
 
 async def close_while_registering(replica: ScriptedRegistry) -> Exception:
-    """Close a client whose registration is under way; return what that raises."""
+    """Close a client while it registers. Return the error of the registration."""
     registry = AsyncRegistry(replica.url)
     entering = asyncio.create_task(
         registry.registered(
