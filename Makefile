@@ -65,10 +65,10 @@ test: $(VENV)/.installed-dev
 # The client needs less than a replica, so each has an environment of its own.
 install-lowest: $(VENV)/lowest-client/.installed $(VENV)/lowest-server/.installed
 test-lowest: install-lowest
-	$(VENV)/lowest-client/bin/python -m pytest -q tests/unit/client --ignore tests/unit/client/test_cost.py $(ARGS)
-	$(VENV)/lowest-server/bin/python -m pytest -q tests/unit/api/test_aiohttp_private.py \
+	$(VENV)/lowest-client/bin/python -m pytest -q tests/unit/registry/client --ignore tests/unit/registry/client/test_cost.py $(ARGS)
+	$(VENV)/lowest-server/bin/python -m pytest -q tests/unit/registry/api/connections/test_aiohttp_private.py \
 	  tests/integration/api/test_fast_path.py tests/integration/probes/test_resolver.py tests/e2e/test_client_examples.py \
-	  tests/integration/xds_grpc/test_access.py tests/integration/xds_grpc/test_streams.py $(ARGS)
+	  tests/integration/xds/grpc/test_access.py tests/integration/xds/grpc/test_streams.py $(ARGS)
 
 test-browser: $(VENV)/.installed-dev
 	$(PY) -m pytest tests -m browser $(ARGS)
@@ -79,7 +79,7 @@ test-hana: $(VENV)/.installed-dev $(VENV)/cap/.installed
 
 # Three replicas, three services and a client: shows what is killed and what the client sees.
 demo: $(VENV)/.installed
-	@$(PY) -m tests.demo $(PAGE)
+	@$(PY) -m tests.programs.demo $(PAGE)
 
 hana-demo: $(VENV)/.installed $(VENV)/cap/.installed
 	@exec $(PY) -m tests.support.sinks.hana_demo $(CAP_PORT) $(ARGS)
@@ -159,13 +159,13 @@ check: $(VENV)/.installed-dev
 	$(PY) -m pytest -q tests/test_architecture.py
 
 simulate: $(VENV)/.installed-dev
-	$(PY) -m tests.simulation.run --seeds $(SEEDS) --jobs $(JOBS) $(ARGS)
+	$(PY) -m tests.programs.simulation.run --seeds $(SEEDS) --jobs $(JOBS) $(ARGS)
 
 chaos: $(VENV)/.installed-dev
-	$(PY) -m tests.chaos --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(ARGS)
+	$(PY) -m tests.programs.chaos --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(ARGS)
 
 fuzz: $(VENV)/.installed-dev
-	$(PY) -m tests.fuzz.hunt --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(ARGS)
+	$(PY) -m tests.programs.fuzz.hunt --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(ARGS)
 
 soak: $(VENV)/.installed-dev
 	$(PY) -m pytest tests -m soak $(ARGS)
@@ -191,7 +191,7 @@ metrics: $(VENV)/.installed
 	$(PY) -c 'from registry.telemetry.metric_table import reference; print(reference(), end="")' > docs/metrics.md
 
 pictures: $(VENV)/.installed-dev
-	$(PY) -m tests.pictures docs/images
+	$(PY) -m tests.programs.pictures docs/images
 
 page-libraries:
 	deploy/page-libraries.sh

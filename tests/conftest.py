@@ -12,10 +12,10 @@ import hypothesis
 import pytest
 from _pytest.runner import runtestprotocol
 
+from tests.support.figures import FIGURE
+
 # Only a test that hangs takes as long, even on a busy machine.
 ASYNC_TEST_DEADLINE_S = 120.0
-# The property of a test's report that holds a line about what it measured.
-FIGURE = "figure"
 # Tests with these markers depend on real clocks: a busy machine can fail them.
 TIMED = ("e2e", "docker", "browser", "hana", "clients")
 # The property of a test's report that says why its first try failed.

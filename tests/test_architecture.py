@@ -1,5 +1,6 @@
 """Every file keeps the import rules, and each rule finds its violation."""
 
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -9,6 +10,7 @@ from tests.support.import_rules import OWN, RULES, Module, Rule, circles
 TOP = Path(__file__).parent.parent
 
 
+@cache
 def project() -> list[Module]:
     files = [file for name in OWN for file in sorted((TOP / name).rglob("*.py"))]
     return [Module(f.relative_to(TOP).as_posix(), f.read_text()) for f in files]
@@ -24,6 +26,14 @@ def test_no_modules_of_the_product_import_each_other_in_a_circle() -> None:
 
     assert len(product) > 300
     assert circles(product) == []
+
+
+def test_unit_tests_are_in_the_folders_of_the_product() -> None:
+    unit = TOP / "tests" / "unit"
+    folders = {file.parent.relative_to(unit) for file in unit.rglob("test_*.py")}
+
+    assert len(folders) > 20
+    assert [f for f in folders if not (TOP / f / "__init__.py").is_file()] == []
 
 
 def test_a_circle_is_found_also_through_a_third_module() -> None:
@@ -81,6 +91,15 @@ PLANTED: dict[str, list[tuple[str, str]]] = {
         ("registry/config/x.py", "from hdbcli import dbapi"),
         ("registry/node/node.py", "import prometheus_client"),
         ("registry/node/node.py", "from tests.support import fake_clock"),
+    ],
+    "no_file_imports_a_test": [
+        ("tests/e2e/test_a.py", "from tests.e2e.test_b import cluster"),
+        ("tests/e2e/test_a.py", "from tests.e2e import test_b"),
+        ("bench/x.py", "from tests.conftest import FIGURE"),
+    ],
+    "programs_stand_apart": [
+        ("tests/programs/chaos/test_run.py", ""),
+        ("tests/programs/demo/x.py", "from tests.e2e.disks import lose_disk"),
     ],
 }
 

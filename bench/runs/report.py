@@ -7,7 +7,7 @@ from pathlib import Path
 
 from bench.runs.plots import PERCENTILES, by_side, pictures
 from bench.runs.results import Figure, Made, Outcome, Run, Sample, number
-from tests.chaos.page_parts import STYLE, Markup, badge, document, table, tag
+from tests.programs.chaos.page_parts import STYLE, Markup, badge, document, table, tag
 
 VERDICTS = {"aim": "aim met", "floor": "floor held", "missed": "missed"}
 GENERATORS = {"wrk": "wrk", "ours": "our own generator"}

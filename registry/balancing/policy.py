@@ -4,7 +4,7 @@ A policy object picks from the pools of one service, or one subset of it, as the
 change. Unrelated pools need objects of their own, as each change costs O(n log n) and
 the order of turns carries over. An object is used by one thread.
 
-All policies keep these rules (`tests/unit/balancing/contract.py` tests them):
+All policies keep these rules (`tests/unit/registry/balancing/contract.py` tests them):
 
 - A candidate without a positive, finite weight is never picked, unless all are like
   that. Then all count the same.

@@ -1,1 +1,1 @@
-"""The registry as it ships, under real faults: beds, faults, clients, checkers."""
+"""The product in containers, under the faults of `tests/programs/chaos`."""

@@ -5,9 +5,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.chaos.beds import container_engine
-from tests.chaos.beds.containers import ContainerBed, container_bed
-from tests.chaos.container_asking import SERVICE
+from tests.programs.chaos.beds import container_engine
+from tests.programs.chaos.beds.containers import ContainerBed, container_bed
+from tests.support.container_asking import SERVICE
 from tests.support.processes.duties import listed
 
 NO_ENGINE = "no docker engine answers"

@@ -5,12 +5,12 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.chaos.beds.containers import ContainerBed, container_bed
-from tests.chaos.container_asking import (
+from tests.programs.chaos.beds.containers import ContainerBed, container_bed
+from tests.support.bed_questions import leader_of, others, write
+from tests.support.container_asking import (
     SERVICE,
     keep,
 )
-from tests.support.bed_questions import leader_of, others, write
 from tests.support.processes.background import Background
 from tests.support.processes.duties import listed
 from tests.support.processes.load import Load

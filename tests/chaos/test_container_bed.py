@@ -6,16 +6,16 @@ from pathlib import Path
 
 import pytest
 
-from tests.chaos.bed import BedFailed
-from tests.chaos.beds import container_engine
-from tests.chaos.beds.container_ground import RUNS_AS
-from tests.chaos.beds.containers import ContainerBed, container_bed
-from tests.chaos.container_asking import (
+from tests.programs.chaos.bed import BedFailed
+from tests.programs.chaos.beds import container_engine
+from tests.programs.chaos.beds.container_ground import RUNS_AS
+from tests.programs.chaos.beds.containers import ContainerBed, container_bed
+from tests.support.bed_questions import leader_of, others, write
+from tests.support.container_asking import (
     SERVICE,
     keep,
     leads_among,
 )
-from tests.support.bed_questions import leader_of, others, write
 from tests.support.processes.background import Background
 from tests.support.processes.duties import listed, register, wait_listed
 from tests.support.processes.http import metric, try_ask

@@ -5,15 +5,15 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.chaos.bed import Bed
-from tests.chaos.beds.containers import ContainerBed
-from tests.chaos.container_asking import (
+from tests.programs.chaos.bed import Bed
+from tests.programs.chaos.beds.containers import ContainerBed
+from tests.support.bed_questions import leader_of, others, write
+from tests.support.container_asking import (
     SERVICE,
     keep,
     leads_among,
     members,
 )
-from tests.support.bed_questions import leader_of, others, write
 from tests.support.processes.duties import listed
 from tests.support.processes.http import try_ask
 from tests.support.processes.waiting import wait_until

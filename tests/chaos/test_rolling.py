@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.chaos.beds import container_engine
-from tests.chaos.beds.containers import ContainerBed
-from tests.chaos.rolling import WRITES, rolling
+from tests.programs.chaos.beds import container_engine
+from tests.programs.chaos.beds.containers import ContainerBed
+from tests.programs.chaos.rolling import WRITES, rolling
 from tests.support.processes import newer_registry
 from tests.support.processes.duties import register
 from tests.support.processes.waiting import wait_until

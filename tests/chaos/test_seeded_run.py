@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.chaos.beds.containers import container_bed
-from tests.chaos.evidence import Call, Ending, Fault, Look
-from tests.chaos.run import cluster_settings, run_chaos
+from tests.programs.chaos.beds.containers import container_bed
+from tests.programs.chaos.evidence import Call, Ending, Fault, Look
+from tests.programs.chaos.run import cluster_settings, run_chaos
 
 pytestmark = [pytest.mark.docker, pytest.mark.slow]
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.clients.site import Site
-from tests.conftest import FIGURE
+from tests.support.figures import FIGURE
 from tests.support.processes.replica import ReplicaProcess
 
 

@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 
 from tests.clients.site import Shop
-from tests.conftest import FIGURE
+from tests.support.figures import FIGURE
 from tests.support.pages import block_with, replaced
 from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.http import ask

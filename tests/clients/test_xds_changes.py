@@ -7,7 +7,7 @@ import pytest
 
 from tests.clients.xds_callers import FAILED, Caller
 from tests.clients.xds_site import XdsSite
-from tests.conftest import FIGURE
+from tests.support.figures import FIGURE
 from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.clients

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import yaml
 
-from tests.chaos.beds import container_engine as engine
+from tests.programs.chaos.beds import container_engine as engine
 from tests.support.processes.ports import LOOPBACK, ReservedPorts
 
 UP_S = 120.0

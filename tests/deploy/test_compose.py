@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.chaos.beds import container_engine as engine
 from tests.deploy.compose import composed
+from tests.programs.chaos.beds import container_engine as engine
 from tests.support.pages import TOP, Shell, block_with, replaced
 from tests.support.processes.duties import listed, register, wait_listed
 from tests.support.processes.http import try_ask

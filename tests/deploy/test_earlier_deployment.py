@@ -15,8 +15,8 @@ import pytest
 import yaml
 from testcontainers.core.container import DockerContainer
 
-from tests.chaos.beds import container_engine as engine
 from tests.k8s.pods import passes
+from tests.programs.chaos.beds import container_engine as engine
 from tests.support.processes.ports import LOOPBACK, ReservedPorts
 from tests.support.processes.waiting import wait_until
 

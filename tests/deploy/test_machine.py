@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.chaos.beds import container_engine as engine
+from tests.programs.chaos.beds import container_engine as engine
 from tests.support.pages import TOP, replaced, steps
 from tests.support.processes.doctor import problems
 from tests.support.processes.waiting import wait_until

@@ -6,13 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.conftest import FIGURE
+from tests.support.figures import FIGURE, Tell
 from tests.support.machine.installed import build_wheel
 from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.ports import ReservedPorts
 from tests.support.processes.replica import ReplicaProcess
-
-Tell = Callable[[str], None]
 
 
 @pytest.fixture(scope="session", autouse=True)

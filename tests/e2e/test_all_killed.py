@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.conftest import Tell
+from tests.support.figures import Tell
 from tests.support.processes.cluster import ALONE, ProcessCluster, process_cluster
 from tests.support.processes.load import Load
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.test_disasters import lose_disk
+from tests.e2e.disks import lose_disk
 from tests.support.pages import Shell
 from tests.support.processes.cluster import ALONE, ProcessCluster, process_cluster
 from tests.support.processes.duties import register

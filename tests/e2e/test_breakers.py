@@ -11,7 +11,7 @@ from itertools import count
 
 import pytest
 
-from tests.e2e.conftest import Tell
+from tests.support.figures import Tell
 from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.duties import findings, listed, register, wait_listed
 from tests.support.processes.http import instances, metric

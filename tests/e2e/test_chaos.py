@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.chaos.beds.processes import process_bed
-from tests.chaos.evidence import Call, Ending, Fault
-from tests.chaos.run import PAGE, cluster_settings, run_chaos
+from tests.programs.chaos.beds.processes import process_bed
+from tests.programs.chaos.evidence import Call, Ending, Fault
+from tests.programs.chaos.run import PAGE, cluster_settings, run_chaos
 
 pytestmark = pytest.mark.e2e
 

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 import pytest
 
 from registry.client import BlockingView, Registry
-from tests.chaos.beds.relay import Relays
+from tests.programs.chaos.beds.relay import Relays
 from tests.support.processes.background import Background
 from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.duties import listed

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.test_dev import dev
 from tests.support.dev.ports import free_base
+from tests.support.dev.running import dev
 from tests.support.machine.browser import browsing
 from tests.support.processes.http import ask
 

@@ -2,66 +2,18 @@
 
 import os
 import signal
-import subprocess
-import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
 from registry.commands.dev_cluster import HOST
 from tests.support.dev.ports import free_base
+from tests.support.dev.running import dev, family
 from tests.support.processes.http import try_ask
-from tests.support.processes.replica import TOP, environment
 from tests.support.processes.waiting import wait_until
 from tests.support.seed_client import SeedClient, seed_client
 
 pytestmark = pytest.mark.e2e
-
-COMMAND = (sys.executable, "-m", "registry", "dev")
-
-
-@contextmanager
-def dev(base: int, data: Path) -> Iterator[subprocess.Popen[bytes]]:
-    """Run `registry dev` until it says that it is ready."""
-    out = data.with_suffix(".out")
-    with out.open("wb") as stream:
-        process = subprocess.Popen(
-            [*COMMAND, "--base-port", str(base), "--data-dir", str(data)],
-            cwd=TOP,
-            env=environment({}),
-            stdin=subprocess.DEVNULL,
-            stdout=stream,
-            stderr=subprocess.STDOUT,
-            start_new_session=True,
-        )
-    try:
-        wait_until(
-            lambda: b"ready, " in out.read_bytes() or process.poll() is not None,
-            "a ready cluster",
-        )
-        assert process.poll() is None, out.read_text()
-        yield process
-    finally:
-        if process.poll() is None:
-            process.kill()
-        process.wait(30.0)
-        # Its children end by themselves: no test may begin while one is left.
-        wait_until(lambda: not family(data), "the children's end")
-
-
-def family(data: Path) -> list[int]:
-    """Return the pids of the replicas whose data lies in the folder (Linux)."""
-    found = []
-    mark = f"SERVICE_REGISTRY_DATA_DIR={data}/".encode()
-    for environ in Path("/proc").glob("[0-9]*/environ"):
-        try:
-            if mark in environ.read_bytes():
-                found.append(int(environ.parent.name))
-        except OSError:
-            continue  # it has ended, or belongs to another user
-    return found
 
 
 def found_at(client: SeedClient) -> list[tuple[object, object, object]]:

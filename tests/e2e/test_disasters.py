@@ -1,13 +1,12 @@
 """The commands of docs/operations.md for lost disks and upgrades, with clients."""
 
-import shutil
 import signal
 import sys
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
+from tests.e2e.disks import lose_disk
 from tests.support.machine.systemd import Machines, addresses, by_machine
 from tests.support.pages import TOP, steps
 from tests.support.processes import newer_registry
@@ -43,13 +42,6 @@ def machines(
 
 
 Running = tuple[Machines, ProcessCluster]
-
-
-def lose_disk(replica: ReplicaProcess) -> None:
-    """Kill a replica, and destroy what it had."""
-    replica.kill()
-    for file in Path(replica.settings["SERVICE_REGISTRY_DATA_DIR"]).iterdir():
-        shutil.rmtree(file) if file.is_dir() else file.unlink()
 
 
 def cluster_id(replica: ReplicaProcess) -> str:

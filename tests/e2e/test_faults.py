@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from tests.chaos.beds.processes import SHIM_VERBS, ProcessBed, process_bed
+from tests.programs.chaos.beds.processes import SHIM_VERBS, ProcessBed, process_bed
 from tests.support.bed_questions import (
     TRIED,
     fastest_write_s,

@@ -8,7 +8,7 @@ from itertools import count
 
 import pytest
 
-from tests.e2e.conftest import Tell
+from tests.support.figures import Tell
 from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.duties import (
     Heartbeats,

@@ -7,7 +7,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from tests.e2e.conftest import Tell
+from tests.support.figures import Tell
 from tests.support.processes.background import Background
 from tests.support.processes.cluster import ProcessCluster
 from tests.support.processes.load import Load

@@ -17,8 +17,8 @@ from cluster.links.keys import generate_key
 from cluster.links.settings import Tls
 from registry.commands.root import root
 from registry.config.settings import ADMIN_SOCKET
-from tests.chaos.beds.shim import Control, Shim, compile_shim
 from tests.integration.links.certificates import DAY, Authority
+from tests.programs.chaos.beds.shim import Control, Shim, compile_shim
 from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.doctor import problems
 from tests.support.processes.http import ask

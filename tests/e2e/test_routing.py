@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.e2e.conftest import Tell
+from tests.support.figures import Tell
 from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.duties import register, wait_listed
 from tests.support.processes.http import ask, metric

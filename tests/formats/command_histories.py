@@ -24,8 +24,8 @@ from registry.catalog import outcomes
 from registry.catalog.commands import decode
 from registry.catalog.machine import CatalogMachine
 from registry.version import VERSION
-from tests.unit.catalog.histories import LIMITS, histories
-from tests.unit.catalog.test_against_naive import Pair
+from tests.support.oracles.pair import Pair
+from tests.unit.registry.catalog.histories import LIMITS, histories
 
 SAMPLES = Path(__file__).parent
 EXAMPLES = 1_500

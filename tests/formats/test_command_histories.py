@@ -7,7 +7,7 @@ from registry.catalog import outcomes
 from registry.catalog.machine import CatalogMachine
 from tests.formats.command_histories import SAMPLES, History, read
 from tests.support.one_by_one import apply_one
-from tests.unit.catalog.histories import LIMITS
+from tests.unit.registry.catalog.histories import LIMITS
 
 
 @pytest.fixture(params=sorted(SAMPLES.glob("histories-*")), ids=lambda path: path.name)

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.fuzz.hunt import FOUND, case
-from tests.fuzz.targets import NAMES, Target, targets
+from tests.programs.fuzz.hunt import FOUND, case
+from tests.programs.fuzz.targets import NAMES, Target, targets
 
 CHANGES = 300
 

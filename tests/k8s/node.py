@@ -13,9 +13,9 @@ from typing import Any
 from docker import errors  # type: ignore[import-untyped]
 from docker.types import IPAMConfig, IPAMPool  # type: ignore[import-untyped]
 
-from tests.chaos.beds import container_engine as engine
 from tests.k8s.names import Names
 from tests.k8s.volumes import Volumes
+from tests.programs.chaos.beds import container_engine as engine
 
 # Another run may take the subnet that was free.
 TRIES = 5

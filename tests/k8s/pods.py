@@ -15,9 +15,9 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import urlsplit
 
-from tests.chaos.beds import container_engine as engine
 from tests.k8s.manifests import Document, Manifests, bytes_of
 from tests.k8s.node import Node
+from tests.programs.chaos.beds import container_engine as engine
 from tests.support.processes.background import Background
 from tests.support.processes.ports import LOOPBACK
 

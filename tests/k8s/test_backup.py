@@ -21,7 +21,7 @@ from tests.k8s.manifests import (
     render_with,
     schema_mistakes,
 )
-from tests.k8s.test_manifests import mistakes_in
+from tests.k8s.mistakes import mistakes_in
 from tests.support.api.harness import running
 
 Harm = Callable[[Manifests], object]

@@ -1,7 +1,7 @@
 """The manifests: valid for each supported Kubernetes, and fit for a Raft cluster."""
 
 import copy
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -19,8 +19,7 @@ from tests.k8s.manifests import (
     render_with,
     schema_mistakes,
 )
-from tests.k8s.needs import NEEDS
-from tests.k8s.rules import RULES
+from tests.k8s.mistakes import mistakes_in
 
 Harm = Callable[[Manifests], object]
 
@@ -29,12 +28,6 @@ Harm = Callable[[Manifests], object]
 def rendered() -> dict[str, Manifests]:
     """Render each overlay once."""
     return {name: render(K8S / "overlays" / name) for name in OVERLAYS}
-
-
-def mistakes_in(manifests: Manifests) -> Iterator[str]:
-    """Yield what the rules find."""
-    for rule in (*RULES, *NEEDS):
-        yield from rule(manifests)
 
 
 @pytest.mark.parametrize("overlay", OVERLAYS)

@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 
 from cluster.links.keys import generate_key
-from tests.conftest import FIGURE
 from tests.k8s.cert_manager import issued
 from tests.k8s.kubectl import Kubectl, kubectl_for
 from tests.k8s.manifests import K8S, render, render_with
 from tests.k8s.pods import Ended
 from tests.k8s.statefulset import StatefulSet, Wanted, delete_all, running
+from tests.support.figures import FIGURE
 from tests.support.pages import steps
 from tests.support.processes.duties import listed, register, wait_listed
 from tests.support.processes.http import ask

@@ -6,8 +6,8 @@ from itertools import count
 from pathlib import PurePath
 from typing import Any
 
-from tests.chaos.beds import container_engine as engine
 from tests.k8s.manifests import Document, secret_files
+from tests.programs.chaos.beds import container_engine as engine
 
 # Gives each volume to fsGroup, and its files. None: it is a disk, and keeps its own.
 _WRITE = """

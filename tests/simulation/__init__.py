@@ -1,1 +1,1 @@
-"""The judge: whole clusters in virtual time, under faults, checked at every step."""
+"""The product in the simulation of `tests/programs/simulation`."""

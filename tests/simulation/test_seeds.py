@@ -14,7 +14,7 @@ DEADLINE_S = 900
 def run(*arguments: str) -> "subprocess.CompletedProcess[str]":
     """Run the simulation as a process of its own: its loops would meddle with ours."""
     return subprocess.run(
-        [sys.executable, "-m", "tests.simulation.run", *arguments],
+        [sys.executable, "-m", "tests.programs.simulation.run", *arguments],
         env={**os.environ, "PYTHONHASHSEED": "0"},
         capture_output=True,
         text=True,

@@ -22,7 +22,13 @@ def test_a_thousand_seeds_with_failing_calls_break_no_promise() -> None:
 
 
 def _demand_clean(seeds: int, *arguments: str) -> None:
-    command = [sys.executable, "-m", "tests.simulation.run", "--seeds", str(seeds)]
+    command = [
+        sys.executable,
+        "-m",
+        "tests.programs.simulation.run",
+        "--seeds",
+        str(seeds),
+    ]
     command += ["--start", "100000", *arguments]
     command += ["--jobs", str(os.cpu_count() or 1)]
     done = subprocess.run(

@@ -3,7 +3,7 @@
 import time
 from collections.abc import Iterable
 
-from tests.chaos.bed import Bed
+from tests.programs.chaos.bed import Bed
 from tests.support.processes.http import Reply, ask
 from tests.support.processes.load import Load
 from tests.support.processes.waiting import PATIENCE_S, wait_for

@@ -8,7 +8,7 @@ import ast
 import sys
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from functools import cache
+from functools import cache, cached_property
 
 OWN = ("registry", "cluster", "tests", "bench")
 STDLIB = frozenset(sys.stdlib_module_names)
@@ -91,14 +91,14 @@ OWNERS = {
 }
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Module:
     """One source file; ``path`` with slashes, from the top of the project."""
 
     path: str
     source: str
 
-    @property
+    @cached_property
     def tree(self) -> ast.Module:
         """Its syntax tree."""
         return ast.parse(self.source, self.path)
@@ -113,7 +113,7 @@ class Module:
         return self.path.startswith(tuple(places))
 
 
-@cache  # Each rule asks for it, and parsing takes long.
+@cache  # Each rule asks for it, and the walk takes long.
 def imports(module: Module) -> list[str]:
     """Every name imported, wherever it stands; ``from a import b`` gives ``a.b``."""
     found: list[str] = []
@@ -123,7 +123,7 @@ def imports(module: Module) -> list[str]:
         elif isinstance(node, ast.ImportFrom) and node.level == 0:
             found += [f"{node.module}.{alias.name}" for alias in node.names]
         elif isinstance(node, ast.Call) and node.args:
-            name = ast.unparse(node.func).rpartition(".")[2]
+            name = getattr(node.func, "attr", getattr(node.func, "id", ""))
             first = node.args[0]
             if name in ("import_module", "__import__") and isinstance(
                 first, ast.Constant
@@ -263,6 +263,30 @@ def libraries_have_one_owner(module: Module) -> list[str]:
     ]
 
 
+def no_file_imports_a_test(module: Module) -> list[str]:
+    """What several tests need stands in a file without tests."""
+    return [
+        f"{module.path} must not import {name}; move that to a file without tests"
+        for name in imports(module)
+        if under(name, ("tests",))
+        and any(p.startswith("test_") or p == "conftest" for p in name.split("."))
+    ]
+
+
+def programs_stand_apart(module: Module) -> list[str]:
+    """The programs of the tests hold no tests, and use only support and samples."""
+    if not module.within(("tests/programs/",)):
+        return []
+    if module.name.rpartition(".")[2].startswith("test_"):
+        return [f"{module.path}: a test does not belong in tests/programs/"]
+    return [
+        f"{module.path} is a program and must not import {name}"
+        for name in imports(module)
+        if under(name, ("tests",))
+        and not under(name, ("tests.programs", "tests.support", "tests.formats"))
+    ]
+
+
 def circles(modules: Iterable[Module]) -> list[str]:
     """Return the modules that import each other, if only through others."""
     known = {module.name: module for module in modules}
@@ -295,4 +319,6 @@ RULES: tuple[Rule, ...] = (
     cluster_is_used_through_few_rooms,
     client_stands_alone,
     libraries_have_one_owner,
+    no_file_imports_a_test,
+    programs_stand_apart,
 )

@@ -1,1 +1,1 @@
-"""Tests without sockets, sleeps and patches."""
+"""Tests without sockets, sleeps and patches, in the same folders as the product."""

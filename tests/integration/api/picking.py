@@ -19,7 +19,7 @@ from tests.support.api.harness import Answer
 from tests.support.api.use_cases import UseCases
 from tests.support.catalog_driver import T0_MS
 from tests.support.fakes.clock import LoopClock
-from tests.unit.routing.pick_world import picker_over
+from tests.unit.registry.routing.picks.pick_world import picker_over
 
 LOOPBACK = "127.0.0.1"
 

@@ -123,3 +123,10 @@ async def served(
                 yield Served(cases, url, session)
     finally:
         await runner.cleanup()
+
+
+def open_ms(document: dict[str, object]) -> object:
+    """Return the one field that these tests change."""
+    breaker = document["breaker"]
+    assert isinstance(breaker, dict)
+    return breaker["open_ms"]

@@ -11,24 +11,10 @@ from aiohttp.test_utils import make_mocked_request
 from registry.api.access.gate import Caller
 from registry.api.access.guard import caller_of
 from registry.api.access.rules import OPEN, RULES
-from registry.api.app import create_api
 from registry.ports import PartlyReachable
+from tests.integration.api.routes import paths
 from tests.support.api.harness import Answer, Harness, running
-from tests.support.api.surface import dependencies
 from tests.support.api.tokens import BILLING, SHOP, by, gate_of
-from tests.support.api.use_cases import UseCases
-from tests.support.fakes.clock import LoopClock
-
-
-async def paths() -> list[tuple[str, str]]:
-    """Return every method and path, as a template, that the application has."""
-    app = create_api(dependencies(UseCases(clock=LoopClock()))).app
-    found = set()
-    for route in app.router.routes():
-        assert route.resource is not None
-        method = "GET" if route.method == "HEAD" else route.method
-        found.add((method, route.resource.canonical))
-    return sorted(found)
 
 
 async def test_every_path_has_its_rule() -> None:

@@ -16,20 +16,12 @@ from structlog.testing import capture_logs
 from registry.api.access import token_file
 from registry.api.access.certificates import Certificates, TlsFiles
 from registry.api.access.gate import Gate
-from registry.api.server import HANDSHAKE_S, ApiServer
+from registry.api.server import HANDSHAKE_S
 from tests.integration.links.certificates import DAY, Authority
 from tests.support.api.harness import LOOPBACK
-from tests.support.api.surface import dependencies
-from tests.support.api.use_cases import UseCases
-from tests.support.fakes.clock import LoopClock
+from tests.support.api.tls import files_of, serving
 
 OPS = '[[token]]\nname = "ops"\ncertificate = "ops.example.com"\nadmin = true\n'
-
-
-def files_of(authority: Authority, name: str = "server") -> TlsFiles:
-    """Return files with a certificate for localhost."""
-    made = authority.issue(name, dns=("localhost",))
-    return TlsFiles(str(made.cert_file), str(made.key_file), str(authority.ca_file))
 
 
 async def shown(port: int, trust: ssl.SSLContext) -> bytes:
@@ -39,27 +31,6 @@ async def shown(port: int, trust: ssl.SSLContext) -> bytes:
     writer.close()
     await writer.wait_closed()
     return found
-
-
-@asynccontextmanager
-async def serving(
-    certificates: Certificates,
-    gate: Gate | None = None,
-    max_connections: int | None = None,
-) -> AsyncIterator[int]:
-    """Serve with them; yield the port."""
-    server = ApiServer(
-        dependencies(UseCases(clock=LoopClock()), gate=gate),
-        host=LOOPBACK,
-        port=0,
-        tls=certificates.context,
-        max_connections=max_connections,
-    )
-    await server.start()
-    try:
-        yield server.port
-    finally:
-        await server.stop()
 
 
 def spoil(file: str) -> None:

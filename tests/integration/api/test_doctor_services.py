@@ -9,7 +9,7 @@ from registry.commands.all_replicas import ClusterState, Replica
 from registry.commands.findings import services
 from registry.commands.findings.services import OLD_LISTS, Services, services_of
 from tests.support.api.harness import Harness, running
-from tests.unit.cli.test_doctor import status
+from tests.support.fakes.cluster_documents import status
 
 
 async def seen(harness: Harness, **changes: object) -> Services:

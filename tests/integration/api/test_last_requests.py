@@ -14,12 +14,12 @@ from structlog.testing import capture_logs
 
 from registry.api.access.certificates import Certificates
 from registry.api.server import ApiServer
-from tests.integration.api.test_certificates import files_of
 from tests.integration.links.certificates import Authority
 from tests.support.api.harness import LOOPBACK, Harness, running
 from tests.support.api.http_bytes import chunked, get, heartbeat, register, request
 from tests.support.api.kept import CLOSE, DEADLINE_S, Answer, Kept, kept
 from tests.support.api.surface import dependencies
+from tests.support.api.tls import files_of
 from tests.support.api.tokens import by, gate_of
 from tests.support.api.use_cases import UseCases
 from tests.support.fakes.clock import LoopClock

@@ -12,16 +12,11 @@ from registry.commands.root import root
 from registry.commands.why import answer_lines
 from registry.model import (
     CheckState,
-    Finding,
     NamedCheck,
-    RegistrationRequest,
-    ServiceId,
-    ServiceName,
 )
+from tests.integration.api.named_checks import ALIVE, ID, _soon, register, report
 from tests.support.api.harness import Harness, running
 
-ID = ServiceId("shop-1")
-ALIVE = NamedCheck(id="alive", name="Alive", kind="reported", ttl_seconds=30)
 PAGE = NamedCheck(
     id="page",
     path="http://10.0.0.1/up?key=s3cret",
@@ -30,24 +25,6 @@ PAGE = NamedCheck(
     body="s3cret",
 )
 PATHS = ("/services/shop", "/services/shop?status=all", "/instances/shop-1")
-
-
-async def register(harness: Harness, **changes: Any) -> None:
-    """Register as another protocol does."""
-    fields = {"port": 80, "service_id": ID, "checks": (ALIVE,), **changes}
-    request = RegistrationRequest(
-        name=ServiceName("shop"), host="10.0.0.1", ttl_seconds=0, **fields
-    )
-    await harness.cases.registrar.register(request, deadline_s=_soon(harness))
-
-
-async def report(harness: Harness, state: CheckState, output: str = "") -> None:
-    finding = Finding(ALIVE.id, state, output)
-    await harness.cases.registrar.report_check(ID, finding, deadline_s=_soon(harness))
-
-
-def _soon(harness: Harness) -> float:
-    return harness.cases.clock.now_s() + 5
 
 
 async def _first_event(harness: Harness) -> bytes:

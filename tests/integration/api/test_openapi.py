@@ -8,7 +8,7 @@ import schemathesis
 from registry.api.openapi.document import document, text
 from registry.api.openapi.problems import leaves
 from registry.errors import BadRequest, RegistryError
-from tests.integration.api.test_access import paths
+from tests.integration.api.routes import paths
 from tests.support.api.harness import running
 
 

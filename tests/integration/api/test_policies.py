@@ -6,17 +6,10 @@ from registry.catalog.limits import Limits
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.policy import DEFAULT
 from registry.routing.policies.document import full
-from tests.integration.api.policies_app import Served, served
+from tests.integration.api.policies_app import Served, open_ms, served
 
 PATH = "/services/web/policy"
 FAST = {"breaker": {"open_ms": 1_000}}
-
-
-def open_ms(document: dict[str, object]) -> object:
-    """Return the one field that these tests change."""
-    breaker = document["breaker"]
-    assert isinstance(breaker, dict)
-    return breaker["open_ms"]
 
 
 async def put(at: Served, body: object, **headers: str) -> int:

@@ -9,8 +9,7 @@ import pytest
 
 from registry.catalog.policy import DEFAULT
 from registry.routing.policies.document import full
-from tests.integration.api.policies_app import Served, served
-from tests.integration.api.test_policies import open_ms
+from tests.integration.api.policies_app import Served, open_ms, served
 
 PATH = "/services/web/policy"
 FAST = {"breaker": {"open_ms": 1_000}}

@@ -17,7 +17,7 @@ from registry.services.discovery import Discovery
 from tests.support.api.harness import LOOPBACK, Answer
 from tests.support.fakes.clock import LoopClock
 from tests.support.until import until
-from tests.unit.routing.outcomes_world import World
+from tests.unit.registry.routing.outcomes.outcomes_world import World
 
 ONE = {"service": "web", "instance": "id-80", "outcome": "error", "status": 500}
 MANY = {"service": "web", "instance": "10.0.0.1:81", "ok": 9, "error": 1, "slow": 2}

@@ -6,7 +6,7 @@ from registry.catalog.policy import Balancing, Policy
 from registry.model import BreakerState, ServiceName
 from tests.integration.api.picking import picking, port_of
 from tests.support.fakes.clock import FakeClock
-from tests.unit.routing.pick_world import FREE
+from tests.unit.registry.routing.picks.pick_world import FREE
 
 
 async def test_a_pick_names_one_instance() -> None:

@@ -13,11 +13,11 @@ from registry.api.access.certificates import Certificates
 from registry.api.connections.tls_queue import QueuedHandshake
 from registry.api.connections.turn_queue import Share, TurnQueue
 from registry.api.server import ApiServer
-from tests.integration.api.test_certificates import files_of
 from tests.integration.links.certificates import Authority
 from tests.support.api.harness import LOOPBACK
 from tests.support.api.http_bytes import register
 from tests.support.api.surface import dependencies
+from tests.support.api.tls import files_of
 from tests.support.api.use_cases import UseCases
 from tests.support.fakes.clock import LoopClock
 

@@ -2,17 +2,15 @@
 
 import json
 import os
-import socket
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from click.testing import CliRunner, Result
 
 from registry.commands import replicas
-from registry.commands.root import root
+from tests.support.command_line import run, unused_url
 from tests.support.fakes.canned_server import canned_server
 from tests.support.fakes.web_server import HANG_UP, web_server
 from tests.support.processes.replica import environment
@@ -29,11 +27,6 @@ BAD = os.fsdecode(b"\xff")
 NO_LEADER = (503, '{"detail": "there is no leader", "code": "no_leader"}')
 
 
-def run(url: str, *arguments: str) -> Result:
-    """Run a command against ``url``, named in the environment."""
-    return CliRunner().invoke(root, arguments, env={"SERVICE_REGISTRY_URL": url})
-
-
 @contextmanager
 def ordinary_user() -> Iterator[None]:
     """Be an ordinary user for a while: root may open every file."""
@@ -45,13 +38,6 @@ def ordinary_user() -> Iterator[None]:
         yield
     finally:
         os.setresuid(0, 0, 0)
-
-
-def unused_url() -> str:
-    """Return an address where nothing listens."""
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return f"http://127.0.0.1:{probe.getsockname()[1]}"
 
 
 def test_services_lists_and_shows_one() -> None:

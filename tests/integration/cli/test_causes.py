@@ -6,8 +6,8 @@ import pytest
 
 from registry.commands import replicas
 from registry.commands.failures import Silence, silence_of
-from tests.integration.cli.test_catalog_commands import run
-from tests.integration.cli.test_why_commands import ANSWER, WHY, cluster
+from tests.integration.cli.why_answers import ANSWER, WHY, cluster
+from tests.support.command_line import run
 from tests.support.fakes.canned_server import canned_server
 from tests.support.fakes.web_server import web_server
 

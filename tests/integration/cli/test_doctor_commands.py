@@ -16,7 +16,7 @@ from registry.commands.all_replicas import (
     Replica,
     cluster_state,
 )
-from tests.integration.cli.test_catalog_commands import run, unused_url
+from tests.support.command_line import run, unused_url
 from tests.support.fakes.canned_server import canned_server
 
 TOKEN_REQUIRED = {"detail": "a token is needed", "code": "token_required"}

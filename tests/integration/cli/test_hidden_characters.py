@@ -8,7 +8,7 @@ import sys
 import pytest
 
 from registry.texts.visible import visible
-from tests.integration.cli.test_catalog_commands import run
+from tests.support.command_line import run
 from tests.support.fakes.canned_server import canned_server
 
 TEXT = "[red]x\x1b[31m\u202e\r\ny\u200b\x9b1m שלום 👩\u200d💻"

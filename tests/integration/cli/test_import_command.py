@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from tests.integration.cli.test_catalog_commands import run
+from tests.support.command_line import run
 from tests.support.fakes.canned_server import canned_server
 from tests.support.processes.signals import heard
 from tests.support.programs import line, program

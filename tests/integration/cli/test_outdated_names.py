@@ -13,10 +13,10 @@ from registry.client.asking.addresses import URL_SETTING
 from registry.client.credentials import FILE_SETTING, TOKEN_SETTING
 from registry.commands.all_replicas import EACH_TIMEOUT_S, Place, replica_at
 from registry.commands.replicas import authorization_for
-from tests.integration.api.test_certificates import files_of, serving
-from tests.integration.cli.test_own_replica import CERTIFICATE, run
+from tests.integration.cli.own_replica import CERTIFICATE, run
 from tests.integration.links.certificates import Authority
 from tests.support.api.harness import LOOPBACK, running
+from tests.support.api.tls import files_of, serving
 from tests.support.api.tokens import TOKENS, gate_of
 from tests.support.fakes.canned_server import canned_server
 

@@ -6,24 +6,18 @@ import socket
 from pathlib import Path
 
 import pytest
-from click.testing import CliRunner, Result
 
 from registry.api.access.certificates import Certificates
 from registry.client.asking.addresses import DEFAULT_URL
-from registry.commands.root import root
-from tests.integration.api.test_certificates import files_of, serving
+from tests.integration.cli.own_replica import CERTIFICATE, KEY, run
 from tests.integration.links.certificates import Authority
 from tests.support.api.harness import running
+from tests.support.api.tls import files_of, serving
 from tests.support.api.tokens import gate_of
 from tests.support.fakes.canned_server import canned_server
 
-CERTIFICATE, KEY = "SERVICE_REGISTRY_TLS_CERT_FILE", "SERVICE_REGISTRY_TLS_KEY_FILE"
 CLIENTS = "SERVICE_REGISTRY_TLS_CLIENT_CA_FILE"
 BIND, DATA_DIR = "SERVICE_REGISTRY_BIND", "SERVICE_REGISTRY_DATA_DIR"
-
-
-def run(url: str, *arguments: str, **settings: str) -> Result:
-    return CliRunner().invoke(root, [*arguments, "--url", url], env=settings)
 
 
 @pytest.mark.parametrize("authority_file", ["ca.pem", "ca.crt"])

@@ -2,26 +2,9 @@
 
 import json
 
-from tests.integration.cli.test_catalog_commands import run, unused_url
+from tests.integration.cli.why_answers import ANSWER, WHY, cluster
+from tests.support.command_line import run, unused_url
 from tests.support.fakes.canned_server import canned_server
-
-ANSWER = {
-    "query": "web",
-    "matched": "service",
-    "counts": {"instances": 1, "healthy": 0},
-    "instances": [],
-    "findings": [
-        {"code": "none_healthy", "text": "0 of 1 healthy", "advice": ""},
-        {"code": "unhealthy", "text": "h:80 is unhealthy", "advice": "look"},
-    ],
-}
-WHY = "GET /why?q=web&stale=1"
-
-
-def cluster(*urls: str) -> tuple[int, str]:
-    """Answer as `GET /cluster` would, with members a, b, … at these addresses."""
-    members = [{"node_id": n, "http": u} for n, u in zip("abc", urls, strict=False)]
-    return 200, json.dumps({"node_id": "a", "members": members})
 
 
 def test_why_asks_every_member_and_names_silent_ones() -> None:

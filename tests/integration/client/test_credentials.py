@@ -17,9 +17,9 @@ from registry.client.credentials import (
 from registry.commands.failures import Unavailable
 from registry.commands.replicas import TOKEN_WITHHELD
 from registry.errors import TokenRequired
-from tests.integration.cli.test_catalog_commands import run, unused_url
 from tests.support.api.harness import running
 from tests.support.api.tokens import TOKENS, gate_of
+from tests.support.command_line import run, unused_url
 from tests.support.fakes.earlier_registry import EarlierRegistry
 
 HTTP, HTTPS = "http://a:8100", "https://a:8100"

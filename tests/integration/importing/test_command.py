@@ -17,15 +17,15 @@ from click.testing import CliRunner, Result
 
 from registry.commands.importing.source import parse_source
 from registry.commands.root import root
-from tests.integration.api.test_certificates import files_of
-from tests.integration.cli.test_catalog_commands import unused_url
+from tests.integration.importing.consul_source import real_consul, register
+from tests.integration.importing.eureka_source import netflix
 from tests.integration.importing.rig import registrations, rig_of
-from tests.integration.importing.test_consul import real_consul, register
-from tests.integration.importing.test_eureka import netflix
 from tests.integration.links.certificates import Authority
 from tests.support.api.consul import running_consul
 from tests.support.api.eureka import running_eureka
+from tests.support.api.tls import files_of
 from tests.support.api.tokens import TOKENS, gate_of
+from tests.support.command_line import unused_url
 from tests.support.processes.signals import heard
 from tests.support.programs import program
 from tests.support.until import until

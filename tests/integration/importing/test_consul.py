@@ -9,26 +9,18 @@ from registry.client import Unavailable
 from registry.commands.importing.consul import TTL_S
 from registry.commands.importing.moving import PATIENCE_S
 from registry.model import COPY_MARK
+from tests.integration.importing.consul_source import (
+    PASSING,
+    A,
+    B,
+    put,
+    real_consul,
+    register,
+)
 from tests.integration.importing.rig import listed, read, registrations, rig_of
 from tests.support.api.harness import Harness
 from tests.support.fakes.canned_server import canned_server
 from tests.support.fakes.web_server import web_server
-
-A, B = "10.0.0.1", "10.0.0.2"
-PASSING = {"TTL": "10s", "Status": "passing"}
-
-
-async def put(api: Harness, path: str, body: object = None, host: str = A) -> None:
-    """Send a request as the service on a host."""
-    answer = await api.request(
-        "PUT", f"/v1/agent/{path}", body=body, headers={"X-Forwarded-For": host}
-    )
-    assert answer.status == 200, answer
-
-
-async def register(api: Harness, host: str = A, **fields: object) -> None:
-    body = {"Name": "web", "Address": host, "Port": 80, "Check": PASSING} | fields
-    await put(api, "service/register", body, host)
 
 
 async def web(api: Harness) -> list[dict[str, Any]]:
@@ -38,34 +30,6 @@ async def web(api: Harness) -> list[dict[str, Any]]:
 
 def statuses(health: dict[str, Any]) -> dict[str, str]:
     return {check["CheckID"]: check["Status"] for check in health["Checks"]}
-
-
-def real_consul(*instances: tuple[str, str, dict[str, str]]) -> dict[str, Any]:
-    """Return the answers for `web` on nodes: name, address, and statuses by check."""
-    types = {"serfHealth": "", "probe": "http", "service:web": "ttl"}
-    health = [
-        {
-            "Node": {"ID": node, "Node": node, "Address": address},
-            "Service": {
-                "ID": "web", "Service": "web", "Address": "", "Port": 80 + number,
-                "Tags": None, "Meta": None, "CreateIndex": 7,
-            },
-            "Checks": [
-                {
-                    "CheckID": check, "Status": status, "Type": types[check],
-                    "ServiceID": "" if check == "serfHealth" else "web",
-                }
-                for check, status in checks.items()
-            ],
-        }
-        for number, (node, address, checks) in enumerate(instances)
-    ]  # fmt: skip
-    server = {"Node": {"Address": B}, "Service": {"ID": "consul", "Service": "consul"}}
-    return {
-        "GET /v1/catalog/services": (200, '{"consul": [], "web": null}'),
-        "GET /v1/health/service/consul": (200, json.dumps([server])),
-        "GET /v1/health/service/web": (200, json.dumps(health)),
-    }
 
 
 async def test_copy_mirrors_the_source() -> None:

@@ -8,6 +8,7 @@ import pytest
 from registry.client import Unavailable
 from registry.commands.importing.exports import RENEW_EVERY_S
 from registry.model import COPY_MARK
+from tests.integration.importing.eureka_source import netflix
 from tests.integration.importing.rig import listed, read, registrations, rig_of
 from tests.support.api.eureka import instance_body
 from tests.support.api.harness import Harness
@@ -34,14 +35,6 @@ async def register(api: Harness, **fields: Any) -> None:
 async def shown(api: Harness) -> dict[str, Any]:
     instance: dict[str, Any] = (await read(api, ONE))["instance"]
     return instance
-
-
-def netflix(*instances: dict[str, Any]) -> dict[str, tuple[int, str]]:
-    """Return the answers of a server under `/eureka/v2`."""
-    found = [instance_body(**fields)["instance"] for fields in instances]
-    application = {"name": "SHOP", "instance": found[0] if len(found) == 1 else found}
-    answer = (200, json.dumps({"applications": {"application": application}}))
-    return {"GET /eureka/v2/apps/": answer, "GET /eureka/v2/apps/delta": answer}
 
 
 def since(registered_ms: int, **more: int) -> dict[str, Any]:

@@ -1,13 +1,11 @@
 """Every test here runs on both event loops: asyncio's own, and the one we ship with."""
 
 import asyncio
-from collections.abc import Callable, Coroutine
-from typing import Any
 
 import pytest
 import uvloop
 
-Run = Callable[[Coroutine[Any, Any, None]], None]
+from tests.integration.links.replicas import Run
 
 
 @pytest.fixture(params=[asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])

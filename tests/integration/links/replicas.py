@@ -2,8 +2,9 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Coroutine, Mapping
 from random import Random
+from typing import Any
 
 from cluster.links.settings import (
     Address,
@@ -139,3 +140,6 @@ async def meshed(made: list[Replica]) -> None:
     """Return once every replica can send to every other."""
     for replica in made:
         await until(lambda it=replica: len(it.connected) == len(made) - 1)  # type: ignore[misc]
+
+
+Run = Callable[[Coroutine[Any, Any, None]], None]

@@ -9,12 +9,12 @@ import pytest
 
 from cluster.links.framing import framed
 from cluster.links.settings import NoSecurity
-from tests.integration.links.conftest import Run
 from tests.integration.links.raw import closed, dial, opened, reading_nothing
 from tests.integration.links.replicas import (
     LIMITS,
     NOWHERE,
     Replica,
+    Run,
     meshed,
     replicas,
     until,

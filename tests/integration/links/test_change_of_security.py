@@ -12,8 +12,7 @@ from cluster.links.keys import generate_key, read_key_file
 from cluster.links.settings import Security, SharedKeys, Tls, TlsAndKey
 from cluster.links.verdicts import OTHER_AUTHORITY, OURS_REFUSED, THEIRS_REFUSED
 from tests.integration.links.certificates import Authority
-from tests.integration.links.conftest import Run
-from tests.integration.links.replicas import LIMITS, meshed, replicas, until
+from tests.integration.links.replicas import LIMITS, Run, meshed, replicas, until
 
 BY_BOTH = ("certificate", "key")
 

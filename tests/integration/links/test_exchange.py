@@ -7,8 +7,14 @@ import pytest
 
 from cluster.errors import StartRefused
 from cluster.links.settings import NoSecurity
-from tests.integration.links.conftest import Run
-from tests.integration.links.replicas import LIMITS, Replica, meshed, replicas, until
+from tests.integration.links.replicas import (
+    LIMITS,
+    Replica,
+    Run,
+    meshed,
+    replicas,
+    until,
+)
 from tests.integration.links.securities import MODES, securities
 
 MIB = 1024 * 1024

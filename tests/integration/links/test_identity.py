@@ -9,11 +9,11 @@ import pytest
 from cluster.errors import ConfigError
 from cluster.links.settings import Security, SharedKeys, Tls
 from tests.integration.links.certificates import Authority
-from tests.integration.links.conftest import Run
 from tests.integration.links.replicas import (
     LIMITS,
     NOWHERE,
     Replica,
+    Run,
     meshed,
     replicas,
     until,

@@ -11,11 +11,11 @@ import pytest
 from cluster.links import race
 from cluster.links.addresses import Resolved, Resolver, literal
 from cluster.links.settings import Address, NoSecurity
-from tests.integration.links.conftest import Run
 from tests.integration.links.replicas import (
     LIMITS,
     NOWHERE,
     Replica,
+    Run,
     meshed,
     replicas,
     until,

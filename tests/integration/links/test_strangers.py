@@ -15,9 +15,15 @@ import pytest
 
 from cluster.links.framing import framed
 from cluster.links.settings import Security, SharedKeys
-from tests.integration.links.conftest import Run
 from tests.integration.links.raw import closed, dial, opened
-from tests.integration.links.replicas import LIMITS, Replica, meshed, replicas, until
+from tests.integration.links.replicas import (
+    LIMITS,
+    Replica,
+    Run,
+    meshed,
+    replicas,
+    until,
+)
 from tests.integration.links.securities import MODES, ONE, TWO, securities
 
 KEYED: Mapping[str, Security] = dict.fromkeys("ab", SharedKeys((ONE,)))

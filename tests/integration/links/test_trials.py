@@ -29,8 +29,14 @@ from cluster.links.verdicts import (
     WRONG_PURPOSE,
 )
 from tests.integration.links.certificates import DAY, Authority
-from tests.integration.links.conftest import Run
-from tests.integration.links.replicas import LIMITS, Replica, meshed, replicas, until
+from tests.integration.links.replicas import (
+    LIMITS,
+    Replica,
+    Run,
+    meshed,
+    replicas,
+    until,
+)
 
 BY_PEERS = "the new certificate is refused by"
 # Nobody sends frames here, which would end the links after a while.

@@ -10,8 +10,7 @@ import pytest
 from cluster.links.settings import Security, SharedKeys, Tls, Way
 from cluster.links.tls import client_context
 from tests.integration.links.certificates import Authority
-from tests.integration.links.conftest import Run
-from tests.integration.links.replicas import LIMITS, Replica, until
+from tests.integration.links.replicas import LIMITS, Replica, Run, until
 from tests.integration.links.securities import ONE, TWO
 
 KEY = SharedKeys((ONE,))

@@ -5,7 +5,7 @@ import re
 import pytest
 
 from registry.model import CheckState
-from tests.integration.api.test_named_checks import register, report
+from tests.integration.api.named_checks import register, report
 from tests.support.api.harness import Harness, running
 from tests.support.api.tokens import TOKENS, gate_of
 from tests.support.machine.browser import browsing

@@ -5,33 +5,13 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 import grpc
-from grpc_health.v1 import health, health_pb2, health_pb2_grpc
+from grpc_health.v1 import health_pb2
 
 from tests.integration.probes import servers
 from tests.integration.probes.contract import ProbeContract
+from tests.integration.probes.grpc_server import grpc_serving
 
 STATUS = health_pb2.HealthCheckResponse
-
-
-@asynccontextmanager
-async def grpc_serving(
-    credentials: object = None, **statuses: int
-) -> AsyncIterator[int]:
-    """Serve these statuses. The server as a whole is healthy."""
-    server = grpc.aio.server()
-    servicer = health.aio.HealthServicer()
-    for service, status in statuses.items():
-        await servicer.set(service, status)
-    health_pb2_grpc.add_HealthServicer_to_server(servicer, server)
-    if credentials is None:
-        port = server.add_insecure_port("127.0.0.1:0")
-    else:
-        port = server.add_secure_port("127.0.0.1:0", credentials)
-    await server.start()
-    try:
-        yield port
-    finally:
-        await server.stop(None)
 
 
 class TestGrpc(ProbeContract):

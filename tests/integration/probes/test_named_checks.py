@@ -16,8 +16,8 @@ from registry.model import NamedCheck
 from registry.ports import ProbeResult, Target
 from tests.integration.links.certificates import Authority
 from tests.integration.probes import servers
+from tests.integration.probes.grpc_server import grpc_serving
 from tests.integration.probes.servers import OK, Reader, Serving, Writer
-from tests.integration.probes.test_grpc import grpc_serving
 
 SECRET = (("Authorization", "Bearer s3cret"), ("host", "shop.example"))
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from cluster.storage.files import DirectoryFiles
-from tests.unit.storage.files_contract import FilesContract, put
+from tests.unit.cluster.storage.files_contract import FilesContract, put
 
 
 class TestDirectoryFiles(FilesContract):

@@ -15,7 +15,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.chaos.beds.container_engine import IMAGE, build_images
 from tests.k8s.manifests import K8S
 from tests.k8s.real.layout import (
     CONTAINERD,
@@ -26,6 +25,7 @@ from tests.k8s.real.layout import (
     started_file,
 )
 from tests.k8s.real.provider import objects
+from tests.programs.chaos.beds.container_engine import IMAGE, build_images
 from tests.support.pages import Shell
 from tests.support.processes.waiting import wait_until
 

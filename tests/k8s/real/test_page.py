@@ -12,7 +12,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.conftest import FIGURE
 from tests.k8s.manifests import (
     COMPONENTS,
     K8S,
@@ -24,6 +23,7 @@ from tests.k8s.manifests import (
 )
 from tests.k8s.real.client import calling
 from tests.k8s.real.cluster import Kubernetes, running
+from tests.support.figures import FIGURE
 from tests.support.pages import replaced, steps
 from tests.support.processes.waiting import wait_until
 

@@ -12,7 +12,6 @@ from cluster.entry import REGULAR
 from cluster.errors import DiskCorrupt, StartRefused
 from cluster.identity import Identity, Standing, first_index
 from cluster.ledger import Batch, Ledger, encode_batch
-from cluster.ports import ReadFile
 from cluster.raft.recovery import RESTORING, align, identity_for
 from cluster.state_machine import POSITIONS_PER_INDEX
 from cluster.storage.records import Commit, Entry
@@ -22,8 +21,9 @@ from cluster.storage.wal import Wal
 from tests.scenarios.support_actor import Actor
 from tests.scenarios.support_hands import Notebook, Wires
 from tests.support.simulation.files import SimFiles
-from tests.unit.storage.samples import ALICE, founded
-from tests.unit.storage.test_wal_crashes import Crash, Trip
+from tests.unit.cluster.snapshot_files import file_of
+from tests.unit.cluster.storage.crashes import Crash, Trip
+from tests.unit.cluster.storage.samples import ALICE, founded
 
 NOW_MS = 1_800_000_000_000
 COMMANDS = [b"one", b"two", b"three"]
@@ -237,11 +237,3 @@ def test_a_saved_file_is_loaded_whole_or_not_at_all() -> None:
     for broken in (whole[:-1], whole[:90] + b"?" + whole[91:], whole + b"?", b""):
         with pytest.raises(DiskCorrupt):
             offline.load(file_of(broken), Ledger(Notebook()))
-
-
-def file_of(content: bytes) -> ReadFile:
-    """Return an open file with this content."""
-    files = SimFiles()
-    file = files.open_append("saved")
-    file.write(content)
-    return files.open_read("saved")

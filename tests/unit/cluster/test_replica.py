@@ -28,7 +28,7 @@ from tests.scenarios.support_hands import HandLinks, HandWorker, Notebook, Wires
 from tests.support.simulation.files import SimFiles
 from tests.support.simulation.loop import SimLoop
 from tests.support.simulation.virtual import virtually
-from tests.unit.cluster.test_offline import file_of
+from tests.unit.cluster.snapshot_files import file_of
 
 
 class One:

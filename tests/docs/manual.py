@@ -1,0 +1,8 @@
+"""The pages of the manual, and the code in their sentences."""
+
+import re
+
+from tests.support.pages import TOP
+
+PAGES = sorted((TOP / "docs").glob("*.md"))
+CODE = re.compile(r"`([^`\n]+)`")

@@ -1,0 +1,1 @@
+"""Consul's API over real HTTP."""

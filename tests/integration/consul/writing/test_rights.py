@@ -1,0 +1,100 @@
+"""Tokens permit the same writes as in our own API."""
+
+from structlog.testing import capture_logs
+
+from registry.api.access import token_file
+from registry.api.access.gate import Gate
+from registry.api.access.grants import Right
+from registry.services.registration import Settings
+from tests.integration.consul.writing.machines import TTL, A, consul_api
+from tests.support.api.tokens import ENTRIES, TOKENS, by, gate_of
+
+SHOP, OPS = by("shop"), by("ops")
+
+
+def writes(name: str) -> list[tuple[str, object]]:
+    """Return one of each, in an order in which all can succeed."""
+    service = {"Name": name, "Check": TTL}
+    on_node = {"Node": "n", "Address": A, "Service": {"Service": name, "Port": 1}}
+    status = {"Node": A, "Check": {"Name": "more", "ServiceID": name}}
+    return [
+        ("agent/service/register", service),
+        *[(f"agent/check/{verb}/service:{name}", None) for verb in ("pass", "fail")],
+        (f"agent/check/update/service:{name}", {"Status": "warning"}),
+        (f"agent/service/maintenance/{name}?enable=true", None),
+        ("agent/check/register", {"Name": "added", "ServiceID": name, **TTL}),
+        ("catalog/register", status),
+        (f"agent/check/deregister/service:{name}", None),
+        (f"agent/service/deregister/{name}", None),
+        ("catalog/register", on_node),
+        ("catalog/deregister", {"Node": "n", "ServiceID": name}),
+        ("catalog/register", on_node),
+        ("catalog/deregister", {"Node": "n"}),
+    ]
+
+
+async def test_each_write_needs_the_right_for_its_service() -> None:
+    async with consul_api(gate=gate_of("shop", "guest", "ops")) as consul:
+        for path, body in writes("billing"):
+            index = consul.catalog.index
+            for headers in ({}, by("guest"), SHOP):
+                answer = await consul.put(path, body, headers=headers)
+                assert (path, answer.status) == (path, 403)
+            assert consul.catalog.index == index
+            await consul.ok(path, body, headers=OPS)
+        for path, body in writes("shop"):
+            await consul.ok(path, body, headers=SHOP)
+
+
+async def test_a_token_ends_no_other_service_by_id_address_or_node() -> None:
+    gate, exclusive = gate_of("shop", "ops"), Settings(300.0, exclusive=True)
+    async with consul_api(gate=gate, settings=exclusive) as consul:
+        await consul.register(headers=OPS, Name="billing")
+        await consul.register(headers=SHOP, Name="shop")
+        for path, body in (
+            ("agent/service/register", {"ID": "billing", "Name": "shop"}),
+            ("catalog/deregister", {"Node": A}),
+        ):
+            assert (await consul.put(path, body, headers=SHOP)).status == 403
+
+        assert consul.catalog.names() == ("billing", "shop")
+
+
+async def test_registrations_are_audited_and_reports_are_not() -> None:
+    async with consul_api(gate=gate_of("shop")) as consul:
+        with capture_logs() as lines:
+            await consul.register(headers=SHOP, Name="shop", ID="s/1", Check=TTL)
+            await consul.ok("agent/check/pass/service:s/1", headers=SHOP)
+
+        (line,) = (line for line in lines if line["event"] == "Audit")
+        assert (line["who"], line["of_name"]) == ("shop", "shop")
+        assert line["of_service_id"] == "s/1"
+
+
+async def test_a_refusal_names_no_service_that_the_token_may_not_discover() -> None:
+    rights = {Right.REGISTER: ["shop"], Right.DISCOVER: ["cafe"]}
+    narrow = token_file.entry("shop", rights, admin=False) % TOKENS["shop"][1]
+    gate = Gate(token_file.read(narrow + ENTRIES["ops"] % TOKENS["ops"][1]))
+    check = {"Name": "more", "ServiceID": "b", **TTL}
+    async with consul_api(gate=gate) as consul:
+        await consul.register(headers=OPS, Name="billing", ID="b", Check=TTL)
+        await consul.register(headers=OPS, Name="cafe")
+        for path, body in (
+            ("agent/service/register", {"ID": "b", "Name": "shop"}),
+            ("agent/service/deregister/b", None),
+            ("agent/service/maintenance/b?enable=true", None),
+            ("agent/check/register", check),
+            ("agent/check/pass/service:b", None),
+            ("agent/check/deregister/service:b", None),
+            ("catalog/register", {"Node": A, "Check": check}),
+            ("catalog/deregister", {"Node": A, "ServiceID": "b"}),
+            ("catalog/deregister", {"Node": A}),
+        ):
+            answer = await consul.put(path, body, headers=SHOP)
+            assert (path, answer.status, b"billing" in answer.body) == (
+                path,
+                403,
+                False,
+            )
+
+        assert b"cafe" in answer.body

@@ -1,0 +1,1 @@
+"""Eureka's API over real HTTP."""

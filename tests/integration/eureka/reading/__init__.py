@@ -1,0 +1,1 @@
+"""The reads of Eureka's API."""

@@ -1,0 +1,153 @@
+"""Random histories, which models of the real clients follow at changing replicas."""
+
+from dataclasses import replace
+from functools import partial
+from random import Random
+from typing import Any
+
+import pytest
+
+from registry.catalog.records import key_of
+from registry.model import BreakerState, Status
+from registry.protocols.eureka.reading import mirror
+from registry.protocols.eureka.reading.answers import Query
+from registry.protocols.eureka.stored import Original, as_annotation, identity_of
+from tests.integration.eureka.reading.clients import (
+    Instance,
+    JavaClient,
+    JsClient,
+    PythonClient,
+)
+from tests.integration.eureka.reading.replicas import (
+    DELTA,
+    JS_DELTA,
+    WHOLE,
+    Cluster,
+    Replica,
+    cluster,
+    instances_of,
+)
+
+ROUNDS = 80
+# The first two have one application.
+NAMES = ("web", "web-admin", "db")
+
+
+def change(world: Cluster, random: Random) -> None:
+    choice, driver = random.choice, world.driver
+    own = f"id-{random.randrange(8)}"
+    registration = world.catalog.registration(own)
+    if registration is None or random.random() < 0.3:
+        register(world, random, own)
+        return
+    key, now_ms = key_of(registration), world.clock.wall_ms()
+    status = choice((Status.HEALTHY, Status.HEALTHY, Status.UNHEALTHY))
+    breaker = choice((*list(BreakerState), *[BreakerState.OPEN] * 3))
+    choice(
+        (
+            lambda: choice((driver.deregister, driver.expire))(own, at_ms=now_ms),
+            lambda: choice((driver.drain, driver.undrain, driver.undrain))(key),
+            lambda: driver.set_status(own, status, "reported", by_service=True),
+            lambda: driver.set_breaker(key, breaker),
+        )
+    )()
+
+
+def register(world: Cluster, random: Random, own: str) -> None:
+    choice = random.choice
+    name = choice(NAMES)
+    host = f"{name}-{random.randrange(3)}"
+    more: dict[str, Any] = {"metadata": {"round": random.randrange(1_000)}}
+    if random.random() < 0.5:
+        original = Original(
+            app=name.partition("-")[0].upper(),
+            instance_id=own,
+            host_name=host,
+            port=80,
+            vip_address=choice((name, f"{name},all")),
+        )
+        more["annotations"] = (as_annotation(original),)
+    world.register(own, name, host, weight=choice((0, 1, 1)), **more)
+
+
+def callable_ones(world: Cluster, names: tuple[str, ...]) -> set[tuple[str, str]]:
+    """Return what our own lists have, without an idle reserve."""
+    found: set[tuple[str, str]] = set()
+    for view in filter(None, map(world.catalog.service, names)):
+        listed = [instance.registration for instance in view.listed]
+        found.update(map(identity_of, [r for r in listed if r.weight] or listed))
+    return found
+
+
+def content(instances: list[Instance]) -> list[str]:
+    return sorted(repr({**instance, "actionType": ""}) for instance in instances)
+
+
+async def fetch(replica: Replica, delta: Query, path: str) -> Any:
+    return await replica.read(
+        delta if path else replace(WHOLE, readable=delta.readable)
+    )
+
+
+def disturb(world: Cluster, replicas: list[Replica], random: Random) -> None:
+    """One replica misses changes that leave the hash as it is, and gets a snapshot."""
+    at = random.randrange(2)
+    world.listeners.remove(replicas[at].mirror)
+    for own in random.sample(range(8), 2):
+        if (gone := world.catalog.registration(f"id-{own}")) is not None:
+            slot = world.catalog.slot(key_of(gone))
+            if slot is not None and len(slot.ids) == 1:
+                world.deregister(gone.service_id)
+                new = f"{gone.name}-{world.driver.index}"
+                world.register(gone.service_id, gone.name, new)
+    world.listeners.append(replicas[at].mirror)
+    replicas[at].mirror.restored()
+
+
+@pytest.mark.parametrize("seed", range(8))
+async def test_clients_that_switch_replicas_always_have_the_full_list(
+    seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    random = Random(seed)
+    readable = ("web", "d*") if seed % 2 else None
+    # So that changes wait, and meet a scan.
+    monkeypatch.setattr(mirror, "PER_TURN", random.choice((2, 200)))
+    delta = replace(DELTA, readable=readable)
+    js_delta = replace(JS_DELTA, readable=readable)
+    java, python, js = JavaClient(), PythonClient(), JsClient()
+    by_delta_alone = 0
+    async with cluster() as world:
+        replicas = [world.replica(), world.replica()]
+        for replica in replicas:
+            await replica.read(WHOLE)
+        for _ in range(ROUNDS):
+            for _ in range(random.randrange(6)):
+                change(world, random)
+            if random.random() < 0.04:
+                disturb(world, replicas, random)
+            for replica in replicas:
+                await replica.mirror.settle()
+            world.clock.advance(random.choice((1, 30, 170)))
+
+            first, second = random.sample(replicas, 2)
+            must_read = not java.apps or not first.mirror.is_complete
+            full_reads = java.full_reads
+            await java.refresh(partial(fetch, first, delta))
+            await python.refresh(partial(fetch, second, delta))
+            await js.refresh(partial(fetch, random.choice(replicas), js_delta))
+            by_delta_alone += not must_read and java.full_reads == full_reads
+
+            whole, other = [await fetch(each, delta, "") for each in replicas]
+            assert whole["versions__delta"] == other["versions__delta"]
+            wanted = instances_of(whole)
+            up = [instance for instance in wanted if instance["status"] == "UP"]
+            names = ("web", "db") if readable else NAMES
+            identities = {(each["app"], each["instanceId"]) for each in up}
+            assert identities == callable_ones(world, names)
+            assert content(java.instances()) == content(wanted)
+            assert content(python.instances()) == content(wanted)
+            assert content([i for app in js.apps.values() for i in app]) == content(up)
+            for vip, known in js.vips.items():
+                with_vip = [i for i in up if vip in i["vipAddress"].split(",")]
+                assert content(known) == content(with_vip)
+    assert by_delta_alone > ROUNDS / 2

@@ -1,0 +1,1 @@
+"""xDS over REST and gRPC."""

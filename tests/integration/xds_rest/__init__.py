@@ -1,1 +1,0 @@
-"""Envoy's REST discovery over real HTTP."""

@@ -1,0 +1,312 @@
+"""Runs the product with one planted mistake; arguments: ``NAME SEEDS [FIRST]``.
+
+Each is a mistake that a developer could make, and that no unit test of a single part
+would show. Runs until the judge of leases, of calls, or of the log has found it.
+"""
+
+import os
+import sys
+from collections.abc import Callable
+from types import ModuleType
+
+from cluster.batcher import Waiter
+from cluster.links.addresses import AddressBook
+from cluster.raft.change_rules import ChangeRules
+from cluster.raft.core import RaftCore
+from cluster.raft.gateway import Gateway
+from cluster.raft.high_water import HighWater
+from cluster.raft.history import History
+from cluster.raft.journal import RaftJournal
+from cluster.raft.removal import Removal
+from cluster.raft.rollback import Rollback
+from registry.catalog import handlers, machine
+from registry.catalog.commands import Key
+from registry.catalog.history import History as CatalogHistory
+from registry.catalog.policy import BreakerSettings
+from registry.catalog.records import Lease
+from registry.catalog.state import State
+from registry.health.checked_instance import CheckedInstance
+from registry.health.leases.clock import LeaseClock
+from registry.health.leases.expiry_queue import ExpiryQueue, Term
+from registry.health.renewals import CheckRenewals
+from registry.health.second_opinion import SecondOpinion
+from registry.model import Breaker
+from registry.replication.respelling import Respelling
+from registry.routing.breakers.circuit_breaker import CircuitBreaker
+from registry.routing.outcomes.pending import Bucket, PendingWindow
+from registry.routing.picks.trial_calls import Deal, TrialPermits
+from registry.services.watch import Watch
+from registry.telemetry.catalog_events import CatalogEventLogger
+from tests.programs.simulation.seeds import Seed, run_seed
+
+SECONDS = 20.0
+LONG_AGO_S = 3600.0
+
+
+def _replace(
+    owner: type | ModuleType, name: str, mistake: Callable[..., object] | property
+) -> None:
+    assert hasattr(owner, name), f"{owner.__name__} has no {name} to be wrong in"
+    setattr(owner, name, mistake)
+
+
+def _forgets_renewals() -> None:
+    """Leases count from the registration; the log refuses to end renewed ones."""
+    _count_from_the_registration(of_checks=False)
+
+
+def _forgets_reports() -> None:
+    """The same mistake with the times of named checks."""
+    _count_from_the_registration(of_checks=True)
+
+
+def _count_from_the_registration(*, of_checks: bool) -> None:
+    class Early(Term):
+        begins: int
+
+    def term(self: ExpiryQueue, lease: Lease) -> Term | None:
+        found = right(self, lease)
+        if found is None or bool(found.check_id) != of_checks:
+            return found
+        early = Early(*found)
+        early.begins = lease.registration.generation
+        return early
+
+    def ends_s(self: ExpiryQueue, term: Term) -> float:
+        begins = getattr(term, "begins", term.position)
+        return self._apply_times.at(begins >> 8) + term.lasts_s
+
+    right = ExpiryQueue.term
+    _replace(ExpiryQueue, "term", term)
+    _replace(ExpiryQueue, "_ends_s", ends_s)
+
+
+def _counts_stalls() -> None:
+    """Lease time runs even while no proof of life could be taken."""
+
+    def read(_: LeaseClock, now_s: float) -> float:
+        return now_s
+
+    _replace(LeaseClock, "read", read)
+    _replace(LeaseClock, "sure", read)
+
+
+def _asks_no_other() -> None:
+    """A monitor that believes its own probes alone."""
+
+    def ask(self: SecondOpinion, checked: CheckedInstance) -> None:
+        self._asker.decided(checked, failed=("me",), dead=True)
+
+    _replace(SecondOpinion, "ask", ask)
+
+
+def _checks_prove_nothing() -> None:
+    """A monitor for which a passing check is no proof of life."""
+
+    def passed(_: CheckRenewals, checked: CheckedInstance) -> None:
+        """Forget it."""
+
+    _replace(CheckRenewals, "passed", passed)
+
+
+def _takes_time_for_over() -> None:
+    """A judge that believes what it finds when it begins to have lasted long enough."""
+    begin = CircuitBreaker.__init__
+
+    def begin_late(
+        self: CircuitBreaker,
+        settings: BreakerSettings,
+        record: Breaker | None,
+        now_s: float,
+    ) -> None:
+        begin(self, settings, record, now_s)
+        if record is not None:
+            self._since_s = now_s - LONG_AGO_S
+
+    _replace(CircuitBreaker, "__init__", begin_late)
+
+
+def _hands_out_late() -> None:
+    """TrialPermits that are good until the next deal."""
+    note = TrialPermits._note
+
+    def note_long(
+        self: TrialPermits, key: Key, epoch: int, left: int, limit_ms: int
+    ) -> None:
+        note(self, key, epoch, left, limit_ms)
+        deal: Deal = self._deals[key[0]][key]
+        deal.until_s += LONG_AGO_S
+
+    _replace(TrialPermits, "_note", note_long)
+
+
+def _opens_without_limit() -> None:
+    """A catalog that trusts the judge to know how many may be cut off."""
+    _replace(handlers, "_may_open", lambda *_: True)
+
+
+def _tells_again() -> None:
+    """A gatherer that tells its window, and keeps what it has told."""
+
+    def take_out(self: PendingWindow) -> list[Bucket]:
+        return list(self._buckets)
+
+    _replace(PendingWindow, "take_out", take_out)
+
+
+def _resumes_blindly() -> None:
+    """A replica that takes a client's index for one of its own past."""
+
+    async def confirm(_: Watch, index: int, *, deadline_s: float) -> None:
+        """Believe it."""
+
+    _replace(Watch, "confirm", confirm)
+
+
+def _forgets_snapshots() -> None:
+    """A watch that takes a snapshot for no change."""
+    _replace(Watch, "restored", lambda _: None)
+
+
+def _takes_nothing_over() -> None:
+    """A new leader that tells what it hears, and leaves the rest to the last one."""
+    _replace(CatalogEventLogger, "_take_over", lambda _: None)
+
+
+def _changes_too_early() -> None:
+    """A new leader that changes the members before its term has an entry committed."""
+    _replace(ChangeRules, "_is_own_term", lambda _: True)
+
+
+def _remembers_what_it_counted() -> None:
+    """One that voted alone, and believes in the copy that its disk never took."""
+    _replace(RaftCore, "_forget_unsynced_commits", lambda _: None)
+
+
+def _stays_after_its_removal() -> None:
+    """A replica that learns of its removal, and goes on as before."""
+    _replace(Removal, "is_removed", property(lambda _: False))
+
+
+def _merges_nothing() -> None:
+    """A leader that takes an upgrade for over when it is finalized."""
+
+    async def move_all(_: Respelling) -> bool:
+        return True
+
+    _replace(Respelling, "_move_all", move_all)
+
+
+def _dials_names_alone() -> None:
+    """A replica that does not dial back where a peer has connected from."""
+    _replace(AddressBook, "meet", lambda *_: None)
+
+
+def _believes_no_other() -> None:
+    """One that does not dial a peer where a third one reaches it."""
+    _replace(AddressBook, "hint", lambda *_: False)
+
+
+def _forgets_what_it_lost() -> None:
+    """A replica that does not believe its peers that its log was longer."""
+    _replace(Rollback, "remembered", lambda *_: None)
+    _replace(Rollback, "heard_committed", lambda *_: None)
+
+
+def _follows_at_once() -> None:
+    """One that believes them, and follows the first leader that it hears."""
+
+    def remembered(self: Rollback, peer: str, mark: HighWater) -> None:
+        believe(self, peer, mark)
+        self._is_following = True
+
+    believe = Rollback.remembered
+    _replace(Rollback, "remembered", remembered)
+
+
+def _merges_histories() -> None:
+    """Replicas that take two histories for one."""
+    _replace(History, "contradicts", lambda *_: False)
+    _replace(Gateway, "_replaces_committed", lambda *_: False)
+
+
+def _forgets_former_terms() -> None:
+    """One that compares only what its log holds since the last snapshot."""
+    _replace(RaftJournal, "learn_history", lambda *_: None)
+
+
+def _proposes_for_the_gone() -> None:
+    """A batcher that does not ask which clients of a group have left."""
+    _replace(Waiter, "take", lambda waiter: waiter.commands)
+
+
+def _batches_forget_history() -> None:
+    """A catalog that leaves the history out when it applies a batch."""
+
+    def register_new(state: State, *arguments: object) -> list[bytes]:
+        history, state.history = (
+            state.history,
+            CatalogHistory(most=9, most_of_service=9),
+        )
+        try:
+            return right(state, *arguments)
+        finally:
+            state.history = history
+
+    right = machine.register_new
+    _replace(machine, "register_new", register_new)
+
+
+MISTAKES: dict[str, tuple[Callable[[], None], str]] = {
+    "forgets-renewals": (_forgets_renewals, "leases"),
+    "forgets-reports": (_forgets_reports, "checks"),
+    "proposes-for-the-gone": (_proposes_for_the_gone, "catalog"),
+    "batches-forget-history": (_batches_forget_history, "catalog"),
+    "counts-stalls": (_counts_stalls, "leases"),
+    "asks-no-other": (_asks_no_other, "leases"),
+    "checks-prove-nothing": (_checks_prove_nothing, "leases"),
+    "takes-nothing-over": (_takes_nothing_over, "leases"),
+    "takes-time-for-over": (_takes_time_for_over, "calls"),
+    "hands-out-late": (_hands_out_late, "calls"),
+    "opens-without-limit": (_opens_without_limit, "calls"),
+    "tells-again": (_tells_again, "calls"),
+    "resumes-blindly": (_resumes_blindly, "leases"),
+    "forgets-snapshots": (_forgets_snapshots, "leases"),
+    "changes-too-early": (_changes_too_early, "members"),
+    "stays-after-its-removal": (_stays_after_its_removal, "members"),
+    "merges-nothing": (_merges_nothing, "leases"),
+    "dials-names-alone": (_dials_names_alone, "addresses"),
+    "believes-no-other": (_believes_no_other, "addresses"),
+    "remembers-what-it-counted": (_remembers_what_it_counted, "members"),
+    "forgets-what-it-lost": (_forgets_what_it_lost, "images"),
+    "follows-at-once": (_follows_at_once, "images"),
+    "merges-histories": (_merges_histories, "images"),
+    "forgets-former-terms": (_forgets_former_terms, "images"),
+}
+
+
+def main(arguments: list[str]) -> int:
+    """Make the mistake; 0 if a seed shows it."""
+    name, seeds = arguments[0], int(arguments[1])
+    make, workload = MISTAKES[name]
+    make()
+    nodes = 5 if workload == "members" else 3
+    first = int(arguments[2]) if len(arguments) > 2 else 0
+    for number in range(first, first + seeds):
+        seed = Seed(number, seconds=SECONDS, nodes=nodes, workload=workload)
+        violation = run_seed(seed).violation
+        sys.stdout.write(f"seed {number}: {violation or 'nothing found'}\n")
+        if violation is not None:
+            sys.stdout.write(f"found by seed {number}\n")
+            return 0
+    return 1
+
+
+if __name__ == "__main__":
+    if os.environ.get("PYTHONHASHSEED") != "0":
+        os.environ["PYTHONHASHSEED"] = "0"
+        os.execv(
+            sys.executable,
+            [sys.executable, "-m", "tests.programs.simulation.careless", *sys.argv[1:]],
+        )
+    sys.exit(main(sys.argv[1:]))

@@ -1,0 +1,141 @@
+"""Operators change the members while everything else goes wrong.
+
+A host that was removed may lose its disk: nothing depends on it any more. Three members
+at least remain, so that the other faults keep to what a cluster survives.
+"""
+
+import asyncio
+from dataclasses import replace
+from typing import cast
+
+from cluster.errors import ChangeRefused, ClusterError
+from cluster.members import Members
+from cluster.replica import Replica
+from cluster.status import Role
+from tests.programs.simulation.means import Means
+from tests.support.simulation.host import NodeDown, ReplicaPort
+from tests.support.simulation.node import SimNode
+
+WAIT_S = 5.0
+PAUSE_S = 0.2
+FEWEST = 3
+
+
+class Operators(Means):
+    """Changes of the members: some under faults, and all hosts in at the end."""
+
+    def add_member(self) -> bool:
+        """Let a host join that is not a member."""
+        return self._begin(self._some(), add=True)
+
+    def remove_member(self) -> bool:
+        """Remove a member, be it the leader."""
+        known = [n.status() for n in self._nodes]
+        if max((len(view.members) for view in known if view), default=0) <= FEWEST:
+            return False
+        return self._begin(self._some(), add=False)
+
+    def _begin(self, node: SimNode, *, add: bool) -> bool:
+        members = self._members_but(node)
+        if not members or node.node_id in self._changing:
+            return False
+        asked = self._random.choice(members)
+        self._go_on(self._ask(asked, node, add=add))
+        return True
+
+    async def _ask(self, asked: SimNode, node: SimNode, *, add: bool) -> None:
+        self._changing.add(node.node_id)
+        try:
+            await self._change_members(asked, node, add=add)
+        finally:
+            self._changing.discard(node.node_id)
+
+    async def _change_members(
+        self, asked: SimNode, node: SimNode, *, add: bool
+    ) -> None:
+        name, what = node.node_id, "add" if add else "remove"
+        self._judge.say(f"{asked.node_id} is asked to {what} {name}")
+        if add:
+            self._prepare(node)
+        else:
+            self._judge.leaving.add(name)
+
+        async def ask(port: ReplicaPort) -> Members:
+            replica = cast(Replica, port)
+            change = replica.add_member if add else replica.remove_member
+            return await change(name, deadline_s=asked.now_s() + WAIT_S)
+
+        try:
+            async with asyncio.timeout(2 * WAIT_S):
+                roll = await asked.call(ask)
+        except (ClusterError, NodeDown, TimeoutError) as error:
+            kind = "refused" if isinstance(error, ChangeRefused) else "unknown"
+            self._judge.counts[f"change {kind}"] += 1
+            self._judge.say(f"{what} {name}: {type(error).__name__} {error}")
+            return
+        self._judge.counts[f"members: {what}"] += 1
+        self._judge.say(f"{what} {name}: {roll}")
+        if not add:
+            self._out.add(name)
+        self._let_settings_follow()
+
+    def _let_settings_follow(self) -> None:
+        for one in self._nodes:
+            everybody = tuple(other.node_id for other in self._nodes)
+            one.config = replace(one.config, members=everybody)
+
+    def _prepare(self, node: SimNode) -> None:
+        """See that a host which is to join runs; maybe with a new disk."""
+        if node.node_id in self._out and self._random.random() < 0.5:
+            node.wipe()
+            self._judge.on_wiped(node.node_id)
+        self._out.discard(node.node_id)
+        node.start()
+
+    async def bring_all_in(self) -> None:
+        """Once all is healed: have every host as a voting member, or say why not."""
+        try:
+            async with asyncio.timeout(self._conditions.settle_s):
+                while not self._is_settled() or (outside := self._outside()):
+                    if not self._is_settled():
+                        await asyncio.sleep(PAUSE_S)
+                        continue
+                    for node in outside:
+                        node.start()  # it may have ended when it was removed
+                        if members := self._members_but(node):
+                            asked = self._random.choice(members)
+                            await self._ask(asked, node, add=True)
+                    await asyncio.sleep(PAUSE_S)
+        except TimeoutError:
+            names = ", ".join(node.node_id for node in self._outside())
+            self._judge.violated(f"{names} cannot come in")
+
+    def _members_but(self, node: SimNode) -> list[SimNode]:
+        """Return the replicas to ask: others that have the catalog, or had it."""
+        known = [(other, other.status()) for other in self._nodes if other is not node]
+        return [other for other, view in known if view is not None and view.caught_up]
+
+    def _is_settled(self) -> bool:
+        """Whether no change is under way, be it one that a log still holds."""
+        views = []
+        for node in self._nodes:
+            if (view := node.status()) is not None:
+                views.append(view)
+                self._judge.on_status(node.lives, view)  # it may change by this alone
+        term = max((view.term for view in views), default=0)
+        return not self._changing and any(
+            view.role is Role.LEADER
+            and view.term == term
+            and view.applied_index == view.last_index
+            for view in views
+        )
+
+    def _outside(self) -> list[SimNode]:
+        """Return the members without a vote, by the newest list of all replicas."""
+        known = [node.status() for node in self._nodes]
+        views = [view for view in known if view is not None and view.caught_up]
+        if not views:
+            return self._nodes
+        newest = max(views, key=lambda view: view.epoch)
+        voting = {member.node_id for member in newest.members if member.votes}
+        return [node for node in self._nodes if node.node_id not in voting]

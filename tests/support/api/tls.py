@@ -1,0 +1,40 @@
+"""The HTTP interface in this process, with TLS."""
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+from registry.api.access.certificates import Certificates, TlsFiles
+from registry.api.access.gate import Gate
+from registry.api.server import ApiServer
+from tests.integration.links.certificates import Authority
+from tests.support.api.harness import LOOPBACK
+from tests.support.api.surface import dependencies
+from tests.support.api.use_cases import UseCases
+from tests.support.fakes.clock import LoopClock
+
+
+def files_of(authority: Authority, name: str = "server") -> TlsFiles:
+    """Return files with a certificate for localhost."""
+    made = authority.issue(name, dns=("localhost",))
+    return TlsFiles(str(made.cert_file), str(made.key_file), str(authority.ca_file))
+
+
+@asynccontextmanager
+async def serving(
+    certificates: Certificates,
+    gate: Gate | None = None,
+    max_connections: int | None = None,
+) -> AsyncIterator[int]:
+    """Serve with them; yield the port."""
+    server = ApiServer(
+        dependencies(UseCases(clock=LoopClock()), gate=gate),
+        host=LOOPBACK,
+        port=0,
+        tls=certificates.context,
+        max_connections=max_connections,
+    )
+    await server.start()
+    try:
+        yield server.port
+    finally:
+        await server.stop()

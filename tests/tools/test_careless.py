@@ -1,0 +1,72 @@
+"""The judges must find each planted mistake."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+# At most: each seed finds a mistake of the log in one of ten runs, and others at once.
+SEEDS = 60
+DEADLINE_S = 300
+# Mistakes that need a rare seed begin with one that shows them today.
+FIRST = {
+    "merges-nothing": 3,
+    "hands-out-late": 9,
+    "forgets-what-it-lost": 1,
+    "follows-at-once": 31,
+    "merges-histories": 4,
+    "forgets-former-terms": 54,
+}
+
+EXPECTED = {
+    "forgets-renewals": "FALSE EVICTION",
+    "forgets-reports": "ends CheckExpiry",
+    "proposes-for-the-gone": "refused, but in the log",
+    "batches-forget-history": "differ",
+    "counts-stalls": "FALSE EVICTION",
+    "asks-no-other": "no probe that reached it",
+    "checks-prove-nothing": "FALSE EVICTION",
+    "takes-nothing-over": "shipped, but not safe",
+    "takes-time-for-over": "BREAKER",
+    "hands-out-late": "LATE TRIAL",
+    "opens-without-limit": "TOO MANY EJECTED",
+    "tells-again": "HEARD TWICE",
+    "resumes-blindly": "a client goes back",
+    "forgets-snapshots": "a client takes",
+    "merges-nothing": "there still is",
+    "stays-after-its-removal": "was removed, and",
+    "changes-too-early": "found",  # two leaders, two lists, or two logs: all is wrong
+    "dials-names-alone": "not one again",
+    "believes-no-other": "not one again",
+    "remembers-what-it-counted": "found",
+    "forgets-what-it-lost": "found by",  # differing logs, two leaders, lost writes
+    "follows-at-once": "found by",
+    "merges-histories": "found by",
+    "forgets-former-terms": "another history took the place",
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("mistake", EXPECTED)
+def test_the_judge_finds_a_mistake(mistake: str) -> None:
+    """I4, and that one blind replica is not taken for the death of a service.
+
+    And that the log lacks no event. Of calls: open times, the permits of the cluster,
+    the limit, and that each client counts once. Of members that change: I9. Of disks
+    that go back in time: all that was acknowledged is still on a disk.
+    """
+    done = subprocess.run(
+        [
+            *(sys.executable, "-m", "tests.programs.simulation.careless"),
+            *(mistake, str(SEEDS), str(FIRST.get(mistake, 0))),
+        ],
+        env={**os.environ, "PYTHONHASHSEED": "0"},
+        capture_output=True,
+        text=True,
+        check=False,
+        timeout=DEADLINE_S,
+    )
+
+    assert done.returncode == 0, done.stdout + done.stderr[-5_000:]
+    assert EXPECTED[mistake] in done.stdout

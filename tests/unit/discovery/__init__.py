@@ -1,1 +1,0 @@
-"""Tests of reads, with the real catalog and a fake consensus."""

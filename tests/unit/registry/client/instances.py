@@ -1,0 +1,11 @@
+"""Instances, as the client library gets them."""
+
+from registry.client.instance import Instance
+
+
+def instances(count: int, **fields: object) -> tuple[Instance, ...]:
+    """Return so many, on one host."""
+    return tuple(
+        Instance(service_id=f"s{port}", host="10.0.0.1", port=port, **fields)  # type: ignore[arg-type]
+        for port in range(1, count + 1)
+    )

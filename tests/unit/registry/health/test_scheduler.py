@@ -1,0 +1,217 @@
+"""Each instance is probed when it is due, and a limited number at once."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from random import Random
+
+from registry.catalog.commands import Key
+from registry.health.scheduler import SPARE_BUCKETS, Scheduler
+from registry.model import ServiceName
+from registry.ports import ProbeResult, Target
+from tests.support.simulation.virtual import virtually
+from tests.unit.registry.health.world import FakeProber, VirtualClock
+
+
+def _key(port: int) -> Key:
+    return (ServiceName("web"), "h", port)
+
+
+class Checks:
+    """An owner that notes results, and enters again after ``again_s``."""
+
+    def __init__(self, *, most_at_once: int = 1_024, again_s: float = 0.0) -> None:
+        self.prober = FakeProber()
+        self.clock = VirtualClock()
+        self.results: list[tuple[float, int, str]] = []
+        self.scheduler = Scheduler(
+            owner=self,
+            prober=self.prober,
+            clock=self.clock,
+            most_at_once=most_at_once,
+        )
+        self._again_s = again_s
+
+    def target(self, key: Key) -> Target | None:
+        """Probe everything."""
+        return Target("http", key[1], key[2], "/", timeout_s=5.0)
+
+    def probed(self, key: Key, result: ProbeResult, started_s: float) -> None:
+        """Note the result."""
+        now_s = round(self.clock.now_s(), 2)
+        self.results.append((now_s, key[2], result.cause))
+        if self._again_s:
+            self.enter(key[2], started_s + self._again_s)
+
+    def enter(self, port: int, due_s: float, *, is_ailing: bool = False) -> None:
+        """Enter an instance."""
+        self.scheduler.enter(_key(port), due_s, is_ailing=is_ailing)
+
+    @asynccontextmanager
+    async def running(self) -> AsyncIterator[None]:
+        """Run the scheduler."""
+        task = asyncio.create_task(self.scheduler.run())
+        try:
+            yield
+        finally:
+            task.cancel()
+            await asyncio.gather(task, return_exceptions=True)
+
+
+@virtually
+async def test_instances_are_probed_when_they_are_due() -> None:
+    checks = Checks()
+    async with checks.running():
+        checks.enter(1, 3.0)
+        checks.enter(2, 1.0)
+        await asyncio.sleep(0.5)
+        checks.enter(3, 0.6)
+        await asyncio.sleep(5.0)
+
+    assert [(at_s, port) for at_s, port, _ in checks.results] == [
+        (0.6, 3),
+        (1.0, 2),
+        (3.0, 1),
+    ]
+
+
+@virtually
+async def test_repeated_registrations_leave_no_empty_buckets() -> None:
+    checks = Checks()
+    async with checks.running():
+        for n in range(10 * SPARE_BUCKETS):
+            checks.enter(1, 3_600.0 + n)
+
+    assert checks.scheduler.buckets <= SPARE_BUCKETS + 2
+
+
+@virtually
+async def test_entering_again_moves_an_instance_and_dropping_removes_it() -> None:
+    checks = Checks()
+    async with checks.running():
+        checks.enter(1, 1.0)
+        checks.enter(1, 4.0)
+        checks.enter(2, 1.0)
+        checks.scheduler.drop(_key(2))
+        await asyncio.sleep(10.0)
+
+    assert [(at_s, port) for at_s, port, _ in checks.results] == [(4.0, 1)]
+
+
+@virtually
+async def test_probe_by_never_delays_a_probe() -> None:
+    checks = Checks()
+    async with checks.running():
+        checks.enter(1, 9.0)
+        checks.enter(2, 0.5)
+        for port in (1, 2, 3):
+            checks.scheduler.probe_by(_key(port), 2.0, is_ailing=True)
+        await asyncio.sleep(10.0)
+
+    assert [(at_s, port) for at_s, port, _ in checks.results] == [(0.5, 2), (2.0, 1)]
+
+
+@virtually
+async def test_entering_again_cancels_the_probe_in_flight() -> None:
+    checks = Checks()
+    checks.prober.delays_s[1] = 2.0
+    async with checks.running():
+        checks.enter(1, 0.0)
+        await asyncio.sleep(1.0)
+        checks.enter(1, 1.0)
+        await asyncio.sleep(1.5)
+        assert checks.results == []
+        await asyncio.sleep(1.0)
+
+    assert len(checks.results) == 1
+    assert len(checks.prober.asked) == 2
+
+
+@virtually
+async def test_number_of_probes_in_flight_is_limited() -> None:
+    checks = Checks(most_at_once=10)
+    for port in range(100):
+        checks.prober.delays_s[port] = 1.0
+        checks.enter(port, 0.0)
+    async with checks.running():
+        await asyncio.sleep(5.5)
+        counters = checks.scheduler.counters()
+        await asyncio.sleep(10.0)
+
+    assert checks.prober.most_under_way == 10
+    assert len(checks.results) == 100
+    assert counters["registry_health_checks_under_way"] == 10
+    assert counters["registry_health_checks_scheduled"] == 50
+    assert 5.4 < counters["registry_health_check_lag_seconds"] < 5.6
+
+
+@virtually
+async def test_ailing_instances_leave_an_eighth_of_the_room_to_others() -> None:
+    checks = Checks(most_at_once=16)
+    for port in range(100):
+        checks.prober.delays_s[port] = 5.0
+        checks.enter(port, 0.0, is_ailing=True)
+    async with checks.running():
+        await asyncio.sleep(1.0)
+        assert checks.prober.under_way == 14
+        checks.enter(1000, 1.0)
+        await asyncio.sleep(0.1)
+
+    assert [port for _, port, _ in checks.results] == [1000]
+
+
+@virtually
+async def test_many_due_instances_do_not_block_the_loop() -> None:
+    checks = Checks()
+    for port in range(5_000):
+        checks.enter(port, 0.0)
+    turns = 0
+    async with checks.running():
+        while len(checks.results) < 5_000:
+            await asyncio.sleep(0)
+            turns += 1
+
+    assert turns > 20
+
+
+@virtually
+async def test_random_operations_lose_no_instance() -> None:
+    random = Random(7)
+    checks = Checks(most_at_once=8)
+    due: dict[int, float] = {}
+    async with checks.running():
+        for _ in range(3_000):
+            now_s, port = checks.clock.now_s(), random.randrange(40)
+            checks.prober.delays_s[port] = random.choice((0.0, 0.1, 2.0))
+            at_s = now_s + random.random() * 5
+            if random.random() < 0.3:
+                checks.scheduler.drop(_key(port))
+                due.pop(port, None)
+            elif random.random() < 0.3:
+                checks.scheduler.probe_by(_key(port), at_s, is_ailing=True)
+            else:
+                checks.enter(port, at_s, is_ailing=random.random() < 0.5)
+                due[port] = now_s
+            await asyncio.sleep(random.choice((0.0, 0.02)))
+        await asyncio.sleep(100.0)
+
+    last = {port: at_s for at_s, port, _ in checks.results}
+    assert all(last[port] >= round(entered_s, 2) for port, entered_s in due.items())
+    assert set(checks.scheduler.counters().values()) == {0.0}
+    assert checks.prober.most_under_way <= 8
+
+
+@virtually
+async def test_dropped_probe_makes_room_for_another() -> None:
+    checks = Checks(most_at_once=1)
+    async with checks.running():
+        for port in range(5):
+            checks.prober.delays_s[port] = 100.0
+            checks.enter(port, 0.0)
+            await asyncio.sleep(0)
+            checks.scheduler.drop(_key(port))
+        await asyncio.sleep(1.0)
+        checks.enter(9, 1.0)
+        await asyncio.sleep(1.0)
+
+    assert [port for _, port, _ in checks.results] == [9]

@@ -1,0 +1,128 @@
+"""A service's policy as the settings of clusters and routes."""
+
+import pytest
+
+from registry.balancing import NAMES
+from registry.config.settings import Config, LoadBalancingConfig
+from registry.protocols.xds.resources import Client, Document, Kind
+from tests.unit.registry.protocols.xds.bed import Bed, running_bed
+
+
+async def routes(bed: Bed, client: Client) -> list[Document]:
+    (host,) = (await bed.get(Kind.ROUTE, "shop", client))["virtual_hosts"]
+    return list(host["routes"])
+
+
+@pytest.mark.parametrize("algorithm", NAMES)
+async def test_each_algorithm_has_a_policy_that_the_client_knows(
+    algorithm: str,
+) -> None:
+    expected = {
+        "round_robin": ("ROUND_ROBIN", "ROUND_ROBIN"),
+        "weighted": ("ROUND_ROBIN", "ROUND_ROBIN"),
+        "p2c": ("LEAST_REQUEST", "ROUND_ROBIN"),
+        "least_connections": ("LEAST_REQUEST", "ROUND_ROBIN"),
+        "consistent_hash": ("MAGLEV", "RING_HASH"),
+    }[algorithm]
+    config = Config(load_balancing=LoadBalancingConfig(strategy=algorithm))
+    async with running_bed(config) as bed:
+        envoy, grpc = [await bed.get(Kind.CLUSTER, "shop", c) for c in Client]
+
+        assert (envoy["lb_policy"], grpc["lb_policy"]) == expected
+        assert ("LeastRequest" in str(grpc)) == (expected[0] == "LEAST_REQUEST")
+        action = (await routes(bed, Client.GRPC))[0]["route"]
+        assert ("hash_policy" in action) == (algorithm == "consistent_hash")
+
+
+async def test_breaker_settings_become_outlier_detection() -> None:
+    async with running_bed() as bed:
+        breaker = {"failure_rate_pct": 30, "open_ms": 1_500, "consecutive_errors": 0}
+        bed.set_policy("shop", breaker=breaker)
+        envoy, grpc = [
+            (await bed.get(Kind.CLUSTER, "shop", c))["outlier_detection"]
+            for c in Client
+        ]
+
+        assert envoy["base_ejection_time"] == grpc["interval"] == "1.500s"
+        assert envoy["failure_percentage_threshold"] == 30
+        assert grpc["failure_percentage_threshold"] == 29
+        assert envoy["enforcing_consecutive_5xx"] == 0
+        assert envoy["enforcing_consecutive_local_origin_failure"] == 100
+
+
+@pytest.mark.parametrize(
+    ("breaker", "by_default", "is_shown", "ejects"),
+    [
+        ({}, False, False, False),
+        ({"mode": "enforce"}, False, True, True),
+        ({"mode": "monitor"}, True, True, False),
+        ({"mode": "disabled"}, True, False, False),
+        ({"max_ejection_pct": 0}, True, True, False),
+    ],
+)
+async def test_clients_eject_only_where_breakers_would(
+    breaker: Document, *, by_default: bool, is_shown: bool, ejects: bool
+) -> None:
+    defaults = LoadBalancingConfig(enable_circuit_breaker=by_default)
+    async with running_bed(Config(load_balancing=defaults)) as bed:
+        bed.set_policy("shop", breaker=breaker)
+        envoy, grpc = [await bed.get(Kind.CLUSTER, "shop", c) for c in Client]
+
+        outliers = envoy.get("outlier_detection", {})
+        assert bool(outliers) == is_shown
+        assert any(v for k, v in outliers.items() if "enforcing" in k) == ejects
+        assert ("outlier_detection" in grpc) == ejects
+
+
+async def test_envoy_speaks_http2_only_if_all_instances_do() -> None:
+    async with running_bed() as bed:
+        bed.add("shop", 1, tags=("grpc",))
+        bed.add("shop", 2, metadata={"protocol": "h2c"})
+        assert "http2_protocol_options" in str(await bed.get(Kind.CLUSTER, "shop"))
+
+        bed.add("shop", 3)
+        assert "http2_protocol_options" not in str(await bed.get(Kind.CLUSTER, "shop"))
+
+
+async def test_routes_match_by_headers_and_splits_have_no_empty_share() -> None:
+    async with running_bed() as bed:
+        shares: list[Document] = [{"subset": {}, "pct": pct} for pct in (0, 0.5, 99.5)]
+        bed.set_policy(
+            "shop",
+            routes=[
+                {"match": {"user": "7"}, "subset": {}},
+                {"match": {"header.X-Canary": "1"}, "split": shares},
+            ],
+        )
+        canary, rest = await routes(bed, Client.GRPC)
+
+        (header,) = canary["match"]["headers"]
+        assert header == {"name": "x-canary", "string_match": {"exact": "1"}}
+        assert canary["route"]["weighted_clusters"]["clusters"] == [
+            {"name": "shop/1.1", "weight": 500},
+            {"name": "shop/1.2", "weight": 99_500},
+        ]
+        assert (rest["match"]["headers"], rest["route"]) == ([], {"cluster": "shop"})
+
+
+async def test_a_request_that_may_have_had_an_effect_is_not_retried() -> None:
+    async with running_bed() as bed:
+        idempotent, other = await routes(bed, Client.ENVOY)
+        assert idempotent["match"]["headers"][0]["name"] == ":method"
+        assert idempotent["route"]["retry_policy"]["retriable_status_codes"] == [503]
+        assert other["route"]["retry_policy"]["retry_on"] == "connect-failure"
+        assert "retry_policy" not in str(await routes(bed, Client.GRPC))
+
+        bed.set_policy("shop", retry={"idempotent_only": False, "attempts": 3})
+        for client in Client:
+            (only,) = await routes(bed, client)
+            assert only["route"]["retry_policy"]["num_retries"] == 2
+
+        bed.set_policy("shop", retry={"idempotent_only": False, "attempts": 10})
+        (only,) = await routes(bed, Client.GRPC)
+        assert only["route"]["retry_policy"]["num_retries"] == 4
+
+        # gRPC rejects 0 retries.
+        bed.set_policy("shop", retry={"idempotent_only": False, "attempts": 1})
+        for client in Client:
+            assert "retry_policy" not in str(await routes(bed, client))

@@ -1,0 +1,54 @@
+"""After an upgrade, the leader merges the spellings of each address."""
+
+import asyncio
+
+import msgspec
+import pytest
+
+from registry.catalog.commands import ADDRESSES_BY_VALUE, Register
+from registry.catalog.machine import CatalogMachine
+from registry.errors import NoLeader
+from registry.model import ServiceId, ServiceName
+from registry.replication import respelling
+from registry.replication.proposals import Proposals
+from registry.replication.respelling import KEYS_AT_ONCE, Respelling
+from tests.support.fakes.clock import FakeClock
+from tests.support.fakes.consensus import FakeConsensus
+from tests.support.fakes.observer import IgnoringObserver
+from tests.support.until import until
+
+
+async def test_instances_converge_once_the_upgrade_is_finalized(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(respelling, "LOOK_EACH_S", 0.001)
+    machine, clock = CatalogMachine(), FakeClock()
+    consensus = FakeConsensus(machine, clock)
+    proposals = Proposals(consensus, clock, IgnoringObserver())
+    count = KEYS_AT_ONCE + 1
+    for number in range(count):
+        for host in (f"FD00::{number:X}", f"fd00:0::{number:x}"):
+            command = Register(
+                service_id=ServiceId(host.replace(":", "-")),
+                name=ServiceName("web"),
+                host=host,
+                port=80,
+                at_ms=1,
+                ttl_seconds=0.0,
+            )
+            await consensus.propose(msgspec.msgpack.encode(command), deadline_s=0.0)
+    duty = asyncio.create_task(Respelling(machine.catalog, proposals, clock).run())
+    await asyncio.sleep(0.01)
+    assert machine.catalog.instances == 2 * count
+
+    # A command that fails is repeated.
+    consensus.refuses = NoLeader
+    machine.agreed(ADDRESSES_BY_VALUE)
+    await asyncio.sleep(0.01)
+    assert machine.catalog.instances == 2 * count
+    consensus.refuses = None
+    await until(lambda: machine.catalog.instances == count)
+
+    assert machine.catalog.registrations == 2 * count
+    assert not duty.done()
+    duty.cancel()

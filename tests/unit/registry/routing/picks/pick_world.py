@@ -1,0 +1,168 @@
+"""Picks of one replica over the real catalog."""
+
+import random as random_module
+from collections import Counter
+from dataclasses import replace
+
+from registry.catalog.commands import Key, Register
+from registry.catalog.machine import CatalogMachine
+from registry.catalog.outcomes import Code
+from registry.catalog.policy import Balancing, BreakerSettings, Policy
+from registry.model import BreakerState, MetadataValue, ServiceId, ServiceName, Status
+from registry.ports import Clock
+from registry.routing.picks.leases import PickLeases
+from registry.routing.picks.picker import Picker
+from registry.routing.picks.request import Picked, PickRequest
+from registry.routing.picks.slow_start import SlowStart
+from registry.routing.picks.trial_calls import TrialPermits
+from tests.support.catalog_driver import T0_MS, CatalogDriver
+from tests.support.fakes.clock import FakeClock
+from tests.unit.registry.routing.recorder import Recorder
+
+WEB = PickRequest("web")
+# Any number of instances may be cut off.
+FREE = BreakerSettings(max_ejection_pct=100, min_healthy=0)
+
+
+def policy_of(balancing: Balancing | None = None, **parts: object) -> Policy:
+    """Return a policy under which any number of instances may be cut off."""
+    policy = Policy(balancing=balancing or Balancing(), breaker=FREE)
+    return Policy(**{**_parts(policy), **parts})  # type: ignore[arg-type]
+
+
+def _parts(policy: Policy) -> dict[str, object]:
+    return {name: getattr(policy, name) for name in policy.__struct_fields__}
+
+
+class World:
+    """One replica called a. Instances differ in their ports."""
+
+    def __init__(
+        self,
+        *,
+        driver: CatalogDriver | None = None,
+        seed: int = 1,
+        strategy: str = "round_robin",
+        node_id: str = "a",
+        most_leases: int = 100_000,
+    ) -> None:
+        self.driver = driver or CatalogDriver()
+        self.clock = FakeClock()
+        self.observer = Recorder()
+        self.skipped: set[Key] = set()
+        self.is_caught_up = True
+        self.steady_s = 60.0
+        catalog = self.driver.catalog
+        self.leases = PickLeases(
+            node_id=node_id,
+            incarnation="i",
+            released=lambda key: self.picker.released(key),
+            most=most_leases,
+        )
+        self.permits = TrialPermits(
+            node_id=node_id,
+            catalog=catalog,
+            clock=self.clock,
+            steady_s=lambda: self.steady_s,
+        )
+        self.slow_start = SlowStart(
+            catalog=catalog, clock=self.clock, is_caught_up=lambda: self.is_caught_up
+        )
+        self.picker = Picker(
+            catalog=catalog,
+            leases=self.leases,
+            permits=self.permits,
+            slow_start=self.slow_start,
+            clock=self.clock,
+            random=random_module.Random(seed).random,
+            strategy=strategy,
+            is_skipped=lambda key: key in self.skipped,
+            observer=self.observer,
+        )
+        self.driver.machine.listeners += [self.permits, self.slow_start]
+
+    def add(
+        self,
+        *ports: int,
+        name: str = "web",
+        zone: str = "",
+        weight: int = 1,
+        version: str = "",
+        tags: tuple[str, ...] = (),
+        metadata: dict[str, MetadataValue] | None = None,
+        status: Status = Status.HEALTHY,
+    ) -> None:
+        """Register instances at h:PORT, as ``{name}-{port}``."""
+        for port in ports:
+            self.driver.apply(
+                Register(
+                    service_id=ServiceId(f"{name}-{port}"),
+                    name=ServiceName(name),
+                    host="h",
+                    port=port,
+                    at_ms=T0_MS,
+                    ttl_seconds=300.0,
+                    zone=zone,
+                    weight=weight,
+                    version=version,
+                    tags=tags,
+                    metadata=metadata or {},
+                    initial_status=status,
+                )
+            )
+
+    def breaker(
+        self,
+        port: int,
+        state: BreakerState,
+        *,
+        name: str = "web",
+        permits: tuple[tuple[str, int], ...] = (),
+    ) -> None:
+        """Move the breaker of an instance."""
+        code = self.driver.set_breaker(key_of(port, name), state, permits=permits)
+        assert code is Code.OK
+
+    def pick(self, wanted: PickRequest = WEB, /, **changes: object) -> Picked:
+        """Pick, with changes to the request."""
+        return self.picker.pick(
+            replace(wanted, **changes) if changes else wanted  # type: ignore[arg-type]
+        )
+
+    def ports(self, count: int, **changes: object) -> Counter[int]:
+        """Return how often each port is picked."""
+        return Counter(port_of(self.pick(**changes)) for _ in range(count))
+
+
+def picker_over(machine: CatalogMachine, clock: Clock) -> Picker:
+    """Return the picker of a replica called a over an existing catalog."""
+    leases = PickLeases(
+        node_id="a", incarnation="i", released=lambda key: picker.released(key)
+    )
+    permits = TrialPermits(
+        node_id="a", catalog=machine.catalog, clock=clock, steady_s=lambda: 60.0
+    )
+    slow_start = SlowStart(catalog=machine.catalog, clock=clock)
+    machine.listeners += [permits, slow_start]
+    picker = Picker(
+        catalog=machine.catalog,
+        leases=leases,
+        permits=permits,
+        slow_start=slow_start,
+        clock=clock,
+        random=random_module.Random(1).random,
+        strategy="round_robin",
+        is_skipped=lambda key: False,
+        observer=Recorder(),
+    )
+    return picker
+
+
+def key_of(port: int, name: str = "web") -> Key:
+    """Return the key of an instance that ``add`` made."""
+    return (ServiceName(name), "h", port)
+
+
+def port_of(picked: Picked) -> int:
+    """Return which instance was picked."""
+    return picked.instance.registration.port

@@ -1,0 +1,39 @@
+"""A catalog that is asked why an instance is listed, or not."""
+
+from registry.health.plan import CheckSettings
+from registry.services.findings import Explanation
+from registry.services.refusals import Refusal, Refusals
+from registry.services.why import Why
+from tests.support.catalog_driver import T0_MS, CatalogDriver
+from tests.support.fakes.clock import FakeClock
+from tests.support.fakes.consensus import FakeConsensus
+
+
+class Asked:
+    """A catalog to fill, and `Why` to ask."""
+
+    def __init__(self) -> None:
+        self.driver = CatalogDriver()
+        self.refusals = Refusals()
+        self.consensus = FakeConsensus(self.driver.machine, FakeClock())
+        self.why = Why(
+            catalog=self.driver.catalog,
+            refusals=self.refusals,
+            view=self.consensus.view,
+            settings=CheckSettings(),
+        )
+
+    def refuse(self, code: str, detail: str) -> None:
+        """Note a refused registration of web."""
+        refusal = Refusal(
+            at_ms=T0_MS,
+            peer="10.0.0.9",
+            request="POST /register",
+            name="web",
+            code=code,
+            detail=detail,
+        )
+        self.refusals.note(refusal)
+
+    def codes(self, explanation: Explanation) -> list[str]:
+        return [finding.code for finding in explanation.findings]

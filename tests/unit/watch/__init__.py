@@ -1,1 +1,0 @@
-"""Watching: what has changed, waiting for it, and event streams."""
