@@ -1,0 +1,10 @@
+"""The released versions, and the commits that hold their code.
+
+The rolling upgrade starts from each of them, and the speed gate compares with the last.
+"""
+
+RELEASES = {
+    "0.1.0": "3e7a81566a773dade2f37840ad20836ac3622e36",
+    "0.2.0": "fcd67fe19038a0db8b42d182fa17a0ae43c2f510",
+}
+LAST_RELEASE = list(RELEASES)[-1]
