@@ -5,7 +5,7 @@
 .venv/bin/python -m bench --all          all of them, about 40 minutes
 .venv/bin/python -m bench compare A.json B.json    what changed beyond noise
 .venv/bin/python -m bench report A.json  the HTML report of a run
-.venv/bin/python -m bench gate           what must hold on any machine; 1 if not
+.venv/bin/python -m bench gate           CPU beside the last release; 1 if 10 % more
 
 `make bench ARGS="…"` is the same, but makes the venv first, and prefers a
 profile-optimised interpreter.
@@ -95,7 +95,7 @@ def _command(given: list[str]) -> int:
     )
     commands.add_parser(
         "gate",
-        description="Judge what is steady on any machine; 1 if a floor is missed.",
+        description="Compare CPU per request with the last release; 1 if 10 % more.",
     )
     chosen = parser.parse_args(given)
     if chosen.command == "compare":

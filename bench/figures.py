@@ -1,14 +1,9 @@
 """The figures of a measurement, their targets, and the machine."""
 
 import math
-import os
-import platform
-import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-
-_CPU_CLOCK = 2
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,32 +56,6 @@ def percentile(values: Sequence[float], share: float) -> float:
     """Return the value that ``share`` of all do not exceed."""
     ordered = sorted(values)
     return ordered[min(len(ordered) - 1, math.ceil(share * len(ordered)) - 1)]
-
-
-def cpu_s(pids: Iterable[int]) -> float:
-    """Return the CPU seconds that processes have used, system time included (Linux).
-
-    By the clock that each process has, to the nanosecond: the ticks of /proc are 10 ms,
-    which is too coarse for what an idle process uses. OSError if one has ended.
-    """
-    clocks = (~pid << 3 | _CPU_CLOCK for pid in pids)  # as clock_getcpuclockid(3) says
-    return sum(time.clock_gettime_ns(clock) for clock in clocks) / 1e9
-
-
-def machine() -> str:
-    """Describe what this runs on, and how busy others keep it."""
-    model = platform.processor() or platform.machine()
-    info = Path("/proc/cpuinfo")
-    if info.exists():
-        for line in info.read_text().splitlines():
-            if line.startswith("model name"):
-                model = line.partition(":")[2].strip()
-                break
-    load = ", ".join(f"{value:.1f}" for value in os.getloadavg())
-    return (
-        f"{model}, {os.cpu_count()} cores, {platform.system()} {platform.release()}, "
-        f"Python {platform.python_version()}, load average {load}"
-    )
 
 
 def table(figures: Sequence[Figure]) -> str:

@@ -1,74 +1,183 @@
-"""What must hold on any machine, however busy: `make bench-gate`.
+"""`make bench-gate`: no request may need 10 % more CPU than in the last release.
 
-Rates say little on a shared machine, so none is judged: only the CPU time in process,
-and the CPU time per request beside that of a responder which does nothing, each in
-turns within one run. What is missed is measured once more before it counts.
+Both versions run on this machine at the same time, so the verdict does not depend on
+the processor. Two processes of the same code differ by some per cent for as long as
+they live (memory layout, hash seed). So each turn starts new replicas, and the median
+of the turns counts.
 """
 
-import tempfile
+import shutil
+import sys
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
-from rich.console import Console
-
-from bench import guarded, in_process, slices
-from bench.figures import machine
-from bench.runs.results import Figure, Outcome
-from bench.runs.screen import WIDTH, add_rows, make_table
-
-ATTEMPTS = 2
-WORKLOAD = (
-    "A list of five instances is read, in process and over 64 connections, with and "
-    "without a token; in process 64 instances send heartbeats."
+from bench import slices
+from bench.load.stream import NUMBER, TRACEPARENT
+from bench.peers.consul import ConsulWords
+from bench.peers.ours import as_peer, starting, with_token
+from bench.peers.peer import SERVICE, Peer
+from bench.runs.origin import machine
+from bench.runs.results import Figure, Outcome, ratio
+from bench.runs.screen import Screen
+from bench.scenarios.sides import ONE_CORE, Side, fill, writing
+from tests.support.processes.other_version import (
+    PACKAGES,
+    NoSuchVersion,
+    compile_packages,
+    unpack,
 )
+from tests.support.processes.replica import TOP
+from tests.support.releases import LAST_RELEASE, RELEASES
 
-Measure = Callable[[Path], list[Figure]]
+LIMIT = 1.10
+# The gate ends after the least turns if no figure is above CLEAR. Otherwise it takes
+# the most turns, so only the steadier median can turn it red.
+CLEAR = 1.05
+LEAST_TURNS, MOST_TURNS = 5, 9
+# A machine that stands still causes an election, which can fail a request.
+REPEATED_TURNS = 2
+INSTANCES = 5
+# That heartbeats and registrations are spread over.
+SERVICES = 40
+# The requests of a slice on each connection; a slice takes 10 to 25 ms.
+WAVES = {
+    "read": 4,
+    "read with a new traceparent": 3,
+    "read with a token": 12,
+    "Consul read": 1,
+    "heartbeat": 3,
+    "registration": 2,
+}
+
+# CPU time per request of the work tree and of the release, by the kind of request.
+Turn = Mapping[str, tuple[float, float]]
 
 
-def main() -> int:
-    """Measure and judge; return 1 if a floor is missed twice."""
+def main(commit: str = RELEASES[LAST_RELEASE]) -> int:
+    """Return 0 if the gate is green, 1 if it is red, 2 if it cannot measure."""
+    if sys.platform != "linux":
+        print("cannot compare: only Linux tells the CPU time of other processes")
+        return 2
     print(machine(), flush=True)
     began_s = time.monotonic()
-    code = judge((in_process_figures, cpu_figures, guarded.measure), print)
+    with TemporaryDirectory(prefix="bench-") as name:
+        folder = Path(name)
+        try:
+            trees = _trees(commit, folder)
+            figures = measure(lambda number: _turn(trees, folder, number))
+        except (NoSuchVersion, slices.RequestFailed) as error:
+            print(f"cannot compare with release {LAST_RELEASE}: {error}")
+            return 2
+    code = judge(figures)
     print(f"{'red' if code else 'green'} after {time.monotonic() - began_s:.0f} s")
     return code
 
 
-def judge(measures: Iterable[Measure], tell: Callable[[str], None]) -> int:
-    """Measure each; again where it misses a floor. 1 if it does so twice."""
-    code = 0
-    for measure in measures:
-        missed: set[str] = set()
-        for attempt in range(ATTEMPTS):
-            with tempfile.TemporaryDirectory(prefix="bench-") as folder:
-                found = measure(Path(folder))
-            _show(found)
-            now = [one.name for one in found if one.verdict == "missed"]
-            missed = missed.intersection(now) if attempt else set(now)
-            if not missed:
-                break
-            again = ", measured once more" if attempt + 1 < ATTEMPTS else ""
-            names = "; ".join(name for name in now if name in missed)
-            tell(f"missed: {names}{again}")
-        code = max(code, int(bool(missed)))
-    return code
+def measure(take_turn: Callable[[int], Turn]) -> list[Figure]:
+    """Take as many turns as a verdict needs. Raises RequestFailed if too many fail."""
+    turns: list[Turn] = []
+    failed = 0
+    while len(turns) < MOST_TURNS:
+        try:
+            turns.append(take_turn(len(turns)))
+        except slices.RequestFailed as error:
+            failed += 1
+            if failed > REPEATED_TURNS:
+                raise
+            print(f"repeating a turn: {error}", flush=True)
+            continue
+        print(f"turn {len(turns)} done", flush=True)
+        if len(turns) == LEAST_TURNS and all(f.value <= CLEAR for f in _figures(turns)):
+            break
+    return _figures(turns)
 
 
-def in_process_figures(_folder: Path) -> list[Figure]:
-    """Return the ratios that need no socket."""
-    return in_process.measure()
+def judge(figures: Sequence[Figure]) -> int:
+    """Show the figures; return 1 if one is beyond the limit."""
+    with Screen() as screen:
+        screen.add(Outcome("gate", "", (), tuple(figures), ()))
+    missed = [one for one in figures if one.verdict == "missed"]
+    for one in missed:
+        print(f"too slow: {one.name} is {one.value:.3f}; the limit is {LIMIT:.2f}")
+    return 1 if missed else 0
 
 
-def cpu_figures(folder: Path) -> list[Figure]:
-    """Return the CPU time of a real replica per read, over the raw responder's."""
-    found = slices.measure(folder)
-    if not found:
-        print("The CPU time of processes is not told here: nothing is judged by it.")
-    return found
+def _figures(turns: Sequence[Turn]) -> list[Figure]:
+    return [
+        ratio(
+            f"CPU per {kind} / release {LAST_RELEASE}",
+            [turn[kind][0] for turn in turns],
+            [turn[kind][1] for turn in turns],
+            floor=LIMIT,
+            better="lower",
+        )
+        for kind in turns[0]
+    ]
 
 
-def _show(found: Iterable[Figure]) -> None:
-    table = make_table()
-    add_rows(table, Outcome("gate", WORKLOAD, (), tuple(found), ()))
-    Console(highlight=False, width=WIDTH).print(table)
+def _trees(commit: str, folder: Path) -> tuple[Path, Path]:
+    """Return the code of the work tree and of the release, copied and compiled alike."""
+    work, release = folder / "current", folder / "release"
+    unpack(commit, release)
+    no_bytecode = shutil.ignore_patterns("__pycache__")
+    for name in PACKAGES:
+        shutil.copytree(TOP / name, work / name, ignore=no_bytecode)
+    for tree in (work, release):
+        compile_packages(tree)
+    return work, release
+
+
+def _turn(trees: tuple[Path, Path], folder: Path, number: int) -> Turn:
+    # In every other turn the release starts first and is asked first.
+    step = -1 if number % 2 else 1
+    with ExitStack() as stack:
+        data = Path(stack.enter_context(TemporaryDirectory(dir=folder)))
+        settings, words = with_token(data)
+        started = [
+            (
+                tree.name,
+                stack.enter_context(starting(data / tree.name, tree)),
+                stack.enter_context(
+                    starting(data / f"{tree.name}-token", tree, 1, settings)
+                ),
+            )
+            for tree in trees[::step]
+        ]
+        first, second = (
+            dict(
+                _sides(
+                    as_peer(name, three, ONE_CORE),
+                    as_peer(name, alone, ONE_CORE, words),
+                )
+            )
+            for name, three, alone in started
+        )
+        turn = {}
+        for kind, waves in WAVES.items():
+            one, other = slices.cpu_us(first[kind], second[kind], waves=waves)
+            turn[kind] = (one, other) if step == 1 else (other, one)
+        return turn
+
+
+def _sides(cluster: Peer, guarded: Peer) -> Iterator[tuple[str, Side]]:
+    """Fill the replicas of one version, and yield what they are asked.
+
+    Requests are spread over all replicas, so it does not matter which one leads.
+    """
+    words = cluster.words
+    for peer in (cluster, guarded):
+        fill(peer, {SERVICE: INSTANCES})
+    services = [f"{SERVICE}-{number}" for number in range(SERVICES)]
+    beats = map(words.heartbeat, fill(cluster, dict.fromkeys(services, INSTANCES)))
+    new = [words.register(name, f"node-{NUMBER.decode()}") for name in services]
+    read = words.read(SERVICE)
+    traced = read.removesuffix(b"\r\n") + TRACEPARENT + b"\r\n"
+    yield "read", writing(cluster, [read])
+    yield "read with a new traceparent", writing(cluster, [traced])
+    yield "read with a token", writing(guarded, [guarded.words.read(SERVICE)])
+    yield "Consul read", writing(cluster, [ConsulWords().read(SERVICE)])
+    yield "heartbeat", writing(cluster, list(filter(None, beats)))
+    yield "registration", writing(cluster, list(filter(None, new)))

@@ -56,7 +56,7 @@ def _run(
     trees: Mapping[str, Path],
 ) -> Run:
     at = datetime.now(UTC)
-    machine, state = figures.machine(), origin.commit()
+    machine, state = origin.machine(), origin.commit()
     made = origin.made(choice.arguments, is_quick=choice.quick, named=choice.peers)
     outcomes: list[Outcome] = []
     told: list[figures.Figure] = []

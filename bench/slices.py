@@ -1,146 +1,80 @@
-"""What a read costs a real replica in CPU time, beside the raw responder's, in slices.
+"""Compares the CPU time per request of two servers, in alternating short slices.
 
-Both are asked in turns of some milliseconds over connections that are kept: so what
-neighbours do to the machine they do to both. They can only add to what a read needs, so
-of the slices of each turn the least counts, not the middle. What the replica uses while
-idle is watched between the slices, and taken off.
+A shared machine's speed can halve within a second. Slices of some milliseconds give
+both sides the same machine. A slice is a fixed number of requests, not a fixed time, so
+both sides also have the same catalog and make their snapshots equally often.
 """
 
-import time
-from pathlib import Path
+import socket
+from collections.abc import Sequence
+from contextlib import ExitStack
+from urllib.parse import urlsplit
 
-import msgspec
-
-from bench.load.closed import ClosedLoop
+from bench.load.answers import finished
+from bench.load.connections import CHUNK_BYTES
 from bench.load.cores import on_one_core
-from bench.load.meter import CpuMeter
-from bench.load.spec import Load
+from bench.load.meter import cpu_s
 from bench.load.stream import Stream
-from bench.peers.peer import SERVICE, Peer, Setting
-from bench.peers.table import opened_one
-from bench.runs.results import Figure, figure, ratio
-from bench.scenarios.sides import ONE_CORE, OURS, RAW, answer, fill
+from bench.scenarios.sides import ANSWER_S, Side
 
-INSTANCES = 5
-CONNECTIONS = 64
-TURNS = 7
-# Of each turn: an idle one, and a slice of both sides.
-ROUNDS = 32
-SLICE_S = 0.025
-REST_S = 0.012
-# The ratio depends on the processor, and this floor must hold on all of them
-# (docs/benchmarks.md#the-gate). The scenario `discovery` judges by the target, 1.25.
-AIM, FLOOR = 1.10, 1.45
+# To each server of a side.
+CONNECTIONS = 32
+SLICES = 20
+# These slices are not counted: they fill caches, and Python specialises its bytecode.
+WARM_UP = 2
 
 
-def measure(folder: Path) -> list[Figure]:
-    """Return the CPU per read over the raw responder's, if it can be measured.
+class RequestFailed(Exception):
+    """A server refused a request or did not answer it."""
 
-    Raises:
-        RuntimeError: A read failed.
+
+def cpu_us(first: Side, second: Side, *, waves: int) -> tuple[float, float]:
+    """Return the CPU time per request of both sides, in microseconds.
+
+    A slice has ``waves`` requests on each connection. The caller keeps the servers on
+    the core `cores.SERVER`. Raises RequestFailed.
     """
-    alone = Setting(folder=folder, cores=ONE_CORE, named={})
-    with opened_one(OURS, alone) as mine:
-        if CpuMeter(mine.pids).used_s() is None:
-            return []
-        fill(mine, {SERVICE: INSTANCES})
-        read = mine.words.read(SERVICE)
-        beside = msgspec.structs.replace(alone, answer=answer(mine.urls[0], read))
-        with opened_one(RAW, beside) as raw, on_one_core():
-            ours, other = Server(mine, read), Server(raw, read)
-            turns = [_turn(ours, other) for _ in range(TURNS)]
-    ours_us = [turn.ours_us for turn in turns]
-    raw_us = [turn.raw_us for turn in turns]
-    name = "CPU per read: a replica / raw uvloop responder"
-    idle_percent = [turn.idle_percent for turn in turns]
-    return [
-        ratio(name, ours_us, raw_us, aim=AIM, floor=FLOOR, better="lower"),
-        figure("CPU per read of a replica", ours_us, "us", better="lower"),
-        figure(
-            "CPU of an idle replica",
-            idle_percent,
-            "% of a core",
-            better="lower",
-        ),
-    ]
+    with ExitStack() as stack, on_one_core():
+        try:
+            clients = _Client(first, stack), _Client(second, stack)
+            slices = [
+                [client.slice_us(waves) for client in clients]
+                for _ in range(WARM_UP + SLICES)
+            ]
+        except OSError as error:
+            raise RequestFailed(f"no answer: {error}") from error
+    first_us, second_us = map(sum, zip(*slices[WARM_UP:], strict=True))
+    return first_us / SLICES, second_us / SLICES
 
 
-def compared(
-    mine: Peer, other: Peer, read: bytes, turns: int
-) -> tuple[list[float], list[float]]:
-    """Return the CPU per read of two servers of one kind, in microseconds, by turn."""
-    found: tuple[list[float], list[float]] = ([], [])
-    with on_one_core():
-        servers = Server(mine, read), Server(other, read)
-        for _ in range(turns):
-            rounds = [[server.asked() for server in servers] for _ in range(ROUNDS)]
-            for values, own in zip(found, zip(*rounds, strict=True), strict=True):
-                used_s = sum(one.used_s for one in own)
-                values.append(used_s / sum(one.reads for one in own) * 1e6)
-    return found
+class _Client:
+    """Sends a request on every connection, then waits for all answers: one wave."""
 
+    def __init__(self, side: Side, stack: ExitStack) -> None:
+        self._side = side
+        self._requests = iter(Stream(side.requests))
+        addresses = [(url.hostname, url.port or 80) for url in map(urlsplit, side.urls)]
+        self._sockets: Sequence[socket.socket] = [
+            stack.enter_context(socket.create_connection(address, ANSWER_S))
+            for address in addresses * CONNECTIONS
+        ]
 
-class Slice(msgspec.Struct, frozen=True):
-    """What one server used for so many reads."""
+    def slice_us(self, waves: int) -> float:
+        before_s = cpu_s(self._side.pids)
+        for _ in range(waves):
+            for sock in self._sockets:
+                sock.sendall(next(self._requests))
+            for sock in self._sockets:
+                self._receive(sock)
+        used_s = cpu_s(self._side.pids) - before_s
+        return used_s / (waves * len(self._sockets)) * 1e6
 
-    reads: int
-    seconds: float
-    used_s: float
-
-    def cpu_us(self, idle_share: float = 0.0) -> float:
-        """Return the CPU time of each read, without what an idle server uses."""
-        return (self.used_s - idle_share * self.seconds) / self.reads * 1e6
-
-
-class Server:
-    """The server that is asked, and the connections to it."""
-
-    def __init__(self, peer: Peer, read: bytes) -> None:
-        first = peer.servers[0]
-        self._pids = first.pids
-        self._loop = ClosedLoop(
-            Load(
-                urls=(first.url,),
-                stream=Stream((read,)),
-                connections=CONNECTIONS,
-                seconds=SLICE_S,
-            )
-        )
-
-    def asked(self) -> Slice:
-        """Ask for the time of a slice. Raises RuntimeError if a read failed."""
-        meter, began_s = CpuMeter(self._pids), time.perf_counter()
-        result = self._loop.run(SLICE_S)
-        used_s, took_s = meter.used_s(), time.perf_counter() - began_s
-        if result.errors or not result.requests:
-            raise RuntimeError(f"{result.errors} reads failed")
-        return Slice(result.requests, took_s, used_s or 0.0)
-
-    def idle(self) -> Slice:
-        """Ask nothing for a moment."""
-        meter, began_s = CpuMeter(self._pids), time.perf_counter()
-        time.sleep(REST_S)
-        used_s, took_s = meter.used_s(), time.perf_counter() - began_s
-        return Slice(0, took_s, used_s or 0.0)
-
-
-class _Turn(msgspec.Struct, frozen=True):
-    ours_us: float
-    raw_us: float
-    idle_percent: float
-
-
-def _turn(ours: Server, raw: Server) -> _Turn:
-    idle: list[Slice] = []
-    mine: list[Slice] = []
-    other: list[Slice] = []
-    for _ in range(ROUNDS):
-        idle.append(ours.idle())
-        mine.append(ours.asked())
-        other.append(raw.asked())
-    idle_share = sum(s.used_s for s in idle) / sum(s.seconds for s in idle)
-    return _Turn(
-        ours_us=min(one.cpu_us(idle_share) for one in mine),
-        raw_us=min(one.cpu_us() for one in other),
-        idle_percent=100.0 * idle_share,
-    )
+    def _receive(self, sock: socket.socket) -> None:
+        data = b""
+        while (is_success := finished(data)) is None:
+            more = sock.recv(CHUNK_BYTES)
+            if not more:
+                raise RequestFailed(f"{self._side.name} closed a connection")
+            data += more
+        if not is_success:
+            raise RequestFailed(f"{self._side.name} answered {data[:400]!r}")

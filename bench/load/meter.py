@@ -5,12 +5,11 @@ import time
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
-from bench.figures import cpu_s
-
 IDLE_S = 0.25
 # Of a core. Three idle replicas use about a quarter of this, a snapshot far more.
 QUIET_SHARE = 0.2
 QUIET_WITHIN_S = 10.0
+_CPU_CLOCK = 2
 
 
 class CpuMeter:
@@ -77,3 +76,13 @@ def wanted_s(pids: Iterable[int]) -> float:
                 continue  # a thread that has just ended
             total_ns += int(ran_ns) + int(waited_ns)
     return total_ns / 1e9
+
+
+def cpu_s(pids: Iterable[int]) -> float:
+    """Return the CPU seconds that processes have used, system time included (Linux).
+
+    By the clock that each process has, to the nanosecond: the ticks of /proc are 10 ms,
+    which is too coarse for what an idle process uses. OSError if one has ended.
+    """
+    clocks = (~pid << 3 | _CPU_CLOCK for pid in pids)  # as clock_getcpuclockid(3) says
+    return sum(time.clock_gettime_ns(clock) for clock in clocks) / 1e9

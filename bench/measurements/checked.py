@@ -18,7 +18,8 @@ from pathlib import Path
 import orjson
 import uvloop
 
-from bench.figures import Figure, Size, at_most, cpu_s, percentile
+from bench.figures import Figure, Size, at_most, percentile
+from bench.load.meter import cpu_s
 from bench.measurements import client
 from tests.support.processes.cluster import process_cluster
 from tests.support.processes.ports import LOOPBACK

@@ -17,7 +17,8 @@ import orjson
 import uvloop
 from aiohttp import web
 
-from bench.figures import Figure, Size, cpu_s
+from bench.figures import Figure, Size
+from bench.load.meter import cpu_s
 from bench.measurements import client, registrations
 from tests.support.processes.cluster import process_cluster
 from tests.support.processes.http import try_ask

@@ -1,15 +1,18 @@
-"""Ours: three durable replicas, each a process, as anyone would run them."""
+"""Ours: durable replicas, each a process, as anyone would run them."""
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
 from bench.load.cores import pin
 from bench.peers.peer import Peer, Server, Setting
-from bench.peers.words import RegistryWords
-from tests.support.processes.cluster import process_cluster
+from bench.peers.words import RegistryWords, TokenWords
+from registry.api.access import token_file
+from registry.api.access.grants import Right
+from tests.support.processes.cluster import READY_S, ProcessCluster, process_cluster
 from tests.support.processes.other_version import serve_command
+from tests.support.processes.waiting import wait_until
 
 NAME = "ours"
 LOG_LEVEL = "SERVICE_REGISTRY_LOG_LEVEL"
@@ -19,19 +22,61 @@ LOG_LEVEL = "SERVICE_REGISTRY_LOG_LEVEL"
 def ours(
     setting: Setting, name: str = NAME, tree: Path | None = None
 ) -> Iterator[Peer]:
-    """Run three replicas, of the code in ``tree`` if one is given.
+    """Run three replicas, of the code in ``tree`` if one is given."""
+    with starting(setting.own_folder(name), tree) as cluster:
+        yield as_peer(name, cluster, setting.cores)
 
-    Reads go to one that follows, as most do.
-    """
-    folder = setting.own_folder(name)
-    quiet = {LOG_LEVEL: os.environ.get(LOG_LEVEL, "warning")}
-    with process_cluster(folder, settings=lambda _: quiet, start=False) as cluster:
-        if tree is not None:
-            for replica in cluster:
+
+@contextmanager
+def starting(
+    folder: Path,
+    tree: Path | None = None,
+    size: int = 3,
+    settings: Mapping[str, str] | None = None,
+) -> Iterator[ProcessCluster]:
+    """Start replicas without waiting for them, so several clusters can start at once."""
+    folder.mkdir(exist_ok=True)
+    given = {LOG_LEVEL: os.environ.get(LOG_LEVEL, "warning"), **(settings or {})}
+    with process_cluster(
+        folder, size=size, settings=lambda _: given, start=False
+    ) as cluster:
+        for replica in cluster:
+            if tree is not None:
                 replica.command = serve_command(tree)
-        cluster.start()
-        pin([replica.pid for replica in cluster], setting.cores)
+            replica.start()
+        yield cluster
+
+
+def as_peer(
+    name: str,
+    cluster: ProcessCluster,
+    cores: frozenset[int],
+    words: RegistryWords | None = None,
+) -> Peer:
+    """Wait until the replicas are ready, and keep them on these cores.
+
+    The first server of the peer is a follower, because most reads go to one.
+    """
+    ordered = list(cluster)
+    if len(ordered) == 1:
+        # Unlike `/cluster`, `/ready` needs no token.
+        wait_until(lambda: ordered[0].is_ready, "a ready replica", deadline_s=READY_S)
+    else:
+        cluster.wait_ready()
         leader = cluster.leader()
         ordered = [*cluster.others(leader), leader]
-        servers = tuple(Server(replica.url, (replica.pid,)) for replica in ordered)
-        yield Peer(name, servers, RegistryWords())
+    pin([replica.pid for replica in ordered], cores)
+    servers = tuple(Server(replica.url, (replica.pid,)) for replica in ordered)
+    return Peer(name, servers, words or RegistryWords())
+
+
+def with_token(folder: Path) -> tuple[dict[str, str], TokenWords]:
+    """Write a tokens file; return the settings that use it, and requests that pass.
+
+    The token may register and discover all services, as most tokens do.
+    """
+    token, digest = token_file.mint()
+    rights = {Right.REGISTER: ["*"], Right.DISCOVER: ["*"]}
+    file = folder / "tokens.toml"
+    file.write_text(token_file.entry("bench", rights, admin=False) % digest)
+    return {"SERVICE_REGISTRY_TOKENS_FILE": str(file)}, TokenWords(token)

@@ -40,6 +40,26 @@ class RegistryWords:
         return request("DELETE", f"/deregister/{service_id}")
 
 
+class TokenWords(RegistryWords):
+    """Our API, as the holder of a token asks."""
+
+    def __init__(self, token: str) -> None:
+        super().__init__()
+        self._line = f"\r\nAuthorization: Bearer {token}\r\n".encode()
+
+    def register(self, service: str, host: str) -> bytes | None:
+        """See ``Words``."""
+        asked = super().register(service, host)
+        return None if asked is None else self._signed(asked)
+
+    def read(self, service: str) -> bytes:
+        """See ``Words``."""
+        return self._signed(super().read(service))
+
+    def _signed(self, request: bytes) -> bytes:
+        return request.replace(b"\r\n", self._line, 1)
+
+
 class AloneWords(RegistryWords):
     """The same API in one process: it has no peers to agree with."""
 

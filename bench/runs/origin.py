@@ -1,6 +1,7 @@
 """How a run came to be: its code, the load generator, and the measured peers."""
 
 import os
+import platform
 import subprocess
 from collections.abc import Mapping
 from pathlib import Path
@@ -31,6 +32,22 @@ def made(
         generator="wrk" if wrk.is_here() else "ours",
         versions={name: found for name, found in versions.items() if found},
         load_average=os.getloadavg()[0],
+    )
+
+
+def machine() -> str:
+    """Describe what this runs on, and how busy others keep it."""
+    model = platform.processor() or platform.machine()
+    info = Path("/proc/cpuinfo")
+    if info.exists():
+        for line in info.read_text().splitlines():
+            if line.startswith("model name"):
+                model = line.partition(":")[2].strip()
+                break
+    load = ", ".join(f"{value:.1f}" for value in os.getloadavg())
+    return (
+        f"{model}, {os.cpu_count()} cores, {platform.system()} {platform.release()}, "
+        f"Python {platform.python_version()}, load average {load}"
     )
 
 

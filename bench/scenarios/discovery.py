@@ -50,6 +50,7 @@ CPU_LIMITS: dict[str, Limits] = {RAW: (1.10, 1.25)}
 # The same over the released version's. Whole turns differ by more than that on a shared
 # machine, so this is measured in slices.
 RELEASED_AIM, RELEASED_FLOOR = 1.0, 1.05
+WAVES = 50
 
 
 def run(stage: Stage) -> Outcome:
@@ -104,8 +105,9 @@ def compare(
 
 
 def _in_slices(stage: Stage, mine: Peer, released: Peer, service: str) -> Figure:
-    read = mine.words.read(service)
-    ours_us, other_us = slices.compared(mine, released, read, pace(stage).turns)
+    sides = [reading(peer, [mine.words.read(service)]) for peer in (mine, released)]
+    turns = [slices.cpu_us(*sides, waves=WAVES) for _ in range(pace(stage).turns)]
+    ours_us, other_us = zip(*turns, strict=True)
     name = f"CPU per {WHAT} / {RELEASED}, in slices"
     return ratio(
         name, ours_us, other_us, aim=RELEASED_AIM, floor=RELEASED_FLOOR, better="lower"

@@ -1,60 +1,63 @@
-"""The gate is red only when a floor is missed twice in a row."""
+"""The gate is red when the median of its turns is more than 10 % above the release."""
 
-from collections.abc import Callable, Iterator
-from pathlib import Path
+import pytest
 
-from bench.gate import judge
-from bench.runs.results import Figure, figure
+from bench import gate
+from bench.slices import RequestFailed
 
-Measure = Callable[[Path], list[Figure]]
-
-
-def measuring(*values: float) -> Measure:
-    """Return a measurement that finds one value after another; at least 20 wanted."""
-    found: Iterator[float] = iter(values)
-
-    def measure(folder: Path) -> list[Figure]:
-        assert list(folder.iterdir()) == []
-        return [figure("ratio", [next(found)], "x", aim=35.0, floor=20.0)]
-
-    return measure
+FAILS = None
 
 
-def told(*measures: Measure) -> tuple[int, list[str]]:
-    """Return the exit code and what was said."""
-    lines: list[str] = []
-    return judge(measures, lines.append), lines
+def verdict(*read_us: float | None) -> tuple[int, int]:
+    """Return the exit code and the turns taken; the release needs 100 us in each."""
+    left = list(read_us)
+
+    def take_turn(_number: int) -> gate.Turn:
+        used_us = left.pop(0)
+        if used_us is FAILS:
+            raise RequestFailed("no leader")
+        return {"heartbeat": (50.0, 50.0), "read": (used_us, 100.0)}
+
+    return gate.judge(gate.measure(take_turn)), len(read_us) - len(left)
 
 
-def test_reached_floor_passes_at_once() -> None:
-    assert told(measuring(21.0)) == (0, [])
+@pytest.mark.parametrize("read_us", [60.0, 100.0, 104.0])
+def test_clear_result_is_green_after_five_turns(read_us: float) -> None:
+    assert verdict(*[read_us] * 9) == (0, 5)
 
 
-def test_missed_floor_is_measured_again() -> None:
-    code, lines = told(measuring(19.0, 21.0))
-
-    assert code == 0
-    assert lines == ["missed: ratio, measured once more"]
+def test_loss_within_the_limit_is_green_after_all_turns() -> None:
+    assert verdict(*[109.0] * 9) == (0, 9)
 
 
-def test_floor_missed_twice_fails() -> None:
-    code, lines = told(measuring(19.0, 19.5), measuring(30.0))
-
-    assert code == 1
-    assert lines == ["missed: ratio, measured once more", "missed: ratio"]
-
-
-def test_two_figures_that_miss_once_each_pass() -> None:
-    rounds = iter(((19.0, 30.0), (30.0, 19.0)))
-
-    def measure(_folder: Path) -> list[Figure]:
-        return [
-            figure(name, [value], "x", floor=20.0)
-            for name, value in zip(("a", "b"), next(rounds), strict=True)
-        ]
-
-    assert told(measure) == (0, ["missed: a, measured once more"])
+def test_loss_in_one_figure_is_red_and_named(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    assert verdict(*[111.0] * 9) == (1, 9)
+    out = capsys.readouterr().out
+    assert "too slow: CPU per read" in out
+    assert "too slow: CPU per heartbeat" not in out
 
 
-def test_missing_measurements_pass() -> None:
-    assert told(lambda _folder: []) == (0, [])
+def test_unlucky_first_turns_do_not_make_it_red() -> None:
+    assert verdict(*[150.0] * 4, *[100.0] * 5) == (0, 9)
+
+
+def test_lucky_turns_do_not_hide_a_loss() -> None:
+    assert verdict(80.0, 80.0, *[115.0] * 7) == (1, 9)
+
+
+def test_turn_with_a_failed_request_is_repeated() -> None:
+    assert verdict(FAILS, 100.0, FAILS, *[100.0] * 9) == (0, 7)
+
+
+def test_requests_that_keep_failing_give_no_verdict() -> None:
+    with pytest.raises(RequestFailed):
+        verdict(100.0, FAILS, FAILS, FAILS)
+
+
+def test_clone_without_the_release_fails(capsys: pytest.CaptureFixture[str]) -> None:
+    assert gate.main("0" * 40) == 2
+    out = capsys.readouterr().out
+    assert "cannot compare" in out
+    assert "green" not in out
