@@ -1,10 +1,9 @@
 """Runs the command line in this process."""
 
-import socket
-
 from click.testing import CliRunner, Result
 
 from registry.commands.root import root
+from tests.support.processes.ports import LOOPBACK, reserved_port
 
 
 def run(url: str, *arguments: str) -> Result:
@@ -14,6 +13,4 @@ def run(url: str, *arguments: str) -> Result:
 
 def unused_url() -> str:
     """Return an address where nothing listens."""
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return f"http://127.0.0.1:{probe.getsockname()[1]}"
+    return f"http://{LOOPBACK}:{reserved_port()}"

@@ -35,8 +35,10 @@ class Authority:
         *,
         left: datetime.timedelta = DAY,
         parent: "Authority | None" = None,
+        now: datetime.datetime | None = None,
     ) -> None:
-        """With a ``parent`` it is an intermediate one."""
+        """With a ``parent`` it is an intermediate one; ``now`` stops its clock."""
+        self._now = now
         self._folder = folder
         self._key = ec.generate_private_key(ec.SECP256R1())
         self._name = _name(name)
@@ -110,7 +112,7 @@ class Authority:
         left: datetime.timedelta = DAY,
         since: datetime.timedelta = DAY,
     ) -> x509.CertificateBuilder:
-        now = datetime.datetime.now(datetime.UTC)
+        now = self._now or datetime.datetime.now(datetime.UTC)
         return (
             x509.CertificateBuilder()
             .subject_name(subject)

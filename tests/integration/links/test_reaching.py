@@ -20,6 +20,7 @@ from tests.integration.links.replicas import (
     replicas,
     until,
 )
+from tests.support.processes.ports import reserved_port
 
 OPEN = NoSecurity()
 # So patient that a test fails if it waits for a look-up or a connection to end.
@@ -95,10 +96,7 @@ def test_moved_peer_is_dialled_where_it_connected_from_while_its_name_hangs(
         monkeypatch.setattr(Resolver, "resolve", never_resolved)
 
     async def scenario() -> None:
-        former = Replica("b", {}, OPEN, PATIENT)
-        await former.links.start(former)
-        port = former.links.port
-        await former.links.close()
+        port = reserved_port()
         with silent_port("127.0.0.9", port):
             where = "gone.example" if name_hangs else "127.0.0.9"
             a = Replica("a", {"b": (where, port)}, OPEN, PATIENT)
@@ -162,9 +160,9 @@ class KnowsOneProcess(Replica):
 
 def test_peer_whose_former_process_vanished_is_dialled_at_once(run: Run) -> None:
     async def scenario() -> None:
-        former = Replica("b", {}, OPEN, LIMITS, ("127.0.0.5", 0))
+        port = reserved_port()
+        former = Replica("b", {}, OPEN, LIMITS, ("127.0.0.5", port))
         await former.links.start(former)
-        port = former.links.port
         # It would not dial by itself again within this test.
         limits = replace(PATIENT, retry_min_s=600.0, retry_max_s=600.0)
         a = KnowsOneProcess("a", {"b": ("127.0.0.5", port)}, OPEN, limits)

@@ -51,6 +51,24 @@ QUIET = (
     "--no-default-browser-check",
     f"--host-resolver-rules=MAP {ALIAS} 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
 )
+# Returns the middle of an element. A live page may move it before the click arrives, so
+# mouse events that reach another element are swallowed until `endAiming` is called.
+_AIM = """element => {
+  if (!element) return null;
+  element.scrollIntoView({block: 'center', behavior: 'instant'});
+  const aiming = new AbortController();
+  let isHit = true;
+  for (const kind of ['pointerdown', 'mousedown', 'pointerup', 'mouseup', 'click']) {
+    addEventListener(kind, event => {
+      isHit &&= event.composedPath().includes(element);
+      if (!isHit) { event.preventDefault(); event.stopImmediatePropagation(); }
+      if (kind == 'click') aiming.abort();
+    }, {capture: true, signal: aiming.signal});
+  }
+  window.endAiming = () => { aiming.abort(); return isHit; };
+  const box = element.getBoundingClientRect();
+  return {x: box.x + box.width / 2, y: box.y + box.height / 2};
+}"""
 
 
 def program() -> str | None:
@@ -129,16 +147,22 @@ class Page:
         found = (
             f"[...document.querySelectorAll({json.dumps(selector)})].find(e => {fits})"
         )
+        async with asyncio.timeout(SEEN_WITHIN_S):
+            while not await self._hit(found):
+                await asyncio.sleep(0.02)
+
+    async def _hit(self, found: str) -> bool:
+        """Click once. False if the element has moved: then the page gets no click."""
         await self.until(f"{found} && !{found}.disabled")
-        await self.tell(
-            f"{found}.scrollIntoView({{block: 'center', behavior: 'instant'}})"
-        )
-        box = await self.tell(f"{found}.getBoundingClientRect().toJSON()")
-        at = {"x": box["x"] + box["width"] / 2, "y": box["y"] + box["height"] / 2}
+        at = await self.tell(f"({_AIM})({found})")
+        if at is None:
+            return False
         for kind in ("mousePressed", "mouseReleased"):
             await self.call(
                 "Input.dispatchMouseEvent", type=kind, button="left", clickCount=1, **at
             )
+        # A click may lead to another document, which has no such function.
+        return bool(await self.tell("window.endAiming?.() ?? true"))
 
     async def write(self, text: str, into: str = "") -> None:
         """Type into the focused field, or replace what is in another one."""

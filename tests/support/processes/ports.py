@@ -1,5 +1,6 @@
 """Ports of loopback that stay ours until the test is over."""
 
+import atexit
 import socket
 
 LOOPBACK = "127.0.0.1"
@@ -31,3 +32,12 @@ class ReservedPorts:
         for sock in self._held:
             sock.close()
         self._held.clear()
+
+
+_until_exit = ReservedPorts()
+atexit.register(_until_exit.close)
+
+
+def reserved_port() -> int:
+    """Return a port that no other test gets as long as this process runs."""
+    return _until_exit.take()

@@ -128,13 +128,13 @@ async def test_unused_queries_make_room_and_used_ones_stay() -> None:
 
 async def test_an_answer_beyond_the_memory_is_refused() -> None:
     async with reader(bounds=Bounds(size_bytes=50_000)) as consul:
-        await fill(consul, 100)
+        # The size is checked between slices, so one slice must not suffice.
+        await fill(consul, 2_000)
 
         assert (await consul.get(WEB)).status == 503
         assert await consul.ids(f"{WEB}?filter=Service.Port==7") == ["web-7"]
 
 
-@pytest.mark.slow
 async def test_a_large_answer_is_whole_although_it_changes_while_it_is_rendered() -> (
     None
 ):

@@ -1,5 +1,6 @@
 """A certificate is worthless as soon as one of its issuers has expired."""
 
+from datetime import UTC, datetime
 from pathlib import Path
 
 from cluster.links.lifetimes import lifetime_in, lifetime_of
@@ -9,8 +10,9 @@ DAY_S = DAY.total_seconds()
 
 
 def test_lifetime_ends_with_the_first_issuer(tmp_path: Path) -> None:
-    root = Authority(tmp_path, "root", left=2 * DAY)
-    middle = Authority(tmp_path, "middle", parent=root, left=5 * DAY)
+    now = datetime.now(UTC)
+    root = Authority(tmp_path, "root", left=2 * DAY, now=now)
+    middle = Authority(tmp_path, "middle", parent=root, left=5 * DAY, now=now)
     own = middle.issue("a", left=9 * DAY).cert_file.read_bytes()
     chain = own + middle.ca_file.read_bytes()
     alone, behind, whole = (
