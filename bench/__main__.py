@@ -1,7 +1,7 @@
 """`python -m bench [NAME …]`: measures, shows a table, writes JSON and an HTML report.
 
 .venv/bin/python -m bench                the usual scenarios, about five minutes
-.venv/bin/python -m bench NAME …         some scenarios or measurements
+.venv/bin/python -m bench NAME …         some scenarios
 .venv/bin/python -m bench --all          all of them, about 40 minutes
 .venv/bin/python -m bench compare A.json B.json    what changed beyond noise
 .venv/bin/python -m bench report A.json  the HTML report of a run
@@ -21,38 +21,12 @@ from typing import NoReturn
 
 import msgspec
 
-from bench import figures, running, stopping
-from bench.measurements import (
-    batched,
-    callbacks,
-    checked,
-    checks,
-    commit,
-    http,
-    leases,
-    picks,
-    probes,
-    restart,
-    stall,
-)
+from bench import running, stopping
 from bench.peers.peer import NotHere
 from bench.runs import compare, report, results
 from bench.runs.plots import PlotsMissing
-from bench.scenarios import SCENARIOS, USUAL
+from bench.scenarios import ALIASES, SCENARIOS, USUAL
 
-MEASUREMENTS: dict[str, figures.Measure] = {
-    "commit": commit.measure,
-    "batched": batched.measure,
-    "restart": restart.measure,
-    "stall": stall.measure,
-    "callbacks": callbacks.measure,
-    "http": http.measure,
-    "probes": probes.measure,
-    "checks": checks.measure,
-    "checked": checked.measure,
-    "leases": leases.measure,
-    "picks": picks.measure,
-}
 COMMANDS = ("compare", "report", "gate")
 STOPPING = "stopping: what was started is ended, what was finished is kept …"
 
@@ -72,7 +46,7 @@ def main(arguments: list[str] | None = None) -> int:
         return _command(given)
     choice = _choice(given)
     try:
-        running.run(choice, MEASUREMENTS)
+        running.run(choice)
     except NotHere as missing:
         print(f"nothing to measure: {missing}")
         return 2
@@ -124,8 +98,8 @@ def _choice(given: list[str]) -> running.Choice:
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     add = parser.add_argument
-    add("names", nargs="*", metavar="NAME", help=f"of {', '.join(_all())}")
-    add("--all", action="store_true", help="every scenario and every measurement")
+    add("names", nargs="*", metavar="NAME", help=f"of {', '.join(SCENARIOS)}")
+    add("--all", action="store_true", help="every scenario")
     add("--quick", action="store_true", help="tiny numbers, to see that it runs")
     add(
         "--folder",
@@ -162,7 +136,7 @@ def _choice(given: list[str]) -> running.Choice:
     add("--json", type=Path, metavar="FILE", help="where the results are written")
     add("--html", type=Path, metavar="FILE", help="where the report is written")
     chosen = parser.parse_args(given)
-    unknown = [name for name in chosen.names if name not in _all()]
+    unknown = [name for name in chosen.names if name not in SCENARIOS | ALIASES]
     if unknown:
         parser.error(f"there is no {', '.join(unknown)}")
     if chosen.folder is not None and not chosen.folder.is_dir():
@@ -180,7 +154,7 @@ def _choice(given: list[str]) -> running.Choice:
     if chosen.consul:
         peers["consul"] = chosen.consul
     return running.Choice(
-        names=tuple(chosen.names or (_all() if chosen.all else USUAL)),
+        names=tuple(chosen.names or (SCENARIOS if chosen.all else USUAL)),
         quick=chosen.quick,
         folder=chosen.folder,
         peers=peers,
@@ -200,10 +174,6 @@ def _unwritable(path: Path) -> str:
     if path.is_dir():
         return f"{path} is a folder"
     return "" if os.access(path.parent, os.W_OK) else f"{path} cannot be written"
-
-
-def _all() -> tuple[str, ...]:
-    return (*SCENARIOS, *MEASUREMENTS)
 
 
 def _peer(text: str) -> tuple[str, str]:

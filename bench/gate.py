@@ -119,7 +119,7 @@ def _figures(turns: Sequence[Turn]) -> list[Figure]:
 
 
 def _trees(commit: str, folder: Path) -> tuple[Path, Path]:
-    """Return the code of the work tree and of the release, copied and compiled alike."""
+    """Return the work tree's code and the release's, copied and compiled alike."""
     work, release = folder / "current", folder / "release"
     unpack(commit, release)
     no_bytecode = shutil.ignore_patterns("__pycache__")

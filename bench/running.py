@@ -1,26 +1,28 @@
-"""One run: scenarios and measurements one after another, then the report."""
+"""One run: scenarios one after another, then the report."""
 
-import dataclasses
 import tempfile
 from collections.abc import Mapping
 from datetime import UTC, datetime
+from importlib import import_module
 from pathlib import Path
 
 import msgspec
 
-from bench import figures
 from bench.peers import versions
+from bench.peers.ours import NAME as OURS
+from bench.peers.table import extra
+from bench.peers.url import split
 from bench.runs import interpreter, origin, report
 from bench.runs.plots import PlotsMissing
-from bench.runs.results import FOLDER, Made, Outcome, Run, save, unjudged
+from bench.runs.results import FOLDER, Outcome, Run, save, unjudged
 from bench.runs.screen import Screen
-from bench.scenarios import SCENARIOS, measured, scenario
-from bench.scenarios.elsewhere import not_measured
+from bench.scenarios import ALIASES, SCENARIOS
 from bench.scenarios.stage import Stage
 from tests.support.processes.replica import ReplicaProcess
 
 # As it is run in a clone, after `make bench` has made the venv.
 COMMAND = ".venv/bin/python -m bench"
+LEFT_OUT = "it cannot use a running cluster, so --url leaves it out"
 
 
 class Choice(msgspec.Struct, frozen=True):
@@ -40,26 +42,21 @@ class Choice(msgspec.Struct, frozen=True):
     arguments: tuple[str, ...] = ()
 
 
-def run(choice: Choice, measurements: Mapping[str, figures.Measure]) -> Run:
+def run(choice: Choice) -> Run:
     """Run what was chosen; tell and return what was found.
 
     What one scenario found stays when a later one fails, or a signal ends the run: it
     is written first.
     """
     with tempfile.TemporaryDirectory(dir=choice.folder, prefix="bench-") as folder:
-        return _run(choice, measurements, versions.prepare(choice.peers, Path(folder)))
+        return _run(choice, versions.prepare(choice.peers, Path(folder)))
 
 
-def _run(
-    choice: Choice,
-    measurements: Mapping[str, figures.Measure],
-    trees: Mapping[str, Path],
-) -> Run:
+def _run(choice: Choice, trees: Mapping[str, Path]) -> Run:
     at = datetime.now(UTC)
     machine, state = origin.machine(), origin.commit()
     made = origin.made(choice.arguments, is_quick=choice.quick, named=choice.peers)
     outcomes: list[Outcome] = []
-    told: list[figures.Figure] = []
     print(machine, _interpreter_line(), sep="\n", flush=True)
     if made.caveat:
         print(made.caveat, flush=True)
@@ -75,18 +72,11 @@ def _run(
                 with tempfile.TemporaryDirectory(
                     dir=choice.folder, prefix="bench-"
                 ) as folder:
-                    if name in SCENARIOS:
-                        stage = _stage(choice, trees, place, Path(folder), screen)
-                        outcome = _judged(scenario(name)(stage), made)
-                        screen.add(outcome)
-                    elif choice.url is not None:
-                        words = (measurements[name].__doc__ or name).partition("\n")
-                        outcome = not_measured(name, words[0])
-                        screen.add(outcome)
-                    else:
-                        measure = measurements[name]
-                        outcome, found = _measure(name, measure, Path(folder), made)
-                        told += found
+                    outcome = _outcome(name, choice, trees, Path(folder), screen, place)
+                if made.caveat or choice.url is not None:
+                    # The targets are for full runs, with a core for the replicas.
+                    outcome = unjudged(outcome)
+                screen.add(outcome)
                 outcomes.append(outcome)
     finally:
         result = Run(
@@ -99,8 +89,6 @@ def _run(
         )
         # Before anything is told: what it is told to may be gone.
         written = _write(result, choice, at) if outcomes else []
-        if told:
-            print(figures.table(told))
         if outcomes:
             print(_interpreter_line())
         for line in written:
@@ -116,33 +104,43 @@ def _interpreter_line() -> str:
     return interpreter.described() + warning
 
 
-def _judged(outcome: Outcome, made: Made) -> Outcome:
-    return unjudged(outcome) if made.caveat else outcome
-
-
-def _measure(
-    name: str, measure: figures.Measure, folder: Path, made: Made
-) -> tuple[Outcome, list[figures.Figure]]:
-    """Return what a measurement found, and the same in its own words."""
-    found = measure(figures.QUICK if made.is_quick else figures.FULL, folder)
-    if made.caveat:
-        found = [dataclasses.replace(one, target="", met=None) for one in found]
-    words = (measure.__doc__ or name).partition("\n")
-    return measured.outcome(name, words[0], [found]), found
-
-
-def _stage(
-    choice: Choice, trees: Mapping[str, Path], place: str, folder: Path, screen: Screen
-) -> Stage:
-    return Stage(
+def _outcome(
+    name: str,
+    choice: Choice,
+    trees: Mapping[str, Path],
+    folder: Path,
+    screen: Screen,
+    place: str,
+) -> Outcome:
+    """Run one scenario, unless `--url` rules it out."""
+    scenario = SCENARIOS[ALIASES.get(name, name)]
+    module = import_module(f"bench.scenarios.{scenario.module}")
+    if choice.url is not None:
+        if not scenario.takes_url:
+            return Outcome(name, module.WORKLOAD, absent=(LEFT_OUT,))
+        split(OURS, choice.url)  # NotHere, before anything is registered
+    added = extra(choice.peers) if scenario.takes_any_peer else []
+    own = [p for p in scenario.peers if p in choice.peers or not choice.is_only_named]
+    unused = [
+        f"{peer}: {name} does not measure this peer"
+        for peer in choice.peers
+        if peer not in (OURS, *added, *own)
+    ]
+    for line in unused:
+        print(line, flush=True)
+    stage = Stage(
         quick=choice.quick,
         folder=folder,
         peers=choice.peers,
         trees=trees,
-        is_only_named=choice.is_only_named,
+        others=(*added, *own),
         turns=choice.turns,
         url=choice.url,
         tell=lambda line: screen.tell(f"{place}: {line}"),
+    )
+    found: Outcome = module.run(stage)
+    return msgspec.structs.replace(
+        found, scenario=name, absent=(*found.absent, *unused)
     )
 
 

@@ -34,7 +34,7 @@ def starting(
     size: int = 3,
     settings: Mapping[str, str] | None = None,
 ) -> Iterator[ProcessCluster]:
-    """Start replicas without waiting for them, so several clusters can start at once."""
+    """Start replicas without waiting for them, so clusters can start together."""
     folder.mkdir(exist_ok=True)
     given = {LOG_LEVEL: os.environ.get(LOG_LEVEL, "warning"), **(settings or {})}
     with process_cluster(

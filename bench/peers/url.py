@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 import orjson
 import uvloop
 
-from bench.measurements import client
+from bench.load import client
 from bench.peers.peer import NotHere, Opening, Peer, Server, Setting
 from bench.peers.words import RegistryWords
 from tests.support.processes.http import Reply, ask

@@ -90,10 +90,10 @@ class Outcome(msgspec.Struct, frozen=True):
     scenario: str
     # In one plain sentence.
     workload: str
-    samples: tuple[Sample, ...]
-    figures: tuple[Figure, ...]
-    # The peers that were not here.
-    absent: tuple[str, ...]
+    samples: tuple[Sample, ...] = ()
+    figures: tuple[Figure, ...] = ()
+    # What was not measured, and why: mostly peers that were not here.
+    absent: tuple[str, ...] = ()
 
 
 class Made(msgspec.Struct, frozen=True):
@@ -158,6 +158,17 @@ def figure(
         floor=floor,
         better=better,
     )
+
+
+def cost(name: str, value: float, unit: str, limit: float | None = None) -> Figure:
+    """Return a figure that was measured once, and of which less is better."""
+    return figure(name, [value], unit, floor=limit, better="lower")
+
+
+def percentile(values: Sequence[float], share: float) -> float:
+    """Return the value that ``share`` of all do not exceed."""
+    ordered = sorted(values)
+    return ordered[min(len(ordered) - 1, math.ceil(share * len(ordered)) - 1)]
 
 
 def ratio(

@@ -1,43 +1,69 @@
-"""The scenarios, one file each.
+"""The table of all benchmarks. Each is a scenario: a module in this folder.
 
-Each module has ``run(stage) -> Outcome``. To add one: a file here, a line in the table,
-and a row in docs/benchmarks.md. They are imported when they are run, so that what is
-not asked for needs none of its libraries.
+A module has ``WORKLOAD`` and ``run(stage) -> Outcome``. It is imported when it runs, so
+a scenario that is not asked for needs none of its libraries. To add one, write the
+module, a row here, and a row in docs/benchmarks.md.
 """
 
-from importlib import import_module
+from typing import NamedTuple
 
-from bench.scenarios.elsewhere import unjudged
-from bench.scenarios.stage import Scenario
+
+class Scenario(NamedTuple):
+    """Where a scenario is, and which options of the command line it can use."""
+
+    module: str
+    # Whether it can measure a running cluster (`--url`) without harm to it.
+    takes_url: bool = False
+    # The peers of `bench/peers/table.py` that it measures.
+    peers: tuple[str, ...] = ()
+    # Whether it also measures other versions, and other servers with our API.
+    takes_any_peer: bool = False
+
+
+def _comparison(module: str, *peers: str) -> Scenario:
+    return Scenario(module, takes_url=True, peers=peers, takes_any_peer=True)
+
 
 # By name, in the order in which they run.
-SCENARIOS: dict[str, str] = {
-    "discovery": "bench.scenarios.discovery",
-    "traceparent": "bench.scenarios.traceparent",
-    "many": "bench.scenarios.many_services",
-    "changing": "bench.scenarios.changing",
-    "consistent": "bench.scenarios.consistent",
-    "latency": "bench.scenarios.latency",
-    "heartbeats": "bench.scenarios.heartbeats",
-    "registrations": "bench.scenarios.registrations",
-    "platform": "bench.scenarios.platform_day",
-    "flood": "bench.scenarios.flood",
-    "failover": "bench.scenarios.failover",
-    "recovery": "bench.scenarios.recovery",
-    "growth": "bench.scenarios.growth",
-    "overshoot": "bench.scenarios.overshoot",
-    "picking": "bench.scenarios.picks",
-    "reports": "bench.scenarios.reports",
-    "routing": "bench.scenarios.routing",
-    "watch": "bench.scenarios.watch",
-    "dns": "bench.scenarios.dns",
-    "eureka": "bench.scenarios.eureka",
+SCENARIOS = {
+    "discovery": _comparison(
+        "discovery", "raw", "idle", "nginx", "etcd", "seed", "consul"
+    ),
+    "traceparent": Scenario("traceparent", takes_url=True, peers=("raw",)),
+    "many": Scenario("many_services", takes_url=True, peers=("raw",)),
+    "changing": Scenario("changing", takes_url=True),
+    "consistent": _comparison("consistent", "etcd", "etcd fast", "consul"),
+    "latency": Scenario("latency", takes_url=True),
+    "heartbeats": _comparison("heartbeats", "idle", "seed"),
+    "registrations": _comparison(
+        "registrations", "idle", "etcd", "etcd fast", "consul", "seed"
+    ),
+    "platform": Scenario("platform_day", takes_url=True),
+    "flood": Scenario("flood", takes_url=True),
+    "failover": Scenario("failover", peers=("etcd",)),
+    "recovery": Scenario("recovery"),
+    "growth": Scenario("growth"),
+    "picking": Scenario("picking", takes_url=True),
+    "reports": Scenario("reports"),
+    "routing": Scenario("routing"),
+    "watch": Scenario("watch"),
+    "dns": Scenario("dns", peers=("coredns",)),
+    "eureka": Scenario("eureka"),
+    "tokens": Scenario("tokens"),
+    "fastpath": Scenario("fast_path"),
+    "commit": Scenario("commit"),
+    "batched": Scenario("batched"),
+    "restart": Scenario("restart"),
+    "stall": Scenario("stall"),
+    "callbacks": Scenario("callbacks"),
+    "http": Scenario("http", peers=("idle",)),
+    "probes": Scenario("probes"),
+    "checks": Scenario("checks"),
+    "checked": Scenario("checked"),
+    "leases": Scenario("leases"),
+    "picks": Scenario("picks"),
 }
+# Second names, which `--all` does not run again.
+ALIASES = {"overshoot": "leases"}
 # What runs when nothing is named: about five minutes in all.
 USUAL = ("discovery", "traceparent", "latency", "heartbeats", "registrations")
-
-
-def scenario(name: str) -> Scenario:
-    """Return the scenario with this name. KeyError if there is none."""
-    run: Scenario = import_module(SCENARIOS[name]).run
-    return unjudged(run)

@@ -9,7 +9,6 @@ from bench.scenarios.sides import (
     OURS,
     Side,
     Turns,
-    compared_with,
     cpu,
     fill,
     interleaved,
@@ -30,7 +29,7 @@ INSTANCES = 5
 
 def run(stage: Stage) -> Outcome:
     """Compare with the linearizable reads of others."""
-    names = [OURS, *compared_with(stage, ("etcd", "etcd fast", "consul"))]
+    names = [OURS, *stage.others]
     with opened(names, setting(stage, ALL_CORES)) as (peers, absent):
         sides = [side for peer in peers if (side := _side(peer)) is not None]
         turns = interleaved(stage, sides, pace(stage))

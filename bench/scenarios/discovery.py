@@ -15,7 +15,6 @@ from bench.scenarios.sides import (
     RAW,
     Turns,
     answer,
-    compared_with,
     cpu,
     fill,
     idle_percent,
@@ -35,7 +34,6 @@ WORKLOAD = (
 WHAT = "discovery read"
 INSTANCES = 5
 OTHER_SIZES = (1, 50)
-OTHERS = ("idle", "nginx", "etcd", "seed", "consul")
 # Of our rate over that of each, at INSTANCES.
 LIMITS: dict[str, Limits] = {
     RAW: (0.92, 0.85),
@@ -56,7 +54,7 @@ WAVES = 50
 def run(stage: Stage) -> Outcome:
     """Compare with all peers at 5 instances, with the raw responder at 1 and 50."""
     with opened_one(OURS, setting(stage)) as mine:
-        others = compared_with(stage, (RAW, *OTHERS))
+        others = stage.others
         turns, finer, absent = compare(stage, mine, INSTANCES, others)
         samples = list(turns.samples)
         figures = judge(turns) + finer

@@ -26,7 +26,6 @@ from bench.peers.processes import ports
 from bench.peers.table import opened
 from bench.peers.words import RegistryWords
 from bench.runs.results import Figure, Outcome, Sample, figure
-from bench.scenarios.elsewhere import left_out
 from bench.scenarios.ratios import per_core, rates
 from bench.scenarios.sides import OURS, Turns, cpu, fill, pace, rate, setting, told
 from bench.scenarios.stage import Stage
@@ -53,8 +52,6 @@ _BIND = "SERVICE_REGISTRY_DNS_BIND"
 
 def run(stage: Stage) -> Outcome:
     """Let both servers answer each kind of question in turns."""
-    if (outcome := left_out(stage, "dns", WORKLOAD)) is not None:
-        return outcome
     wanted, turns = pace(stage), Turns()
     seconds = QUICK_S if stage.quick else wanted.seconds
     questions = {kind: _questions(kind) for kind in EXPECTED}

@@ -16,7 +16,6 @@ import msgspec
 from bench.peers import eureka_instances
 from bench.peers.processes import ports
 from bench.runs.results import Figure, Outcome, figure
-from bench.scenarios.elsewhere import left_out, not_measured
 from bench.scenarios.sides import OURS
 from bench.scenarios.stage import Stage
 from tests.clients.eureka_server import DEFAULTS, SERVER, eureka_server
@@ -72,10 +71,10 @@ class _Victim(msgspec.Struct):
 
 def run(stage: Stage) -> Outcome:
     """Start both servers and the living instances, then kill one after another."""
-    if (outcome := left_out(stage, NAME, WORKLOAD)) is not None:
-        return outcome
     if not all((INSTALLED / one / ".installed").exists() for one in (SERVER, CLIENT)):
-        return not_measured(NAME, WORKLOAD, "Eureka: `make install-clients` gets it")
+        return Outcome(
+            NAME, WORKLOAD, absent=("Eureka: `make install-clients` gets it",)
+        )
     size = TINY if stage.quick else FULL
     with ExitStack() as stack:
         stage.tell("the servers start")

@@ -3,10 +3,8 @@
 import time
 from collections.abc import Sequence
 
-from bench.figures import percentile
 from bench.peers.peer import NotHere
-from bench.runs.results import Figure, Outcome, Sample, figure
-from bench.scenarios.elsewhere import left_out
+from bench.runs.results import Figure, Outcome, Sample, figure, percentile
 from bench.scenarios.etcd_failover import etcd_gap_s
 from bench.scenarios.kills import first_write_s
 from bench.scenarios.stage import Stage
@@ -38,8 +36,6 @@ WARM = 10
 
 def run(stage: Stage) -> Outcome:
     """Kill, wait for a write, start again."""
-    if (outcome := left_out(stage, NAME, WORKLOAD)) is not None:
-        return outcome
     gaps_s: list[float] = []
     samples: list[Sample] = []
     of_etcd = _Etcd(stage)

@@ -5,8 +5,8 @@ from collections.abc import Iterable, Sequence
 import orjson
 import uvloop
 
+from bench.load import client
 from bench.load.stream import request
-from bench.measurements import client
 from bench.peers.peer import LONG_TTL_S
 
 PER_SERVICE = 5

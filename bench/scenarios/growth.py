@@ -8,7 +8,6 @@ from bench.load.run import sample
 from bench.load.spec import Load
 from bench.load.stream import Stream
 from bench.runs.results import Figure, Outcome, Sample, figure, ratio
-from bench.scenarios.elsewhere import left_out
 from bench.scenarios.filling import fill, read
 from bench.scenarios.stage import Stage
 from tests.support.processes.cluster import process_cluster
@@ -31,8 +30,6 @@ QUIET = {"SERVICE_REGISTRY_LOG_LEVEL": "warning"}
 
 def run(stage: Stage) -> Outcome:
     """Grow, and measure at each size."""
-    if (outcome := left_out(stage, NAME, WORKLOAD)) is not None:
-        return outcome
     counts = QUICK_COUNTS if stage.quick else COUNTS
     for name in ("small", "large"):
         (stage.folder / name).mkdir()

@@ -11,7 +11,6 @@ from bench.scenarios.sides import (
     OURS,
     Side,
     Turns,
-    compared_with,
     cpu,
     fill,
     interleaved,
@@ -38,7 +37,7 @@ AIM_US, FLOOR_US = 24.0, 35.0
 
 def run(stage: Stage) -> Outcome:
     """Compare with the aiohttp handler that does nothing, and what else has them."""
-    names = [OURS, *compared_with(stage, (IDLE, "seed"))]
+    names = [OURS, *stage.others]
     with opened(names, setting(stage, ALL_CORES)) as (peers, absent):
         sides = [side for peer in peers if (side := _side(peer, stage)) is not None]
         turns = interleaved(stage, sides, pace(stage, connections=256))

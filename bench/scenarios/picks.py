@@ -1,90 +1,94 @@
-"""Picks of an instance beside reads of its service's list: `picking`.
+"""What picking an instance costs, by each policy, and what a changed service costs.
 
-A plain pick is one of as many answers as there are instances, in turn; the list is one
-answer. What is leased or reported is no answer that was there before, and is told only.
+In process, over pools of weights from 1 to 10. Each pick is a call; so many are under
+way at once that each candidate has about one, and another of them ends at each pick,
+so that policies that go by loads have to find their way.
+
+CPU time of the thread, in turns; a turn picks with one policy after the other, and of
+all turns the median counts.
 """
 
-import orjson
+import gc
+import time
+from collections import Counter
+from random import Random
 
-from bench.load.stream import request
-from bench.peers.peer import SERVICE, Peer
-from bench.peers.table import opened_one
-from bench.runs.results import Outcome, figure
-from bench.scenarios import picks_in_process
-from bench.scenarios.ratios import Limits, cpus, rates
-from bench.scenarios.sides import (
-    OURS,
-    Side,
-    answer,
-    cpu,
-    fill,
-    interleaved,
-    listed,
-    pace,
-    rate,
-    reading,
-    setting,
-)
+from bench.runs.results import Figure, Outcome, figure
 from bench.scenarios.stage import Stage
+from registry.balancing import POLICIES
+from registry.balancing.policy import Candidate, Pool
 
-NAME = "picking"
-WORKLOAD = (
-    "64 connections ask one replica of three to pick of a service of 5 instances, or "
-    "read its list, each as fast as it is answered; servers and load on a core each"
-)
-INSTANCES = 5
-READ, PICK = "discovery read", "plain pick"
-LEASED, REPORT = "pick with lease=1", "report of a healthy call"
-RATE_LIMITS: Limits = (1.0, 0.5)
-# What half the rate is at the same CPU.
-CPU_LIMITS: Limits = (1.0, 2.0)
-# These are not reported: they end by themselves, before they are too many.
-LEASE_MS = 1_000
+WORKLOAD = "Each policy picks among 10 and among 1,000 candidates, in process."
+CANDIDATES = (10, 1_000)
+PICK_US = 20.0
+# Until the first pick of a pool of 1,000 is made; 3 is the aim.
+CHANGE_MS = 10.0
+# Of a turn, by the size of a sequential measurement.
+PICKS_A_REQUEST = 5
 
 
 def run(stage: Stage) -> Outcome:
-    """Compare picks with the read, over sockets and in process."""
-    with opened_one(OURS, setting(stage)) as mine:
-        fill(mine, {SERVICE: INSTANCES})
-        turns = interleaved(stage, _sides(mine), pace(stage))
-    found = [
-        rates(turns, PICK, PICK, READ, RATE_LIMITS),
-        *cpus(turns, PICK, PICK, READ, CPU_LIMITS),
+    """Pick from pools of few and of many."""
+    size = stage.size
+    figures = [
+        one
+        for count in CANDIDATES
+        for one in _figures(count, size.turns, PICKS_A_REQUEST * size.requests)
     ]
-    for side in (LEASED, REPORT):
-        found += [rates(turns, side, side, READ), *cpus(turns, side, side, READ)]
-    for side in turns.sides:
-        found.append(figure(side, turns.values(side, rate), "requests/s"))
-        if used := turns.values(side, cpu):
-            found.append(figure(f"CPU per {side}", used, "us", better="lower"))
-    stage.tell("in process")
-    return Outcome(
-        scenario=NAME,
-        workload=WORKLOAD,
-        samples=tuple(turns.samples),
-        figures=(*found, *picks_in_process.measure(is_quick=stage.quick)),
-        absent=(),
-    )
+    return Outcome("picks", WORKLOAD, figures=tuple(figures))
 
 
-def _sides(mine: Peer) -> list[Side]:
-    """Return what is asked, after each was answered once as it should be."""
-    read = mine.words.read(SERVICE)
-    name = read.split(b" ", 2)[1].decode().rpartition("/")[2]
-    one = listed(mine.urls[0], read)[0]
-    told = {
-        "service": name,
-        "instance": f"{one['host']}:{one['port']}",
-        "outcome": "success",
-        "latency_ms": 12,
-    }
-    asked = {
-        READ: read,
-        PICK: request("GET", f"/route/{name}"),
-        LEASED: request("GET", f"/route/{name}?lease=1&lease_ms={LEASE_MS}"),
-        REPORT: request("POST", "/report", orjson.dumps(told)),
-    }
-    for side, data in asked.items():
-        head = answer(mine.urls[0], data).partition(b"\r\n")[0]
-        assert head.split(b" ")[1].startswith(b"2"), f"{side}: {head!r}"
-    return [reading(mine, [data], side) for side, data in asked.items()]
+def _figures(count: int, turns: int, picks: int) -> list[Figure]:
+    took: dict[str, list[tuple[float, float]]] = {name: [] for name in POLICIES}
+    gc.collect()
+    for turn in range(turns):
+        for name in POLICIES:
+            took[name].append(_turn(name, _candidates(count, turn), picks))
+    figures = []
+    for name, found in took.items():
+        pick_us, change_ms = zip(*found, strict=True)
+        what = f"{name}, {count:,} candidates"
+        first = f"{what}: the first pick of a new pool"
+        figures += [
+            figure(f"{what}: a pick", pick_us, "us CPU", floor=PICK_US, better="lower"),
+            figure(first, change_ms, "ms CPU", floor=CHANGE_MS, better="lower"),
+        ]
+    return figures
+
+
+def _candidates(count: int, seed: int) -> list[Candidate]:
+    random = Random(seed)
+    return [
+        Candidate(f"10.0.{n // 250}.{n % 250}:8080", float(random.randint(1, 10)))
+        for n in range(count)
+    ]
+
+
+def _turn(name: str, candidates: list[Candidate], picks: int) -> tuple[float, float]:
+    """Return the CPU time of a pick in us, and that of a change of the pool in ms."""
+    random = Random(len(candidates))
+    policy = POLICIES[name](random.random)
+    loads: Counter[str] = Counter()
+    load = loads.__getitem__
+    policy.pick(Pool(candidates[1:]), key="", load=load)
+    began_s = time.thread_time()
+    pool = Pool(candidates)
+    policy.pick(pool, key="", load=load)
+    change_s = time.thread_time() - began_s
+    ids = [one.id for one in candidates]
+    under_way = [random.choice(ids) for _ in ids]
+    loads.update(under_way)
+    ends = [random.randrange(len(ids)) for _ in range(picks)]
+    used_s = 0.0
+    for number, end in enumerate(ends):
+        loads[under_way[end]] -= 1
+        key = f"user-{number}"
+        began_s = time.thread_time()
+        policy.released(under_way[end])
+        place = policy.pick(pool, key=key, load=load)
+        used_s += time.thread_time() - began_s
+        under_way[end] = ids[place]
+        loads[ids[place]] += 1
+    if sum(loads.values()) != len(ids):
+        raise RuntimeError(f"{name} picked an instance that is not in the pool")
+    return used_s / picks * 1e6, change_s * 1e3

@@ -1,6 +1,6 @@
 """What picks cost from the bytes received to the bytes sent, beside a read.
 
-Without a socket, by the CPU time of this thread, in turns, as `bench.in_process` does
+Without a socket, by the CPU time of this thread, in turns, as `fast_path` does
 for reads. Plain picks and reads are answered within the call; what is leased or
 reported goes through aiohttp, and takes turns of the loop.
 """
@@ -14,9 +14,9 @@ import uvloop
 from aiohttp import web
 from structlog.testing import capture_logs
 
-from bench.in_process import CountingTransport, at_once_us
 from bench.load.stream import request
 from bench.runs.results import Figure, figure, ratio
+from bench.scenarios.fast_path import CountingTransport, at_once_us
 from registry.api.app import create_api
 from registry.api.connections.connection import ConnectionSettings
 from registry.api.fast.protocol import FastProtocol

@@ -4,11 +4,10 @@ import shutil
 import time
 from pathlib import Path
 
-from bench import figures
-from bench.measurements import stall
+import msgspec
+
 from bench.runs.results import Figure, Outcome, figure
-from bench.scenarios import measured
-from bench.scenarios.elsewhere import left_out
+from bench.scenarios import stall
 from bench.scenarios.filling import fill
 from bench.scenarios.stage import Stage
 from tests.support.processes.cluster import ProcessCluster, process_cluster
@@ -32,8 +31,6 @@ LOOK_S = 0.01
 
 def run(stage: Stage) -> Outcome:
     """Fill, then kill and wipe in turns."""
-    if (outcome := left_out(stage, NAME, WORKLOAD)) is not None:
-        return outcome
     count = QUICK_COUNT if stage.quick else COUNT
     restarts_s: list[float] = []
     catch_ups_s: list[float] = []
@@ -91,6 +88,4 @@ def _stall(stage: Stage) -> tuple[Figure, ...]:
     stage.tell("longest callback while snapshots are made and read")
     folder = stage.folder / "stall"
     folder.mkdir()
-    size = figures.QUICK if stage.quick else figures.FULL
-    found = stall.measure(size, folder)
-    return measured.outcome(NAME, WORKLOAD, [found]).figures
+    return stall.run(msgspec.structs.replace(stage, folder=folder)).figures

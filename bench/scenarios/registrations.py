@@ -14,11 +14,9 @@ from bench.runs.results import Figure, Outcome, Sample, figure
 from bench.scenarios.ratios import NO_LIMITS, Limits, cpus, disturbances, rates
 from bench.scenarios.sides import (
     ALL_CORES,
-    IDLE,
     OURS,
     Side,
     Turns,
-    compared_with,
     cpu,
     pace,
     rate,
@@ -35,7 +33,6 @@ WORKLOAD = (
 SERVICES = 1_000
 HOST = f"node-{NUMBER.decode()}"
 CONNECTIONS = (64, 256)
-OTHERS = (IDLE, "etcd", "etcd fast", "consul", "seed")
 # Then all servers are replaced by empty ones. At 25,000 registrations a second these
 # turns fill a quarter of the catalog's limit, and 500 MB at each replica.
 TURNS_PER_CLUSTER = 5
@@ -69,7 +66,7 @@ def run(stage: Stage) -> Outcome:
 
 def _compare(stage: Stage, connections: int) -> tuple[Turns, list[str]]:
     """Take all turns at so many connections; name the absent peers."""
-    names = [OURS, *compared_with(stage, OTHERS)]
+    names = [OURS, *stage.others]
     wanted, turns = pace(stage, connections=connections), Turns()
     for first in range(0, wanted.turns, TURNS_PER_CLUSTER):
         with TemporaryDirectory(dir=stage.folder) as folder:

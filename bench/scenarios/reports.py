@@ -12,7 +12,6 @@ from bench.peers.peer import SERVICE, Peer
 from bench.peers.table import opened_one
 from bench.runs.results import Figure, Outcome, Sample, figure
 from bench.scenarios.calling import Calls, take
-from bench.scenarios.elsewhere import left_out
 from bench.scenarios.filling import host
 from bench.scenarios.sides import (
     OURS,
@@ -52,8 +51,6 @@ PICK = request("GET", f"/route/{SERVICE}?lease=1")
 
 def run(stage: Stage) -> Outcome:
     """Report in all three ways in turns; judge the CPU, and what the log was told."""
-    if (outcome := left_out(stage, NAME, WORKLOAD)) is not None:
-        return outcome
     count, seconds = (1, 1.0) if stage.quick else (5, 4.0)
     instances = FEW if stage.quick else INSTANCES
     turns = Turns()

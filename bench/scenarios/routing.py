@@ -15,7 +15,6 @@ from bench.peers.table import opened_one
 from bench.runs.results import Figure, Outcome, figure, ratio
 from bench.scenarios.caller import share_of
 from bench.scenarios.calling import Calls, take
-from bench.scenarios.elsewhere import left_out
 from bench.scenarios.sides import OURS, Turns, answer, cpu, p99_us, setting, told
 from bench.scenarios.stage import Stage
 from tests.support.processes.http import ask
@@ -44,8 +43,6 @@ DISABLED = {"breaker": {"mode": "disabled"}}
 
 def run(stage: Stage) -> Outcome:
     """Compare the p99 of calls under each policy with that under round robin."""
-    if (outcome := left_out(stage, NAME, WORKLOAD)) is not None:
-        return outcome
     turns, calls = Turns(), {name: list[dict[int, int]]() for name in (EQUAL, *BY_LOAD)}
     count, seconds = (1, 1.0) if stage.quick else (TURNS, SECONDS)
     with (

@@ -14,15 +14,13 @@ import msgspec
 import orjson
 import uvloop
 
-from bench.load import cores
+from bench.load import client, cores
 from bench.load.answers import finished
 from bench.load.meter import CpuMeter, idle_share, wait_quiet
 from bench.load.run import as_sample, loads, numbers
 from bench.load.spec import Load
 from bench.load.stream import Stream
-from bench.measurements import client
 from bench.peers.peer import Peer, Setting
-from bench.peers.table import extra
 from bench.runs.results import Sample
 from bench.scenarios.filling import host
 from bench.scenarios.stage import Stage
@@ -71,12 +69,6 @@ def setting(stage: Stage, wanted: frozenset[int] = ONE_CORE) -> Setting:
     if stage.url is not None:
         named[OURS] = stage.url
     return Setting(folder=stage.folder, cores=wanted, named=named, trees=stage.trees)
-
-
-def compared_with(stage: Stage, usual: Sequence[str]) -> list[str]:
-    """Return the peers to open: those of the command line, then a scenario's own."""
-    wanted = [name for name in usual if name in stage.peers or not stage.is_only_named]
-    return [*extra(stage.peers), *wanted]
 
 
 def reading(peer: Peer, requests: Sequence[bytes], name: str = "") -> Side:

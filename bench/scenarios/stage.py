@@ -5,7 +5,18 @@ from pathlib import Path
 
 import msgspec
 
-from bench.runs.results import Outcome
+
+class Size(msgspec.Struct, frozen=True):
+    """The usual amounts of work, for scenarios that need no others."""
+
+    # That are sent one after another.
+    requests: int
+    # Of a turn under load.
+    seconds: float
+    turns: int
+    # That the catalog holds.
+    registrations: int
+    connections: int
 
 
 class Stage(msgspec.Struct, frozen=True):
@@ -19,8 +30,8 @@ class Stage(msgspec.Struct, frozen=True):
     peers: Mapping[str, str]
     # The code of those peers that are other versions of this project.
     trees: Mapping[str, Path]
-    # Whether the scenario's usual peers are left out unless `--peer` names them.
-    is_only_named: bool
+    # The peers to compare with: those of the command line, then the scenario's own.
+    others: tuple[str, ...]
     # Of each side, instead of the usual number: `--turns`.
     turns: int | None
     # A cluster to measure instead of one that is started here.
@@ -28,5 +39,17 @@ class Stage(msgspec.Struct, frozen=True):
     # Says in one line what is under way.
     tell: Callable[[str], None]
 
-
-Scenario = Callable[[Stage], Outcome]
+    @property
+    def size(self) -> Size:
+        """Return the full size, or just enough to see that a scenario runs."""
+        if self.quick:
+            return Size(
+                requests=20, seconds=0.2, turns=1, registrations=300, connections=8
+            )
+        return Size(
+            requests=1_000,
+            seconds=4.0,
+            turns=self.turns or 5,
+            registrations=100_000,
+            connections=64,
+        )

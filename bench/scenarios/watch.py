@@ -7,10 +7,9 @@ import uvloop
 
 from bench.load.histogram import percentiles
 from bench.load.meter import CpuMeter
-from bench.measurements.fanout import longest_callback_ms
 from bench.peers.table import opened_one
 from bench.runs.results import Figure, Outcome, Sample, figure
-from bench.scenarios.elsewhere import left_out
+from bench.scenarios.fanout import longest_callback_ms
 from bench.scenarios.sides import ALL_CORES, OURS, setting
 from bench.scenarios.stage import Stage
 from bench.watchers import Watching
@@ -29,8 +28,6 @@ TURNS = 3
 
 def run(stage: Stage) -> Outcome:
     """Watch at all replicas, then at one of them."""
-    if (outcome := left_out(stage, NAME, WORKLOAD)) is not None:
-        return outcome
     each, many = (20, 100) if stage.quick else (1_000, 10_000)
     turns, seconds = (1, 1.0) if stage.quick else (TURNS, 10.0)
     samples: list[Sample] = []

@@ -3,7 +3,7 @@
 The fast path in turns with the same application left to aiohttp, and with a bare
 handler that lists, counts and knows nothing; all in this process, over transports that
 only count. By the CPU time of this thread, so that neighbours on the machine hardly
-show: what is left is steady enough to be judged anywhere.
+show.
 
 Reads are those that are asked again byte for byte, those whose ``traceparent`` is new
 each time, and sixteen in one chunk. Heartbeats come over many connections at once, as
@@ -24,7 +24,8 @@ from structlog.testing import capture_logs
 
 from bench.load.stream import TRACEPARENT, Stream, request
 from bench.peers.idle import Handler
-from bench.runs.results import Figure, figure, ratio
+from bench.runs.results import Figure, Outcome, figure, ratio
+from bench.scenarios.stage import Stage
 from registry.api.app import create_api
 from registry.api.connections.connection import ApiProtocol, ConnectionSettings
 from registry.api.fast.protocol import FastProtocol
@@ -32,6 +33,10 @@ from tests.support.api.surface import dependencies
 from tests.support.api.use_cases import UseCases
 from tests.support.fakes.clock import LoopClock
 
+WORKLOAD = (
+    "In process, without sockets: a service of 5 instances is read and 64 instances "
+    "send heartbeats, by the fast path and by the aiohttp application."
+)
 INSTANCES = 5
 TURNS = 7
 FAST_READS = 4_000
@@ -55,10 +60,11 @@ PIPELINED_FLOOR = 1.0
 BEAT_FLOOR = 3.5
 
 
-def measure() -> list[Figure]:
+def run(stage: Stage) -> Outcome:
     """Return how much dearer aiohttp alone is, and what a read costs."""
     with capture_logs():  # a line for each registration
-        return uvloop.run(_measure())
+        figures = uvloop.run(_measure(1 if stage.quick else stage.turns or TURNS))
+    return Outcome("fastpath", WORKLOAD, figures=tuple(figures))
 
 
 class CountingTransport(asyncio.Transport):
@@ -181,13 +187,13 @@ class _Turn(NamedTuple):
     plain_beat: float
 
 
-async def _measure() -> list[Figure]:
+async def _measure(count: int) -> list[Figure]:
     sides = await _sides()
     traced = iter(Stream((TRACED,)))
     gc.collect()
     gc.freeze()
     turns: list[_Turn] = []
-    for _ in range(TURNS):
+    for _ in range(count):
         await asyncio.sleep(0)
         plain, fast = sides.plain[0], (sides.fast[0].protocol, sides.fast[0].transport)
         pipelined = _new(READ * PIPELINED, FAST_READS // PIPELINED)
@@ -202,6 +208,7 @@ async def _measure() -> list[Figure]:
                 plain_beat=await _turns_us(sides.plain, sides.beats, ORDINARY_ROUNDS),
             )
         )
+    gc.unfreeze()
     return _figures(turns)
 
 

@@ -11,19 +11,20 @@ from asyncio import events
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from uuid import UUID
 
-import msgspec
-
-from bench.figures import Figure, Size, at_most
-from bench.measurements import registrations
-from bench.measurements.members import flood, member, until
+from bench.runs.results import Outcome, cost
+from bench.scenarios import large_catalog
+from bench.scenarios.members import flood, member, until
+from bench.scenarios.stage import Stage
 from cluster.links.settings import Address
 from cluster.replica import Replica
-from registry.catalog.commands import Register
 from registry.catalog.machine import CatalogMachine
 from registry.node import garbage
 
+WORKLOAD = (
+    "A cluster of one with 100,000 registrations makes snapshots under a light load "
+    "of writes, then starts from the last one."
+)
 STALL_MS = 20.0
 READY_S = 5.0
 # The address is not used: a cluster of one opens no port.
@@ -33,8 +34,9 @@ SNAPSHOTS = 5
 WRITE_EACH_S = 0.002
 
 
-def measure(size: Size, folder: Path) -> list[Figure]:
+def run(stage: Stage) -> Outcome:
     """Fill a cluster of one, then have it make snapshots."""
+    size, folder = stage.size, stage.folder
     watch = Stopwatch()
     with watch.watching():
         idle_ms, making_ms, took_s = asyncio.run(
@@ -44,24 +46,14 @@ def measure(size: Size, folder: Path) -> list[Figure]:
         ready_s = asyncio.run(_read(size.registrations, folder))
         reading_ms = watch.take_ms()
     what = f"{size.registrations:,} registrations"
-    return [
-        at_most(f"longest callback, snapshot of {what}", making_ms, STALL_MS, "ms CPU"),
-        Figure("longest callback without one", f"{idle_ms:.2f} ms CPU"),
-        Figure("longest callback at a start from it", f"{reading_ms:.2f} ms CPU"),
-        Figure("making the snapshot", f"{took_s:.2f} s"),
-        at_most(f"start from a snapshot of {what}", ready_s, READY_S, "s"),
+    figures = [
+        cost(f"longest callback, snapshot of {what}", making_ms, "ms CPU", STALL_MS),
+        cost("longest callback without one", idle_ms, "ms CPU"),
+        cost("longest callback at a start from it", reading_ms, "ms CPU"),
+        cost("making the snapshot", took_s, "s"),
+        cost(f"start from a snapshot of {what}", ready_s, "s", READY_S),
     ]
-
-
-def commands(first: int, count: int) -> Iterator[bytes]:
-    """Return registrations as they stand in the log."""
-    for number in range(first, first + count):
-        fields = registrations.body(number)
-        service_id = str(UUID(int=number))
-        made = {**fields, "service_id": service_id, "at_ms": 1_700_000_000_000}
-        yield msgspec.msgpack.encode(
-            msgspec.convert(made | {"type": "register"}, Register)
-        )
+    return Outcome("stall", WORKLOAD, figures=tuple(figures))
 
 
 class Stopwatch:
@@ -97,7 +89,9 @@ async def _make(
     idle_ms = longest_ms = took_s = 0.0
     async with member("a", ALONE, folder / "a", CatalogMachine()) as replica:
         await until(lambda: replica.status().caught_up)
-        await flood(replica, commands(0, count), outstanding=OUTSTANDING)
+        await flood(
+            replica, map(large_catalog.command, range(count)), outstanding=OUTSTANDING
+        )
         garbage.tune()
         await asyncio.sleep(0)  # so that the collection is not part of a figure
         watch.take_ms()
@@ -136,6 +130,6 @@ async def _snapshot(replica: Replica, count: int, number: int) -> float:
 
 async def _write_a_little(replica: Replica, first: int, *, writes: int = 100) -> None:
     loop = asyncio.get_running_loop()
-    for command in commands(first, writes):
+    for command in map(large_catalog.command, range(first, first + writes)):
         await replica.propose(command, deadline_s=loop.time() + 5.0)
         await asyncio.sleep(WRITE_EACH_S)

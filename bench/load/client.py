@@ -1,18 +1,11 @@
 """HTTP load as light as Python allows: prebuilt requests, answers barely looked at."""
 
 import asyncio
-import time
 from collections.abc import Iterable, Iterator, Sequence
 from urllib.parse import urlsplit
 
 DEADLINE_S = 120.0
 HEAD_END = b"\r\n\r\n"
-
-
-def request(method: str, path: str, body: bytes = b"") -> bytes:
-    """Return the bytes of one request."""
-    head = f"{method} {path} HTTP/1.1\r\nHost: bench\r\nContent-Length: {len(body)}"
-    return head.encode() + HEAD_END + body
 
 
 class _Connection(asyncio.Protocol):
@@ -87,12 +80,3 @@ async def run(
         made.append(connection.done)
     async with asyncio.timeout(DEADLINE_S):
         return sum(await asyncio.gather(*made))
-
-
-def for_a_while(requests: Iterable[bytes], seconds: float) -> Iterator[bytes]:
-    """Return requests until the time is over."""
-    until_s = time.perf_counter() + seconds
-    for data in requests:
-        if time.perf_counter() >= until_s:
-            return
-        yield data

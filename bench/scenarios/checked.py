@@ -13,17 +13,22 @@ import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from pathlib import Path
 
 import orjson
 import uvloop
 
-from bench.figures import Figure, Size, at_most, percentile
+from bench.load import client
 from bench.load.meter import cpu_s
-from bench.measurements import client
+from bench.load.stream import request
+from bench.runs.results import Outcome, cost, percentile, ratio
+from bench.scenarios.stage import Size, Stage
 from tests.support.processes.cluster import process_cluster
 from tests.support.processes.ports import LOOPBACK
 
+WORKLOAD = (
+    "One replica checks 10,000 real HTTP services every 30 s, and one beside it "
+    "checks none; both are read in turns."
+)
 INTERVAL_S = 30.0
 PORTS = 500
 LARGEST = 10_000
@@ -32,8 +37,9 @@ READS_PER_S = 100
 SETTLE_SHARE = 1.2
 
 
-def measure(size: Size, folder: Path) -> list[Figure]:
+def run(stage: Stage) -> Outcome:
     """Register, wait until the checks are spread, then measure in turns."""
+    size, folder = stage.size, stage.folder
     count = min(LARGEST, size.registrations)
     interval_s = INTERVAL_S if count == LARGEST else 1.0
     settings = {
@@ -58,14 +64,20 @@ def measure(size: Size, folder: Path) -> list[Figure]:
         for _ in range(size.turns):
             with_s.append(percentile(uvloop.run(_reads(busy.urls[0], size)), 0.99))
             without_s.append(percentile(uvloop.run(_reads(calm.urls[0], size)), 0.99))
-    ratio = statistics.median(a / b for a, b in zip(with_s, without_s, strict=True))
     what = f"{count:,} checks at {interval_s:g} s"
     p99_ms = statistics.median(with_s) * 1e3
-    return [
-        at_most(f"{what}: CPU of the leader", share * 100, 25.0, "% of a core"),
-        at_most(f"{what}: p99 of reads, with over without", ratio, 1.3, "times"),
-        Figure(f"{what}: p99 of reads", f"{p99_ms:.2f} ms"),
+    figures = [
+        cost(f"{what}: CPU of the leader", share * 100, "% of a core", 25.0),
+        ratio(
+            f"{what}: p99 of reads, with over without",
+            with_s,
+            without_s,
+            floor=1.3,
+            better="lower",
+        ),
+        cost(f"{what}: p99 of reads", p99_ms, "ms"),
     ]
+    return Outcome("checked", WORKLOAD, figures=tuple(figures))
 
 
 def _registrations(count: int, ports: list[int], endpoint: str) -> Iterator[bytes]:
@@ -78,7 +90,7 @@ def _registrations(count: int, ports: list[int], endpoint: str) -> Iterator[byte
         }
         if endpoint:
             asked["health_endpoint"] = endpoint
-        yield client.request("POST", "/register", orjson.dumps(asked))
+        yield request("POST", "/register", orjson.dumps(asked))
 
 
 def _cpu_share(busy: int, calm: int, seconds: float) -> float:
@@ -96,7 +108,7 @@ async def _reads(url: str, size: Size) -> list[float]:
     number = 0
     while time.perf_counter() < until_s:
         number += 1
-        read = client.request("GET", f"/services/service-{number % size.registrations}")
+        read = request("GET", f"/services/service-{number % size.registrations}")
         began_s = time.perf_counter()
         await client.run([url], [read], connections=1)
         took_s.append(time.perf_counter() - began_s)
@@ -107,7 +119,7 @@ async def _reads(url: str, size: Size) -> list[float]:
 @contextmanager
 def services(count: int) -> Iterator[list[int]]:
     """Run the services in a process of their own; give their ports."""
-    command = [sys.executable, "-m", "bench.measurements.checked", str(count)]
+    command = [sys.executable, "-m", "bench.scenarios.checked", str(count)]
     with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
         try:
             assert process.stdout is not None

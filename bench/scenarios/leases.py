@@ -7,15 +7,14 @@ at which each was due until it was gone.
 
 import asyncio
 import time
-from pathlib import Path
-from uuid import UUID
 
 import msgspec
 from structlog.testing import capture_logs
 
-from bench.figures import Figure, Size, at_most, percentile
-from bench.measurements.checks import AtOnce, Deaf
-from bench.measurements.registrations import body
+from bench.runs.results import Outcome, figure, percentile
+from bench.scenarios.checks import AtOnce, Deaf
+from bench.scenarios.large_catalog import command
+from bench.scenarios.stage import Stage
 from registry.catalog.commands import Key, Opinion, Outcomes, Register, Suspect
 from registry.catalog.machine import CatalogMachine
 from registry.health.leases.apply_times import ApplyTimes
@@ -27,6 +26,11 @@ from registry.node import garbage
 from registry.node.node import LoopClock
 from registry.replication.proposals import Proposals
 
+WORKLOAD = (
+    "Lease expiry and lease clock of a leader without log or HTTP: 100,000 leases of "
+    "which none is due, then 1,000 leases of a second that end among 10,000 others."
+)
+TURNS = 3
 LEASES = 10_000
 EXPIRIES = 1_000
 # Per cent of a core, with nothing due.
@@ -38,19 +42,27 @@ SHORT_S = 1.0
 SETTLE_S = 1.0
 
 
-def measure(size: Size, folder: Path) -> list[Figure]:
+def run(stage: Stage) -> Outcome:
     """Keep a full catalog with nothing to do; then end a thousand leases."""
-    share = asyncio.run(_idle(size.registrations, 2 * size.seconds))
+    size = stage.size
     expiries = min(EXPIRIES, size.registrations // 10)
     leases = min(LEASES, size.registrations)
-    with capture_logs():  # A line for each batch that ends.
-        late_ms = asyncio.run(_expire(leases, expiries, size.seconds))
-    name = f"{expiries:,} expiries among {leases:,} leases, late by"
-    return [
-        at_most(f"{size.registrations:,} leases, none due", share, SHARE, "% CPU"),
-        Figure(f"{name}: p50", f"{percentile(late_ms, 0.5):,.1f} ms"),
-        at_most(f"{name}: p99", percentile(late_ms, 0.99), LATE_MS, "ms"),
+    shares, p50_ms, p99_ms = [], [], []
+    for turn in range(1 if stage.quick else stage.turns or TURNS):
+        stage.tell(f"turn {turn + 1}")
+        shares.append(asyncio.run(_idle(size.registrations, 2 * size.seconds)))
+        with capture_logs():  # A line for each batch that ends.
+            late_ms = asyncio.run(_expire(leases, expiries, size.seconds))
+        p50_ms.append(percentile(late_ms, 0.5))
+        p99_ms.append(percentile(late_ms, 0.99))
+    idle = f"{size.registrations:,} leases, none due"
+    late = f"{expiries:,} expiries among {leases:,} leases, late by"
+    figures = [
+        figure(idle, shares, "% CPU", floor=SHARE, better="lower"),
+        figure(f"{late}: p50", p50_ms, "ms", better="lower"),
+        figure(f"{late}: p99", p99_ms, "ms", floor=LATE_MS, better="lower"),
     ]
+    return Outcome("leases", WORKLOAD, figures=tuple(figures))
 
 
 class _Ends:
@@ -101,15 +113,9 @@ class _Leader:
 
     async def register(self, number: int, ttl_s: float) -> Key:
         """Register an instance that lives by heartbeats alone."""
-        asked = {
-            "type": "register",
-            "service_id": str(UUID(int=number)),
-            "at_ms": 1_700_000_000_000,
-            **body(number),
-            "ttl_seconds": ttl_s,
-        }
-        made = msgspec.convert(asked, Register)
-        await self.consensus.propose(msgspec.msgpack.encode(made), deadline_s=0.0)
+        logged = command(number, ttl_seconds=ttl_s)
+        made = msgspec.msgpack.decode(logged, type=Register)
+        await self.consensus.propose(logged, deadline_s=0.0)
         index = self.consensus.view().applied_index
         self.apply_times.note(index, self.lease_clock.read(self.clock.now_s()))
         return made.name, made.host, made.port

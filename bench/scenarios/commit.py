@@ -10,17 +10,23 @@ from urllib.parse import urlsplit
 import orjson
 import uvloop
 
-from bench.figures import Figure, Size, at_most, percentile
-from bench.measurements.members import COMMAND_BYTES, Counter, leads_all, member, until
+from bench.runs.results import Figure, Outcome, cost, percentile
+from bench.scenarios.members import COMMAND_BYTES, Counter, leads_all, member, until
+from bench.scenarios.stage import Stage
 from tests.support.processes.cluster import process_cluster
 from tests.support.processes.ports import LOOPBACK, ReservedPorts
 
+WORKLOAD = (
+    "One write at a time is synced by a majority of three replicas: in one process, "
+    "then over HTTP at the leader and at a follower."
+)
 P50_MS = 1.5
 WARM_UP = 10
 
 
-def measure(size: Size, folder: Path) -> list[Figure]:
+def run(stage: Stage) -> Outcome:
     """Measure in one process, then over HTTP at the leader and at a follower."""
+    size, folder = stage.size, stage.folder
     latencies_ms = uvloop.run(_in_process(size.requests, folder))
     figures = _figures("in process, at the leader", latencies_ms)
     (folder / "http").mkdir()
@@ -30,14 +36,14 @@ def measure(size: Size, folder: Path) -> list[Figure]:
         for where, replica in (("leader", leader), ("follower", follower)):
             latencies_ms = _over_http(replica.url, size.requests)
             figures += _figures(f"over HTTP, at the {where}", latencies_ms)
-    return figures
+    return Outcome("commit", WORKLOAD, figures=tuple(figures))
 
 
 def _figures(where: str, latencies_ms: list[float]) -> list[Figure]:
     p50_ms, p99_ms = percentile(latencies_ms, 0.5), percentile(latencies_ms, 0.99)
     return [
-        at_most(f"commit {where}, p50", p50_ms, P50_MS, "ms"),
-        Figure(f"commit {where}, p99", f"{p99_ms:.2f} ms"),
+        cost(f"commit {where}, p50", p50_ms, "ms", P50_MS),
+        cost(f"commit {where}, p99", p99_ms, "ms"),
     ]
 
 

@@ -5,10 +5,13 @@ Without checks: no service runs there, and the leader would be busy finding that
 
 from collections.abc import Iterator
 from itertools import count
+from uuid import UUID
 
+import msgspec
 import orjson
 
-from bench.measurements.client import request
+from bench.load.stream import request
+from registry.catalog.commands import Register
 
 PER_SERVICE = 10
 
@@ -24,7 +27,18 @@ def body(number: int) -> dict[str, object]:
     }
 
 
-def requests(first: int = 0) -> Iterator[bytes]:
-    """Return `POST /register` for each number from ``first`` on, without end."""
-    for number in count(first):
+def requests() -> Iterator[bytes]:
+    """Return `POST /register` for each number, without end."""
+    for number in count():
         yield request("POST", "/register", orjson.dumps(body(number)))
+
+
+def command(number: int, **fields: object) -> bytes:
+    """Return a registration as it stands in the log, with these fields replaced."""
+    logged = {
+        "type": "register",
+        "service_id": str(UUID(int=number)),
+        "at_ms": 1_700_000_000_000,
+    }
+    made = msgspec.convert(body(number) | logged | fields, Register)
+    return msgspec.msgpack.encode(made)

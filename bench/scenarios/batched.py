@@ -16,8 +16,8 @@ from pathlib import Path
 import orjson
 import uvloop
 
-from bench.figures import Figure, Size, at_least
-from bench.measurements.members import (
+from bench.runs.results import Outcome, cost, figure
+from bench.scenarios.members import (
     COMMAND_BYTES,
     Counter,
     flood,
@@ -25,16 +25,22 @@ from bench.measurements.members import (
     member,
     until,
 )
+from bench.scenarios.stage import Stage
 from cluster.links.settings import Address
 from tests.support.processes.ports import LOOPBACK, ReservedPorts
 
+WORKLOAD = (
+    "Three replicas in three processes commit commands of 100 bytes, of which 2,048 "
+    "wait at the leader; the state machine only counts."
+)
 PER_S = 40_000
 OUTSTANDING = 2_048
 END_S = 15.0
 
 
-def measure(size: Size, folder: Path) -> list[Figure]:
+def run(stage: Stage) -> Outcome:
     """Start three processes and wait for what the leader tells."""
+    size, folder = stage.size, stage.folder
     ports = ReservedPorts()
     addresses = {node_id: (LOOPBACK, ports.take()) for node_id in "abc"}
     with ExitStack() as stack:
@@ -45,7 +51,7 @@ def measure(size: Size, folder: Path) -> list[Figure]:
             command = [
                 sys.executable,
                 "-m",
-                "bench.measurements.batched",
+                "bench.scenarios.batched",
                 node_id,
                 str(folder),
             ]
@@ -59,11 +65,12 @@ def measure(size: Size, folder: Path) -> list[Figure]:
             time.sleep(0.05)
     result = orjson.loads(told)
     per_s = result["commands"] / result["seconds"]
-    return [
-        at_least("batched, three processes", per_s, PER_S, "commands/s"),
-        Figure("commands per entry", f"{result['commands'] / result['entries']:.0f}"),
-        Figure("the leader's CPU per command", f"{result['cpu_us']:.1f} us"),
+    figures = [
+        figure("batched, three processes", [per_s], "commands/s", floor=PER_S),
+        figure("commands per entry", [result["commands"] / result["entries"]], ""),
+        cost("the leader's CPU per command", result["cpu_us"], "us"),
     ]
+    return Outcome("batched", WORKLOAD, figures=tuple(figures))
 
 
 def _end(process: subprocess.Popen[bytes]) -> None:

@@ -4,25 +4,31 @@ import os
 import signal
 import time
 from itertools import islice
-from pathlib import Path
 
 import uvloop
 
-from bench.figures import Figure, Size, at_most
-from bench.measurements import client, registrations
+from bench.load import client
+from bench.runs.results import Outcome, cost, figure
+from bench.scenarios import large_catalog
+from bench.scenarios.stage import Stage
 from tests.support.processes.cluster import process_cluster
 from tests.support.processes.http import metric
 from tests.support.processes.replica import ReplicaProcess
 from tests.support.processes.waiting import wait_until
 
+WORKLOAD = (
+    "Three replicas get 100,000 registrations over HTTP. One is killed and started, "
+    "then all three are."
+)
 READY_S = 5.0
 DEADLINE_S = 60.0
 
 
-def measure(size: Size, folder: Path) -> list[Figure]:
+def run(stage: Stage) -> Outcome:
     """Kill and restart a follower, then all three."""
+    size, folder = stage.size, stage.folder
     with process_cluster(folder) as cluster:
-        wanted = islice(registrations.requests(), size.registrations)
+        wanted = islice(large_catalog.requests(), size.registrations)
         began_s = time.monotonic()
         uvloop.run(client.run(cluster.urls, wanted, connections=size.connections))
         filled_s = time.monotonic() - began_s
@@ -40,12 +46,13 @@ def measure(size: Size, folder: Path) -> list[Figure]:
         if counted != size.registrations:
             raise RuntimeError(f"{counted} of {size.registrations} are there")
     what = f"{size.registrations:,} registrations"
-    return [
-        at_most(f"restart of one, {what}", one_s, READY_S, "s"),
-        at_most(f"restart of all three at once, {what}", all_s, READY_S, "s"),
-        Figure("log read at the restart", f"{log_bytes / 1e6:.0f} MB"),
-        Figure("filling it over HTTP", f"{size.registrations / filled_s:,.0f} /s"),
+    figures = [
+        cost(f"restart of one, {what}", one_s, "s", READY_S),
+        cost(f"restart of all three at once, {what}", all_s, "s", READY_S),
+        cost("log read at the restart", log_bytes / 1e6, "MB"),
+        figure("filling it over HTTP", [size.registrations / filled_s], "/s"),
     ]
+    return Outcome("restart", WORKLOAD, figures=tuple(figures))
 
 
 def _ready_after_s(replicas: list[ReplicaProcess]) -> float:

@@ -7,34 +7,38 @@ come to a catalog that is full already, so what depends on its size shows.
 
 import asyncio
 import logging
-from collections.abc import Iterator
 from pathlib import Path
 from uuid import UUID
 
-import msgspec
 import orjson
 import structlog
 
-from bench.figures import Figure, Size, at_most
 from bench.load.run import loads, numbers
 from bench.load.spec import Load
 from bench.load.stream import NUMBER, Stream, request
-from bench.measurements import registrations
-from bench.measurements.members import flood, until
-from bench.measurements.stall import OUTSTANDING, Stopwatch
-from registry.catalog.commands import Register
+from bench.runs.results import Outcome, cost
+from bench.scenarios import large_catalog
+from bench.scenarios.members import flood, until
+from bench.scenarios.stage import Size, Stage
+from bench.scenarios.stall import OUTSTANDING, Stopwatch
 from registry.config.settings import Address, ClusterSettings, Config
 from registry.node import garbage
 from registry.node.node import RegistryNode
 
+WORKLOAD = (
+    "256 connections register, send heartbeats and read at one replica that holds "
+    "100,000 instances."
+)
 LIMIT_MS = 5.0
 # New instances are spread over so many.
 SERVICES = 1_000
 BEATING = 1_000
+TTL_S = 3600
 
 
-def measure(size: Size, folder: Path) -> list[Figure]:
+def run(stage: Stage) -> Outcome:
     """Put each kind of load on one replica in this process."""
+    size, folder = stage.size, stage.folder
     quiet = structlog.make_filtering_bound_logger(logging.WARNING)
     structlog.configure(wrapper_class=quiet)
     garbage.tune()
@@ -42,10 +46,11 @@ def measure(size: Size, folder: Path) -> list[Figure]:
     with watch.watching():
         longest_ms = asyncio.run(_measure(size, folder, watch))
     beside = f"{size.registrations:,} registrations"
-    return [
-        at_most(f"longest callback, {kind} beside {beside}", ms, LIMIT_MS, "ms CPU")
+    figures = [
+        cost(f"longest callback, {kind} beside {beside}", ms, "ms CPU", LIMIT_MS)
         for kind, ms in longest_ms.items()
     ]
+    return Outcome("callbacks", WORKLOAD, figures=tuple(figures))
 
 
 async def _measure(size: Size, folder: Path, watch: Stopwatch) -> dict[str, float]:
@@ -55,7 +60,11 @@ async def _measure(size: Size, folder: Path, watch: Stopwatch) -> dict[str, floa
     try:
         replica = node.replication.replica
         await until(lambda: replica.status().caught_up)
-        await flood(replica, _commands(size.registrations), outstanding=OUTSTANDING)
+        full = (
+            large_catalog.command(number, ttl_seconds=TTL_S)
+            for number in range(size.registrations)
+        )
+        await flood(replica, full, outstanding=OUTSTANDING)
         longest_ms = {}
         for kind, requests in _kinds(size.registrations).items():
             load = Load(
@@ -82,7 +91,7 @@ async def _longest_ms(load: Load, watch: Stopwatch) -> float:
 
 def _kinds(registered: int) -> dict[str, tuple[bytes, ...]]:
     host = {"host": f"node-{NUMBER.decode()}"}
-    services = range(0, SERVICES * registrations.PER_SERVICE, registrations.PER_SERVICE)
+    services = range(0, SERVICES * large_catalog.PER_SERVICE, large_catalog.PER_SERVICE)
     new = [orjson.dumps(_body(number) | host) for number in services]
     ids = [UUID(int=number) for number in range(min(BEATING, registered))]
     return {
@@ -92,14 +101,6 @@ def _kinds(registered: int) -> dict[str, tuple[bytes, ...]]:
     }
 
 
-def _commands(count: int) -> Iterator[bytes]:
-    for number in range(count):
-        made = _body(number) | {"service_id": str(UUID(int=number)), "at_ms": 0}
-        yield msgspec.msgpack.encode(
-            msgspec.convert(made | {"type": "register"}, Register)
-        )
-
-
 def _body(number: int) -> dict[str, object]:
     """Return one with a lease and without a check: nothing is to be asked here."""
-    return registrations.body(number) | {"ttl_seconds": 3600}
+    return large_catalog.body(number) | {"ttl_seconds": TTL_S}

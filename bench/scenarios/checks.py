@@ -8,16 +8,12 @@ callback while a new leader takes over a full catalog, and while all of it is ch
 import asyncio
 import time
 from dataclasses import replace
-from pathlib import Path
 from random import Random
-from uuid import UUID
 
-import msgspec
-
-from bench.figures import Figure, Size, at_most
-from bench.measurements.registrations import body
-from bench.measurements.stall import Stopwatch
-from registry.catalog.commands import Register
+from bench.runs.results import Outcome, cost, figure
+from bench.scenarios.large_catalog import command
+from bench.scenarios.stage import Stage
+from bench.scenarios.stall import Stopwatch
 from registry.catalog.machine import CatalogMachine
 from registry.health.monitor import HealthMonitor, MonitorDependencies
 from registry.health.plan import CheckSettings
@@ -27,6 +23,10 @@ from registry.ports import Applied, ClusterView, ProbeResult, Target
 from registry.replication.proposals import Proposals
 from tests.support.fakes.consensus import LEADING
 
+WORKLOAD = (
+    "The health monitor checks 10,000 instances every 30 s with a prober that does "
+    "nothing, then takes over 100,000."
+)
 CHECKS = 10_000
 # Per cent of a core; with real probes 25 are allowed.
 SHARE = 5.0
@@ -37,23 +37,25 @@ PASSED = ProbeResult(passed=True, cause="200")
 VIEW = replace(LEADING, members=LEADING.members[:1])
 
 
-def measure(size: Size, folder: Path) -> list[Figure]:
+def run(stage: Stage) -> Outcome:
     """Check a moderate catalog for its cost, a full one for its longest callback."""
+    size = stage.size
     count = min(CHECKS, size.registrations)
     watch = Stopwatch()
     share, probes_each_s, _ = asyncio.run(_check(count, size.seconds * ROUNDS, watch))
     with watch.watching():
         _, _, longest_ms = asyncio.run(_check(size.registrations, size.seconds, watch))
-    return [
-        at_most(f"{count:,} checks at 30 s, without probing", share, SHARE, "% CPU"),
-        Figure("checks made", f"{probes_each_s:,.0f} /s"),
-        at_most(
+    figures = [
+        cost(f"{count:,} checks at 30 s, without probing", share, "% CPU", SHARE),
+        figure("checks made", [probes_each_s], "/s"),
+        cost(
             f"longest callback, {size.registrations:,} checks are taken over",
             longest_ms,
-            CALLBACK_MS,
             "ms CPU",
+            CALLBACK_MS,
         ),
     ]
+    return Outcome("checks", WORKLOAD, figures=tuple(figures))
 
 
 class _Prober:
@@ -120,14 +122,6 @@ class Deaf:
         """Hear nothing."""
 
 
-def _registration(number: int) -> bytes:
-    fields = body(number) | {"ttl_seconds": 300.0, "health_endpoint": "/health"}
-    made = {**fields, "service_id": str(UUID(int=number)), "at_ms": 1_700_000_000_000}
-    return msgspec.msgpack.encode(
-        msgspec.convert(made | {"type": "register"}, Register)
-    )
-
-
 async def _check(
     count: int, seconds: float, watch: Stopwatch
 ) -> tuple[float, float, float]:
@@ -135,7 +129,10 @@ async def _check(
     machine, prober, observer = CatalogMachine(), _Prober(), Deaf()
     consensus = AtOnce(machine)
     for number in range(count):
-        await consensus.propose(_registration(number), deadline_s=0.0)
+        await consensus.propose(
+            command(number, ttl_seconds=300.0, health_endpoint="/health"),
+            deadline_s=0.0,
+        )
     clock = LoopClock(asyncio.get_running_loop())
     monitor = HealthMonitor(
         MonitorDependencies(

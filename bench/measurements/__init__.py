@@ -1,1 +1,0 @@
-"""Measurements of single parts, one a module: `measure(size, folder)`."""

@@ -1,0 +1,45 @@
+"""The table of scenarios: each is explained, and says which options it cannot use."""
+
+from pathlib import Path
+
+import pytest
+
+from bench.__main__ import main
+from bench.running import LEFT_OUT
+from bench.runs.results import load
+from bench.scenarios import ALIASES, SCENARIOS
+from tests.support.pages import TOP
+from tests.support.processes.replica import ReplicaProcess
+
+
+@pytest.fixture(autouse=True)
+def _restore_forking(monkeypatch: pytest.MonkeyPatch) -> None:
+    # A run sets this for the whole process.
+    monkeypatch.setattr(ReplicaProcess, "is_forked", ReplicaProcess.is_forked)
+
+
+def test_every_scenario_has_a_row_in_the_docs() -> None:
+    page = (TOP / "docs" / "benchmarks.md").read_text()
+
+    assert [name for name in SCENARIOS if f"\n| `{name}` |" not in page] == []
+
+
+def test_url_leaves_out_the_scenarios_that_need_their_own_cluster(
+    tmp_path: Path,
+) -> None:
+    names = [name for name, one in SCENARIOS.items() if not one.takes_url]
+    names += ALIASES
+    path = tmp_path / "run.json"
+
+    assert main([*names, "--url", "http://127.0.0.1:1", "--json", str(path)]) == 0
+    found = [(one.scenario, one.absent) for one in load(path).outcomes]
+    assert found == [(name, (LEFT_OUT,)) for name in names]
+
+
+def test_unused_peer_is_reported(tmp_path: Path) -> None:
+    path = tmp_path / "run.json"
+
+    assert main(["--quick", "picks", "--peer", "etcd=etcd", "--json", str(path)]) == 0
+    (outcome,) = load(path).outcomes
+    assert outcome.figures
+    assert outcome.absent == ("etcd: picks does not measure this peer",)
