@@ -7,12 +7,12 @@ from registry.catalog import outcomes
 from registry.catalog.machine import CatalogMachine
 from tests.formats.command_histories import SAMPLES, History, read
 from tests.support.one_by_one import apply_one
-from tests.unit.registry.catalog.histories import LIMITS
+from tests.support.releases import RELEASES
 
 
-@pytest.fixture(params=sorted(SAMPLES.glob("histories-*")), ids=lambda path: path.name)
+@pytest.fixture(params=[*RELEASES, "0.1.0-spellings"])
 def recorded(request: pytest.FixtureRequest) -> list[History]:
-    return read(request.param)
+    return read(SAMPLES / f"histories-{request.param}.msgpack.xz")
 
 
 def content(chunks: list[bytes]) -> list[object]:
@@ -24,8 +24,10 @@ def test_commands_have_the_same_outcomes_and_lead_to_the_same_state(
     recorded: list[History],
 ) -> None:
     for history in recorded:
-        machine = CatalogMachine(LIMITS)
+        machine = CatalogMachine(history.limits)
         for step in history.steps:
+            if step.agreed:
+                machine.agreed(step.agreed)
             outcome = apply_one(machine, step.position, step.command)
             machine.applied(step.position >> 8)
             assert outcomes.decode(outcome) == outcomes.decode(step.outcome), step
@@ -35,7 +37,7 @@ def test_commands_have_the_same_outcomes_and_lead_to_the_same_state(
 
 def test_snapshots_are_restored_completely(recorded: list[History]) -> None:
     for history in recorded:
-        machine = CatalogMachine(LIMITS)
+        machine = CatalogMachine(history.limits)
         for _ in machine.restore(iter(history.snapshot)):
             pass
 
