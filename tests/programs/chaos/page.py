@@ -7,8 +7,8 @@ long the run was.
 from collections import Counter
 from collections.abc import Iterable, Sequence
 
-from bench.figures import Figure
 from tests.programs.chaos.evidence import Evidence, Fault
+from tests.programs.chaos.figures import Figure
 from tests.programs.chaos.findings import Finding
 from tests.programs.chaos.moments import began_s, ended_s, fault_spans
 from tests.programs.chaos.page_parts import (
