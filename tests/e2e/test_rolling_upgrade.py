@@ -1,19 +1,28 @@
-"""A rolling upgrade from the real code of the released version, under load.
+"""A rolling upgrade from the real code of each released version, under load.
 
 It takes that code from the history of this clone.
 """
 
+import http.client
 import signal
 import subprocess
 import sys
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from itertools import cycle, islice
 from pathlib import Path
+from typing import Any
 
 import pytest
 
+from cluster.upgrade import NONE_YET
+from registry.catalog.commands import NAMED_CHECKS, SCHEMA
+from tests.support.api.eureka import instance_body
 from tests.support.figures import Tell
+from tests.support.processes.background import Background
 from tests.support.processes.cluster import ProcessCluster, process_cluster
-from tests.support.processes.duties import Heartbeats, listed, register
-from tests.support.processes.http import ask, instances, metric
+from tests.support.processes.duties import ANSWER_S, Heartbeats, history, listed
+from tests.support.processes.http import Reply, ask, instances, metric
 from tests.support.processes.load import Load
 from tests.support.processes.other_version import (
     compile_packages,
@@ -21,56 +30,83 @@ from tests.support.processes.other_version import (
     unpack,
 )
 from tests.support.processes.replica import COMMAND, TOP, ReplicaProcess
-from tests.support.processes.waiting import wait_until
+from tests.support.processes.waiting import wait_for, wait_until
+from tests.support.releases import RELEASES
 
-pytestmark = [pytest.mark.e2e, pytest.mark.soak]
+pytestmark = pytest.mark.e2e
 
-RELEASED = "3e7a815"
 # Acknowledged between two steps of the upgrade.
-WRITES = 150
+WRITES = 50
 # Shorter than the test, so only heartbeats keep these instances listed.
 TTL_S = 10
-ELECTIONS = 10
+# Each election is a toss of a coin between two replicas.
+ELECTIONS = 20
+# Together these instances fill more than one chunk of a snapshot.
+LARGE = {f"large-{port}" for port in range(1, 101)}
+HOSTS = {"large": "10.8.0.1", "beating": "10.9.0.1"}
+# The answers of a replica without a leader; Eureka's clients get 504.
+TRY_AGAIN = (503, 504)
 
 
-def test_upgrade_from_the_released_version_loses_nothing(
-    tmp_path: Path, tell: Tell
+@pytest.mark.parametrize("release", RELEASES)
+def test_upgrade_from_a_released_version_loses_nothing(
+    release: str, tmp_path: Path, tell: Tell
 ) -> None:
-    unpack(RELEASED, tmp_path / "released")
+    unpack(RELEASES[release], tmp_path / "released")
     compile_packages(tmp_path / "released")
     old = serve_command(tmp_path / "released")
     with process_cluster(tmp_path, with_key=True, start=False) as cluster:
         for replica in cluster:
             replica.command = old
         cluster.start()
-        large = fill_until_snapshots(cluster)
-        beating = [
-            register(url, "beating", f"10.9.0.{number}", 80, ttl_seconds=TTL_S)
-            for number, url in enumerate(cluster.urls, 1)
-        ]
-        a, b, c = (
-            Heartbeats(cluster.urls[n:] + cluster.urls[:n], [beating[n]], every_s=0.05)
-            for n in range(3)
-        )
-        with a, b, c, Load(cluster.urls, per_s=150, writers=6, leave_each=5) as load:
-            upgrade(cluster, old, load)
-            finalize(cluster)
+        urls = cluster.urls
+        old_schema = agreed_schema(cluster)
+        others = OtherProtocols(urls)
+
+        def write_at(replica: ReplicaProcess) -> None:
+            if old_schema >= NAMED_CHECKS:
+                others.register(replica.url)
             load.wait_acknowledged(WRITES)
 
-        cluster.wait_caught_up()
+        with others:
+            if old_schema >= NAMED_CHECKS:
+                others.register(urls[0])
+            fill_until_snapshots(cluster)
+            beating = [f"beating-{port}" for port in (1, 2, 3)]
+            for url, service_id in zip(urls, beating, strict=True):
+                register(url, service_id, ttl_seconds=TTL_S)
+            a, b, c = (
+                Heartbeats(urls[n:] + urls[:n], [beating[n]], every_s=0.1)
+                for n in range(3)
+            )
+            with a, b, c, Load(urls, per_s=150, writers=6, leave_each=5) as load:
+                upgrade(cluster, old, write_at)
+                assert agreed_schema(cluster) == old_schema
+                finalize(cluster)
+                assert agreed_schema(cluster) == SCHEMA
+                others.register(urls[0])
+                load.wait_acknowledged(WRITES)
+
+                for replica in cluster:
+                    others.verify(replica.url)
+                    assert listed(replica.url, "beating") == set(beating)
+
+        wait_until(lambda: have_equal_lists(cluster), "the same lists at all replicas")
         for replica in cluster:
             assert replica.is_running
             assert b"diverged" not in replica.log.read_bytes()
             load.verify(replica.url)
-            assert listed(replica.url, "large") == large
-            assert listed(replica.url, "beating") == set(beating)
-        first, *others = (lists(replica) for replica in cluster)
-        assert others == [first, first]
-    assert [r.body for one in (a, b, c) for r in one.refused if r.status != 503] == []
-    tell(f"upgrade from {RELEASED}: {len(load.acknowledged_s)} writes, none lost")
+            assert listed(replica.url, "large") == LARGE
+    refused = [reply for one in (a, b, c, others) for reply in one.refused]
+    assert [reply for reply in refused if reply.status not in TRY_AGAIN] == []
+    tell(f"upgrade from {release}: {len(load.acknowledged_s)} writes, none lost")
 
 
-def upgrade(cluster: ProcessCluster, old: tuple[str, ...], load: Load) -> None:
+def upgrade(
+    cluster: ProcessCluster,
+    old: tuple[str, ...],
+    write_at: Callable[[ReplicaProcess], None],
+) -> None:
     """Replace all replicas; each version leads the other, and one replica goes back."""
 
     def replace(replica: ReplicaProcess, command: tuple[str, ...]) -> None:
@@ -80,16 +116,20 @@ def upgrade(cluster: ProcessCluster, old: tuple[str, ...], load: Load) -> None:
         assert replica.wait() == 0
         replica.command = command
         cluster.start()
-        load.wait_acknowledged(WRITES)
+        write_at(replica)
 
     def write_under(command: tuple[str, ...]) -> None:
         """Have this version lead; a busy machine may have elected the other one."""
         for _ in range(ELECTIONS):
             leader = cluster.leader()
             if leader.command == command:
-                load.wait_acknowledged(WRITES)
+                write_at(leader)
                 return
-            replace(leader, leader.command)
+            # A leader that stops gracefully might choose the same successor each time.
+            assert all(one.is_running for one in cluster)
+            leader.kill()
+            cluster.leader()
+            cluster.start()
         raise AssertionError("this version never leads")
 
     write_under(old)
@@ -106,36 +146,149 @@ def upgrade(cluster: ProcessCluster, old: tuple[str, ...], load: Load) -> None:
     replace(reverted, COMMAND)
 
 
-def fill_until_snapshots(cluster: ProcessCluster) -> set[str]:
-    """Register large instances until each replica has made a snapshot."""
+class OtherProtocols(Background):
+    """Clients of Consul's and Eureka's APIs, which renew at each replica in turn."""
+
+    def __init__(self, urls: list[str]) -> None:
+        super().__init__("renewals")
+        self.refused: list[Reply] = []
+        self._urls = urls
+        self._ports: list[int] = []
+
+    def register(self, url: str) -> None:
+        """Add an instance by each API. The former ones go into maintenance."""
+        port = len(self._ports) + 1
+        check = {"TTL": f"{TTL_S}s", "Status": "passing"}
+        service = {"ID": f"pay-{port}", "Name": "pay", "Address": "10.7.0.1"}
+        service_path = "/v1/agent/service"
+        send(
+            url,
+            f"PUT {service_path}/register",
+            service | {"Port": port, "Check": check},
+        )
+        instance = instance_body(
+            instanceId=f"shop-{port}", port=port, leaseInfo={"durationInSecs": TTL_S}
+        )
+        send(url, "POST /eureka/apps/SHOP", instance)
+        self._ports.append(port)
+        # The first ones stay listed throughout.
+        if (former := port - 1) > 1:
+            send(url, f"PUT {service_path}/maintenance/pay-{former}?enable=true")
+            send(
+                url, f"PUT /eureka/apps/SHOP/shop-{former}/status?value=OUT_OF_SERVICE"
+            )
+
+    def run(self) -> None:
+        urls = cycle(self._urls)
+        while not self.is_over:
+            for port in list(self._ports):
+                self._renew(urls, f"/v1/agent/check/pass/service:pay-{port}")
+                self._renew(urls, f"/eureka/apps/SHOP/shop-{port}")
+            self.pause(0.5)
+
+    def _renew(self, urls: Iterator[str], path: str) -> None:
+        for url in islice(urls, len(self._urls)):
+            with suppress(OSError, http.client.HTTPException):
+                reply = ask(url, path, method="PUT", timeout_s=ANSWER_S)
+                if reply.status == 200:
+                    return
+                self.refused.append(reply)
+
+    def verify(self, url: str) -> None:
+        """Assert that both APIs show all instances, and that none has ever lapsed."""
+        is_up = {port: port in (1, self._ports[-1]) for port in self._ports}
+        entries: Any = send(url, "GET /v1/health/service/pay?consistent").json
+        assert {
+            entry["Service"]["ID"]: sorted(check["Status"] for check in entry["Checks"])
+            for entry in entries
+        } == {
+            f"pay-{port}": ["passing"] if up else ["critical", "passing"]
+            for port, up in is_up.items()
+        }
+
+        def eureka_agrees() -> bool:
+            shop: Any = send(url, "GET /eureka/apps/SHOP")["application"]
+            return {one["instanceId"]: one["status"] for one in shop["instance"]} == {
+                f"shop-{port}": "UP" if up else "OUT_OF_SERVICE"
+                for port, up in is_up.items()
+            }
+
+        wait_until(eureka_agrees, f"all of Eureka's instances at {url}")
+        for name in ("pay", "shop"):
+            assert {line["to"] for line in history(url, name)} <= {
+                "healthy",
+                "draining",
+            }
+
+
+def send(url: str, request: str, body: object = None) -> Reply:
+    """Send a request that must succeed; repeat it while the cluster has no leader."""
+    method, path = request.split()
+    headers = {"Accept": "application/json"}
+
+    def answered() -> Reply | None:
+        reply = ask(url, path, method=method, body=body, headers=headers)
+        return None if reply.status in TRY_AGAIN else reply
+
+    reply = wait_for(answered, f"an answer to {request}")
+    assert reply.status < 300, (request, reply.body)
+    return reply
+
+
+def register(url: str, service_id: str, **fields: object) -> None:
+    """Register an id such as ``large-7``, which holds the name and the port."""
+    name, port = service_id.split("-")
+    body = {"service_id": service_id, "name": name, "port": int(port)}
+    send(url, "POST /register", body | {"host": HOSTS[name]} | fields)
+
+
+def fill_until_snapshots(cluster: ProcessCluster) -> None:
+    """Register large instances again and again until each replica has a snapshot."""
     metadata = {f"key{number}": "x" * 1_000 for number in range(7)}
-    url, ids = cluster.leader().url, set[str]()
+    tags = [f"{number:0128}" for number in range(30)]
+    url = cluster.leader().url
 
     def have_snapshots() -> bool:
-        for port in range(len(ids) + 1, len(ids) + 101):
-            ids.add(
-                register(
-                    url, "large", "10.8.0.1", port, ttl_seconds=0, metadata=metadata
-                )
-            )
+        for service_id in LARGE:
+            register(url, service_id, ttl_seconds=0, metadata=metadata, tags=tags)
         made = "registry_raft_snapshots_made_total"
         return all(metric(one, made) for one in cluster.urls)
 
-    wait_until(have_snapshots, "a snapshot at each replica", deadline_s=60.0)
-    return ids
+    wait_until(have_snapshots, "a snapshot at each replica")
+
+
+def agreed_schema(cluster: ProcessCluster) -> int:
+    """Return the schema that is written, once all replicas name the same one."""
+
+    def agreed() -> int | None:
+        written = {send(url, "GET /upgrade")["written"] for url in cluster.urls}
+        is_agreed = len(written) == 1 and NONE_YET not in written
+        return int(str(written.pop())) if is_agreed else None
+
+    return wait_for(agreed, "an agreed schema")
 
 
 def finalize(cluster: ProcessCluster) -> None:
-    command = (sys.executable, "-m", "registry", "upgrade", "finalize")
-    url = cluster.leader().url
-    before = ask(url, "/upgrade")["written"]
-    subprocess.run((*command, "--url", url), cwd=TOP, check=True, timeout=30)
-    assert ask(url, "/upgrade")["written"] != before
+    """Run the command, which also succeeds if there is no newer schema.
+
+    It is refused while a replica is not connected, and may then be repeated.
+    """
+    command = (sys.executable, "-m", "registry", "upgrade", "finalize", "--url")
+
+    def succeeds() -> bool:
+        words = (*command, cluster.leader().url)
+        return subprocess.run(words, cwd=TOP, check=False, timeout=60).returncode == 0
+
+    wait_until(succeeds, "a finalized upgrade")
 
 
-def lists(replica: ReplicaProcess) -> dict[str, object]:
-    """Return the instances of every service, as this replica lists them."""
-    services = ask(replica.url, "/services")["services"]
-    assert isinstance(services, list)
+def have_equal_lists(cluster: ProcessCluster) -> bool:
+    first, *others = (lists(replica.url) for replica in cluster)
+    return others == [first, first]
+
+
+def lists(url: str) -> dict[str, object]:
+    """Return the instances of every service, as a replica lists them."""
+    services: Any = send(url, "GET /services?consistent=true")["services"]
     names = [service["service_name"] for service in services]
-    return {name: instances(replica.url, name) for name in names}
+    return {name: instances(url, name, query="?status=all") for name in names}
