@@ -18,18 +18,22 @@ SOURCES := registry cluster tests bench deploy/install.py
 LOCKS := deploy/locks
 
 .DEFAULT_GOAL := help
-.PHONY: help install run demo hana-demo test test-lowest test-hana test-clients install-clients install-lowest test-browser test-docker test-kubernetes check simulate chaos fuzz soak bench bench-gate wheel image metrics lock audit pictures page-libraries clean
+.PHONY: help install run demo hana-demo test test-all test-rest test-tools test-lowest test-hana test-clients install-clients install-hana install-lowest test-browser test-docker test-kubernetes check simulate chaos fuzz soak bench bench-gate wheel image metrics lock audit pictures page-libraries clean
 
 help:
 	@echo "make run              run a local cluster of three durable replicas, in a terminal view"
 	@echo "make demo             kill a service, the leader and then all replicas within half a minute; writes $(PAGE)"
 	@echo "make hana-demo        run a local cluster that sends its logs to SAP's own framework (needs npm)"
 	@echo "make install          install the command registry in .venv/bin"
-	@echo "make test             run the tests that need no docker, browser, npm or real clients (JOBS=$(JOBS) at a time, ARGS=\"-k name\")"
+	@echo "make test             run the quick tests, and the main job on real replicas (JOBS=$(JOBS) at a time, ARGS=\"-k name\")"
+	@echo "make test-all         run all tests that need no docker, browser, npm or real clients (ALL_EXAMPLES=true: all random examples)"
+	@echo "make test-tools       run only the tests of the simulation, chaos, benchmarks and other tools"
+	@echo "make test-rest        run what .ci/run runs after make test (needs docker, Chromium, npm and the real clients)"
 	@echo "make test-lowest      test the client and a cluster with the oldest versions that pyproject.toml allows"
 	@echo "make install-lowest   only install these versions"
 	@echo "make test-browser     run the tests of the page at GET / (needs Chromium)"
 	@echo "make test-hana        run the tests of logs in SAP HANA (needs npm)"
+	@echo "make install-hana     only install what these need"
 	@echo "make test-clients     run the tests with real clients of Consul, DNS, Eureka and xDS (docs/development.md says what they need)"
 	@echo "make install-clients  only install these clients (needs micromamba, npm, Go and Maven)"
 	@echo "make test-docker      run the tests of the image and of clusters of containers (needs docker)"
@@ -40,7 +44,7 @@ help:
 	@echo "make fuzz MINUTES=n   test requests, frames and files that are changed at random (SEED=s repeats a run)"
 	@echo "make soak             run the long tests of docs/benchmarks.md"
 	@echo "make bench            measure speed (ARGS=\"--quick discovery\", ARGS=\"compare A.json B.json\", ARGS=--help)"
-	@echo "make bench-gate       check in 30 s that no speed is lost, by the measurements that are steady on any machine"
+	@echo "make bench-gate       check that no request needs over 10 % more CPU than in the last release"
 	@echo "make wheel            build the package for pipx and pip, in dist/"
 	@echo "make image            build the container image (IMAGE=$(IMAGE))"
 	@echo "make metrics          write docs/metrics.md"
@@ -59,8 +63,21 @@ run: $(VENV)/.installed
 
 # JOBS tests run at a time, but only one of those marked `realtime` (tests/conftest.py).
 # Tests of whole replicas wait much of their time, so three at a time fit two cores.
+# Many tests start Python: without bytecode each start would compile every module.
+PYTEST = env -u PYTHONDONTWRITEBYTECODE $(PY) -m pytest --numprocesses $(JOBS) --dist loadgroup
 test: $(VENV)/.installed-dev
-	$(PY) -m pytest tests -m "not docker and not kubernetes and not browser and not hana and not clients and not soak" --numprocesses $(JOBS) --dist loadgroup $(ARGS)
+	$(PYTEST) tests -m quick $(ARGS)
+	@echo "These were the quick tests; for the slow ones, too, run: make test-all"
+
+test-all: $(VENV)/.installed-dev
+	$(PYTEST) tests -m "not (docker or browser or hana or clients or kubernetes or soak)" $(ARGS)
+
+test-tools: $(VENV)/.installed-dev
+	$(PYTEST) tests -m tools $(ARGS)
+
+# All kinds of tests in one run, so that one kind computes while another waits. `make check` has the architecture.
+test-rest: $(VENV)/.installed-dev install-clients install-hana
+	$(PYTEST) tests -m "not (quick or tools or kubernetes or soak)" --ignore tests/test_architecture.py $(ARGS)
 
 # The client needs less than a replica, so each has an environment of its own.
 install-lowest: $(VENV)/lowest-client/.installed $(VENV)/lowest-server/.installed
@@ -71,11 +88,12 @@ test-lowest: install-lowest
 	  tests/integration/xds/grpc/test_access.py tests/integration/xds/grpc/test_streams.py $(ARGS)
 
 test-browser: $(VENV)/.installed-dev
-	$(PY) -m pytest tests -m browser $(ARGS)
+	$(PYTEST) tests -m browser $(ARGS)
 
 HANA_TESTS := tests/integration/sinks tests/e2e/test_hana.py
-test-hana: $(VENV)/.installed-dev $(VENV)/cap/.installed
-	$(PY) -m pytest $(HANA_TESTS) -m "hana and not soak" $(ARGS)
+install-hana: $(VENV)/cap/.installed
+test-hana: $(VENV)/.installed-dev install-hana
+	$(PYTEST) $(HANA_TESTS) -m "hana and not soak" $(ARGS)
 
 # Three replicas, three services and a client: shows what is killed and what the client sees.
 demo: $(VENV)/.installed
@@ -93,7 +111,7 @@ $(VENV)/cap/.installed: tests/support/sinks/cap/package.json | $(VENV)/.created
 
 # A test whose program is missing is skipped; with CI=true it fails.
 test-clients: $(VENV)/.installed-dev install-clients
-	$(PY) -m pytest tests/clients -m clients --numprocesses $(JOBS) --dist loadgroup $(ARGS)
+	$(PYTEST) tests/clients -m clients $(ARGS)
 
 # Other registries' clients, side by side. The files in tests/clients/programs pin the versions.
 CLIENTS := $(VENV)/clients
@@ -138,7 +156,7 @@ include $(wildcard $(PROGRAMS)/*/install.mk)
 
 # Without a docker engine these tests are skipped; with CI=true they fail.
 test-docker: $(VENV)/.installed-dev
-	$(PY) -m pytest tests -m docker $(ARGS)
+	$(PYTEST) tests -m docker $(ARGS)
 
 # Runs a Kubernetes of one node, in namespaces of its own. Debian has the other programs that it
 # needs: apt-get install containerd runc iptables iproute2.

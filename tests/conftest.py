@@ -1,18 +1,24 @@
-"""How all tests run: in which worker, coroutines, a second try in CI, and figures.
+"""How all tests run: in which run and worker, coroutines, a second try, and figures.
 
 Coroutine tests need no plugin: one hook gives each an event loop and a deadline.
 """
 
 import asyncio
+import gc
 import inspect
 import os
+import signal
+from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
+from pathlib import Path
 
 import hypothesis
 import pytest
 from _pytest.runner import runtestprotocol
 
-from tests.support.figures import FIGURE
+from tests.support.examples import ALL_EXAMPLES, examples
+from tests.support.figures import FIGURE, Tell
 
 # Only a test that hangs takes as long, even on a busy machine.
 ASYNC_TEST_DEADLINE_S = 120.0
@@ -21,24 +27,80 @@ TIMED = ("e2e", "docker", "browser", "hana", "clients")
 # The property of a test's report that says why its first try failed.
 FIRST_FAILURE = "first failure"
 
-# A slow machine says nothing about an example, so examples have no deadline.
-hypothesis.settings.register_profile("shared", deadline=None, print_blob=True)
+# Every test in this folder tests a tool, not the product.
+TOOLS = Path(__file__).parent / "tools"
+# `make test` leaves out the tests with these markers, except those of the main job.
+NOT_QUICK = ("slow", "tools", "soak", "kubernetes", *TIMED)
+
+# A slow machine says nothing about an example, so there is no limit of time. The usual
+# run tries the same examples each time: it must not fail by chance.
+hypothesis.settings.register_profile(
+    "shared",
+    max_examples=examples(100),
+    derandomize=not ALL_EXAMPLES,
+    deadline=None,
+    suppress_health_check=[hypothesis.HealthCheck.too_slow],
+    print_blob=True,
+)
 hypothesis.settings.load_profile("shared")
 
 
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Distribute the tests of whole replicas over the workers.
+def pytest_configure() -> None:
+    """Let the tests' programs get ctrl-C, even if a shell runs pytest with ``&``.
+
+    Such a shell ignores SIGINT in its background jobs, and all their children inherit
+    that.
+    """
+    if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Add the markers that follow from the others, before ``-m`` and xdist read them.
 
     Tests that expect something within a second or so would disturb each other: they run
-    in one worker, one after another. Other modules of such tests stay together, as most
-    of them share a cluster.
+    in one worker, one after another. Other modules of whole replicas stay together, as
+    most of them share a cluster.
     """
-    for item in items:
-        is_grouped = item.get_closest_marker("xdist_group") is not None
-        if item.get_closest_marker("e2e") and not is_grouped:
-            is_realtime = item.get_closest_marker("realtime") is not None
-            group = "realtime" if is_realtime else item.path.stem
-            item.add_marker(pytest.mark.xdist_group(group))
+    if item.path.is_relative_to(TOOLS):
+        item.add_marker(pytest.mark.tools)
+    markers = {marker.name for marker in item.iter_markers()}
+    if "main_job" in markers or markers.isdisjoint(NOT_QUICK):
+        item.add_marker(pytest.mark.quick)
+    if "xdist_group" in markers:
+        return
+    if "realtime" in markers:
+        item.add_marker(pytest.mark.xdist_group("realtime"))
+    elif "e2e" in markers or "docker" in markers:
+        item.add_marker(pytest.mark.xdist_group(item.path.stem))
+
+
+def pytest_collection_finish() -> None:
+    """Keep the collected tests out of garbage collection.
+
+    A full collection would walk them all, and stall some test for up to a second.
+    """
+    gc.collect()
+    gc.freeze()
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Skip a test that needs a docker engine if there is none; in CI, fail it."""
+    if item.get_closest_marker("docker") is None:
+        return
+    # The environments of `make test-lowest` have no library for docker.
+    from tests.programs.chaos.beds import container_engine
+
+    if not container_engine.is_there():
+        is_ci = os.environ.get("CI") == "true"
+        (pytest.fail if is_ci else pytest.skip)("no docker engine answers")
+
+
+@pytest.fixture
+def tell(record_property: Callable[[str, object], None]) -> Tell:
+    """Return a function that has a figure shown at the end of the run."""
+    return partial(record_property, FIGURE)
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -7,6 +7,9 @@ import pytest
 
 from tests.support.import_rules import OWN, RULES, Module, Rule, circles
 
+# In one worker, which parses the project once.
+pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("architecture")]
+
 TOP = Path(__file__).parent.parent
 
 

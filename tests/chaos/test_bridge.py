@@ -16,7 +16,7 @@ from tests.support.processes.duties import listed
 from tests.support.processes.load import Load
 from tests.support.processes.waiting import TRIES
 
-pytestmark = [pytest.mark.docker, pytest.mark.slow]
+pytestmark = pytest.mark.docker
 
 WRITES = 300
 LONGEST_GAP_S = 2.0

@@ -12,7 +12,7 @@ from tests.support.processes import newer_registry
 from tests.support.processes.duties import register
 from tests.support.processes.waiting import wait_until
 
-pytestmark = [pytest.mark.docker, pytest.mark.slow]
+pytestmark = pytest.mark.docker
 
 NEWER_IMAGE = "service-registry-newer:test"
 

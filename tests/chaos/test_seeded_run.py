@@ -11,15 +11,15 @@ import pytest
 from tests.programs.chaos.beds.containers import container_bed
 from tests.programs.chaos.evidence import Call, Ending, Fault, Look
 from tests.programs.chaos.run import cluster_settings, run_chaos
+from tests.support.examples import ALL_EXAMPLES
 
-pytestmark = [pytest.mark.docker, pytest.mark.slow]
+pytestmark = pytest.mark.docker
 
-FAULTS_S = 60.0
-LEAST_FAULTS = 5
+SIZES, FAULTS_S, LEAST_FAULTS = ((3, 5), 60.0, 5) if ALL_EXAMPLES else ((3,), 30.0, 2)
 LEAST_CALLS = 1_000
 
 
-@pytest.mark.parametrize("size", [3, 5])
+@pytest.mark.parametrize("size", SIZES)
 def test_a_seeded_run_of_faults_breaks_no_promise(size: int, tmp_path: Path) -> None:
     seed = time.time_ns() % 2**32
     bed = container_bed(tmp_path, size=size, settings=lambda _: cluster_settings())

@@ -1,13 +1,12 @@
 """Fixtures of the tests with real clients."""
 
-from collections.abc import Callable, Iterator
-from functools import partial
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from tests.clients.site import Site
-from tests.support.figures import FIGURE
+from tests.support.figures import Tell
 from tests.support.processes.replica import ReplicaProcess
 
 
@@ -19,9 +18,7 @@ def _quick_starts() -> Iterator[None]:
 
 
 @pytest.fixture
-def site(
-    tmp_path: Path, record_property: Callable[[str, object], None]
-) -> Iterator[Site]:
+def site(tmp_path: Path, tell: Tell) -> Iterator[Site]:
     """Return a site for this test alone, as each test kills a leader."""
-    with Site(tmp_path, partial(record_property, FIGURE)) as site:
+    with Site(tmp_path, tell) as site:
         yield site

@@ -269,6 +269,7 @@ def _play(
 
 
 @pytest.mark.parametrize("is_slow", [False, True], ids=["minutes", "days"])
+@pytest.mark.slow
 def test_each_alert_fires_when_it_should(is_slow: bool, tmp_path: Path) -> None:
     interval = "10m" if is_slow else "1m"
     later = DAYS_LATER if is_slow else LATER
@@ -295,6 +296,7 @@ def test_each_alert_fires_when_it_should(is_slow: bool, tmp_path: Path) -> None:
     _play(tests, tmp_path, interval=interval)
 
 
+@pytest.mark.slow
 def test_missing_backups_are_reported_until_there_is_one(tmp_path: Path) -> None:
     """Replicas forget the time of the last snapshot when they restart."""
     hour = 6  # samples

@@ -20,7 +20,7 @@ from tests.programs.chaos.beds import container_engine as engine
 from tests.support.processes.ports import LOOPBACK, ReservedPorts
 from tests.support.processes.waiting import wait_until
 
-pytestmark = [pytest.mark.docker, pytest.mark.slow]
+pytestmark = pytest.mark.docker
 
 FILE = Path(__file__).parent / "earlier" / "deployment.yaml"
 ENDS_S = 30.0

@@ -22,7 +22,7 @@ from tests.support.processes.http import try_ask
 from tests.support.processes.ports import LOOPBACK, ReservedPorts
 from tests.support.processes.waiting import wait_until
 
-pytestmark = [pytest.mark.docker, pytest.mark.slow]
+pytestmark = pytest.mark.docker
 
 STOP_S = 10.0
 ADDS_AT_MOST_BYTES = 200_000_000

@@ -12,7 +12,7 @@ from tests.support.pages import TOP, replaced, steps
 from tests.support.processes.doctor import problems
 from tests.support.processes.waiting import wait_until
 
-pytestmark = [pytest.mark.docker, pytest.mark.slow]
+pytestmark = pytest.mark.docker
 
 IMAGE = "service-registry-machine:test"
 DOCKERFILE = Path(__file__).parent / "machine" / "Dockerfile"

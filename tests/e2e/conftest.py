@@ -1,12 +1,10 @@
-"""Fixtures of the end-to-end tests: a running cluster, and a list of figures."""
+"""Fixtures of the end-to-end tests: a running cluster, a wheel, a closed port."""
 
-from collections.abc import Callable, Iterator
-from functools import partial
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from tests.support.figures import FIGURE, Tell
 from tests.support.machine.installed import build_wheel
 from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.ports import ReservedPorts
@@ -50,9 +48,3 @@ def closed_port() -> Iterator[int]:
     ports = ReservedPorts()
     yield ports.take()
     ports.close()
-
-
-@pytest.fixture
-def tell(record_property: Callable[[str, object], None]) -> Tell:
-    """Return a function that has a figure shown at the end of the run."""
-    return partial(record_property, FIGURE)

@@ -12,7 +12,7 @@ from tests.support.processes.http import metric
 from tests.support.processes.replica import ReplicaProcess
 from tests.support.processes.waiting import wait_until
 
-pytestmark = [pytest.mark.e2e, pytest.mark.slow]
+pytestmark = pytest.mark.e2e
 
 ASKED = 20
 SECONDS = 2.0

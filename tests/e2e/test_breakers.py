@@ -37,7 +37,7 @@ from tests.support.services.shop import (
     wait_returned,
 )
 
-pytestmark = [pytest.mark.e2e, pytest.mark.realtime, pytest.mark.slow]
+pytestmark = [pytest.mark.e2e, pytest.mark.realtime]
 
 # From the report that is enough to the last replica's list. Under 0.5 s even where
 # five times as much runs as there are processors for it.

@@ -25,7 +25,7 @@ from tests.support.processes.routing import (
 from tests.support.services.callers import callers
 from tests.support.services.shop import SHORT, Shop, shop, wait_cut_off, wait_returned
 
-pytestmark = [pytest.mark.e2e, pytest.mark.realtime, pytest.mark.slow]
+pytestmark = [pytest.mark.e2e, pytest.mark.realtime]
 
 
 @pytest.fixture(scope="module")

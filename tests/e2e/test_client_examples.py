@@ -11,7 +11,7 @@ import pytest
 from registry.client import AsyncRegistry, Registry, ServiceRegistryClient
 from tests.support.processes.cluster import ProcessCluster, process_cluster
 
-pytestmark = [pytest.mark.e2e, pytest.mark.slow]
+pytestmark = pytest.mark.e2e
 
 NAMES = {
     "asyncio": asyncio,

@@ -10,7 +10,6 @@ from tests.support.machine.installed import install
 
 pytestmark = [
     pytest.mark.e2e,
-    pytest.mark.slow,
     # They share the wheel, and need no quiet machine.
     pytest.mark.xdist_group("installed"),
 ]

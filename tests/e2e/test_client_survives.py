@@ -21,7 +21,7 @@ from tests.support.processes.duties import listed
 from tests.support.processes.replica import TOP
 from tests.support.processes.waiting import wait_until
 
-pytestmark = [pytest.mark.e2e, pytest.mark.realtime, pytest.mark.slow]
+pytestmark = [pytest.mark.e2e, pytest.mark.realtime]
 
 TTL_S = 2.0
 SERVICE = """

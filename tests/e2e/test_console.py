@@ -9,7 +9,7 @@ from tests.support.dev.running import dev
 from tests.support.machine.browser import browsing
 from tests.support.processes.http import ask
 
-pytestmark = [pytest.mark.browser, pytest.mark.slow]
+pytestmark = pytest.mark.browser
 
 
 async def test_a_drain_in_the_browser_reaches_the_other_replicas(

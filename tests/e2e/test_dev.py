@@ -34,6 +34,7 @@ def use(urls: list[str], port: int) -> None:
     assert one.discover("example") == []
 
 
+@pytest.mark.main_job
 def test_the_seeds_client_uses_the_local_cluster_and_ctrl_c_ends_it(
     tmp_path: Path, closed_port: int
 ) -> None:

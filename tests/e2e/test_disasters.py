@@ -18,7 +18,7 @@ from tests.support.processes.load import Load
 from tests.support.processes.replica import COMMAND, ReplicaProcess
 from tests.support.processes.waiting import wait_until
 
-pytestmark = [pytest.mark.e2e, pytest.mark.slow]
+pytestmark = pytest.mark.e2e
 
 PAGE = "docs/operations.md"
 TTL_S = 20

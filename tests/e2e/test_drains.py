@@ -23,7 +23,7 @@ from tests.support.processes.http import Reply, ask, metric
 from tests.support.processes.waiting import wait_until
 from tests.support.services.small import LOOPBACK, SmallServices
 
-pytestmark = [pytest.mark.e2e, pytest.mark.slow]
+pytestmark = pytest.mark.e2e
 
 SETTINGS = {"HEALTH_CHECK_INTERVAL": "0.5", "HEALTH_CHECK_TIMEOUT": "0.4"}
 REPLACING = {"SERVICE_REGISTRY_EXCLUSIVE_ADDRESS": "replace"}

@@ -6,7 +6,7 @@ import pytest
 
 from tests.support.processes.cluster import ALONE, process_cluster
 
-pytestmark = [pytest.mark.e2e, pytest.mark.slow]
+pytestmark = pytest.mark.e2e
 
 
 def test_without_a_data_directory_the_default_is_made(tmp_path: Path) -> None:

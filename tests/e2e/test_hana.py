@@ -17,7 +17,7 @@ from tests.support.processes.ports import ReservedPorts
 from tests.support.processes.waiting import wait_until
 from tests.support.sinks.cap_server import PASSWORD, USER, CapServer, cap_server
 
-pytestmark = [pytest.mark.hana, pytest.mark.e2e, pytest.mark.slow]
+pytestmark = [pytest.mark.hana, pytest.mark.e2e]
 
 SHIPPED_S = 60.0
 

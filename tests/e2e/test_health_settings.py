@@ -23,7 +23,7 @@ from tests.support.processes.http import ask, metric
 from tests.support.processes.waiting import at_best_s, wait_until
 from tests.support.services.small import LOOPBACK, SmallServices
 
-pytestmark = [pytest.mark.e2e, pytest.mark.realtime, pytest.mark.slow]
+pytestmark = [pytest.mark.e2e, pytest.mark.realtime]
 
 INTERVAL_S = 0.5
 TIMEOUT_S = 0.2

@@ -24,7 +24,7 @@ from tests.support.processes.http import ask
 from tests.support.processes.signals import heard
 from tests.support.processes.waiting import wait_until
 
-pytestmark = [pytest.mark.e2e, pytest.mark.slow]
+pytestmark = pytest.mark.e2e
 
 _FAMILY = re.compile(r"^# HELP (\S+) (.*)\n# TYPE \S+ (\S+)$", re.MULTILINE)
 SWITCHED_OFF = {

@@ -26,7 +26,7 @@ from tests.support.processes.waiting import at_best_s, wait_until
 from tests.support.services.small import LOOPBACK, SmallServices
 from tests.support.services.small_process import SmallServiceProcess
 
-pytestmark = [pytest.mark.e2e, pytest.mark.realtime, pytest.mark.slow]
+pytestmark = [pytest.mark.e2e, pytest.mark.realtime]
 
 INTERVAL_S = 1.0
 TTL_S = 1.5

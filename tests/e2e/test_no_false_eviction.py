@@ -28,7 +28,7 @@ from tests.support.processes.replica import ReplicaProcess
 from tests.support.processes.waiting import at_best_s, wait_until
 from tests.support.services.small import LOOPBACK, SmallServices
 
-pytestmark = [pytest.mark.e2e, pytest.mark.realtime, pytest.mark.slow]
+pytestmark = [pytest.mark.e2e, pytest.mark.realtime]
 
 TTL_S = 1.5
 LATEST_S = 1.0

@@ -19,7 +19,7 @@ from tests.support.processes.ports import LOOPBACK, ReservedPorts
 from tests.support.processes.replica import ReplicaProcess
 from tests.support.processes.waiting import wait_until
 
-pytestmark = [pytest.mark.e2e, pytest.mark.slow]
+pytestmark = pytest.mark.e2e
 
 PAGE = "docs/operations.md"
 # These sections are run by test_disasters.py.

@@ -14,7 +14,7 @@ from tests.support.machine.lan import Host, lan
 from tests.support.processes.replica import COMMAND, TOP, ReplicaProcess
 from tests.support.processes.waiting import wait_until
 
-pytestmark = [pytest.mark.e2e, pytest.mark.slow]
+pytestmark = pytest.mark.e2e
 
 REPLICAS = {"a": "10.77.0.1", "b": "10.77.0.2", "c": "10.77.0.3"}
 HOSTS = {

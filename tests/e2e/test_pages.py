@@ -20,7 +20,7 @@ from tests.support.processes.http import ask
 from tests.support.processes.ports import LOOPBACK, ReservedPorts
 from tests.support.processes.waiting import wait_until
 
-pytestmark = [pytest.mark.e2e, pytest.mark.slow]
+pytestmark = pytest.mark.e2e
 
 CLIENT, HTTP, MIGRATION = "docs/client.md", "docs/http-api.md", "docs/migration.md"
 ROUTING, WATCHING = "docs/routing.md", "docs/watching.md"

@@ -18,7 +18,7 @@ from tests.support.processes.http import metric
 from tests.support.processes.replica import ReplicaProcess
 from tests.support.until import until
 
-pytestmark = [pytest.mark.e2e, pytest.mark.realtime, pytest.mark.slow]
+pytestmark = [pytest.mark.e2e, pytest.mark.realtime]
 
 CLIENTS = 150
 # Each begins at one of two replicas by chance.

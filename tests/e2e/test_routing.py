@@ -26,7 +26,7 @@ from tests.support.processes.waiting import wait_until
 from tests.support.services.callers import Call, Caller, callers
 from tests.support.services.shop import FOR_EVER, SHORT, Shop, shop
 
-pytestmark = [pytest.mark.e2e, pytest.mark.realtime, pytest.mark.slow]
+pytestmark = [pytest.mark.e2e, pytest.mark.realtime]
 
 KEYS = 20_000
 AT_ONCE = 100

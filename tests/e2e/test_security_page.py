@@ -24,7 +24,7 @@ from tests.support.processes.http import metric
 from tests.support.processes.in_use import in_use
 from tests.support.processes.waiting import wait_until
 
-pytestmark = [pytest.mark.e2e, pytest.mark.slow]
+pytestmark = pytest.mark.e2e
 
 PAGE = "docs/security.md"
 ENDS = "raft_certificate_ends"

@@ -23,7 +23,7 @@ from tests.support.processes.waiting import wait_until
 from tests.support.seed_client import seed_client
 from tests.support.services.small import LOOPBACK, SmallServices
 
-pytestmark = [pytest.mark.e2e, pytest.mark.realtime, pytest.mark.slow]
+pytestmark = [pytest.mark.e2e, pytest.mark.realtime]
 
 TTL_S = 1.4
 # Of one with a check: two intervals and time-outs, and 3 s for opinions.

@@ -16,7 +16,6 @@ from tests.support.processes.waiting import wait_until
 
 pytestmark = [
     pytest.mark.e2e,
-    pytest.mark.slow,
     # They share the wheel, and need no quiet machine.
     pytest.mark.xdist_group("installed"),
 ]

@@ -13,7 +13,7 @@ from tests.support.processes.http import try_ask
 from tests.support.processes.ports import LOOPBACK, ReservedPorts
 from tests.support.processes.waiting import wait_until
 
-pytestmark = [pytest.mark.e2e, pytest.mark.slow]
+pytestmark = pytest.mark.e2e
 
 DEPLOYMENT, SECURITY = "docs/deployment.md", "docs/security.md"
 READY_S = 60.0

@@ -9,7 +9,7 @@ from tests.integration.links.certificates import Authority
 from tests.support.processes.cluster import process_cluster
 from tests.support.processes.http import ask, instances
 
-pytestmark = [pytest.mark.e2e, pytest.mark.slow]
+pytestmark = pytest.mark.e2e
 
 REGISTRATION = {"name": "web", "host": "10.0.0.1", "port": 80}
 

@@ -12,7 +12,7 @@ from tests.support.processes.cluster import ProcessCluster
 from tests.support.processes.duties import register
 from tests.support.until import until
 
-pytestmark = [pytest.mark.e2e, pytest.mark.slow]
+pytestmark = pytest.mark.e2e
 
 
 async def _follow(url: str, picture: EventPicture) -> None:

@@ -21,7 +21,7 @@ from tests.support.processes.replica import environment
 from tests.support.processes.waiting import wait_until
 from tests.support.xds_client import OPTIONS, XdsStream, ports_of
 
-pytestmark = [pytest.mark.e2e, pytest.mark.slow]
+pytestmark = pytest.mark.e2e
 
 BIND = "SERVICE_REGISTRY_XDS_BIND"
 WITHOUT_EXTRA = (

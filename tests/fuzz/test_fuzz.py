@@ -1,4 +1,4 @@
-"""A few hundred changes of each sample, and all that hunts have found."""
+"""Seeded changes of each sample, and all that hunts have found."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -7,8 +7,9 @@ import pytest
 
 from tests.programs.fuzz.hunt import FOUND, case
 from tests.programs.fuzz.targets import NAMES, Target, targets
+from tests.support.examples import examples
 
-CHANGES = 300
+CHANGES = examples(300)
 
 
 @pytest.fixture(scope="module")

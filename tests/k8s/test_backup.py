@@ -24,6 +24,8 @@ from tests.k8s.manifests import (
 from tests.k8s.mistakes import mistakes_in
 from tests.support.api.harness import running
 
+pytestmark = pytest.mark.slow
+
 Harm = Callable[[Manifests], object]
 NAME = "service-registry-backup"
 

@@ -13,6 +13,8 @@ from registry.config.load import load
 from tests.k8s.manifests import K8S, Manifests, render
 from tests.support.pages import block_with
 
+pytestmark = pytest.mark.slow
+
 PAGE = (K8S.parent / "docs" / "kubernetes.md").read_text()
 BLOCKS = [part.partition("```")[0] for part in PAGE.split("```bash\n")[1:]]
 _COMMAND = re.compile(

@@ -21,6 +21,8 @@ from tests.k8s.manifests import (
 )
 from tests.k8s.mistakes import mistakes_in
 
+pytestmark = pytest.mark.slow
+
 Harm = Callable[[Manifests], object]
 
 

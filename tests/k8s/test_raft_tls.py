@@ -19,6 +19,8 @@ from tests.k8s.manifests import (
     secret_files,
 )
 
+pytestmark = pytest.mark.slow
+
 POD = "service-registry-1"
 KEY_SECRET = "service-registry-raft"
 KEY_SETTING = "SERVICE_REGISTRY_RAFT_KEY_FILE"

@@ -12,7 +12,7 @@ from tests.k8s.manifests import render_with
 from tests.k8s.statefulset import StatefulSet, running
 from tests.support.processes.waiting import wait_for
 
-pytestmark = [pytest.mark.docker, pytest.mark.slow]
+pytestmark = pytest.mark.docker
 
 TOKEN, DIGEST = token_file.mint()
 

@@ -22,7 +22,7 @@ from tests.support.processes.http import ask
 from tests.support.processes.strict_client import StrictClient
 from tests.support.processes.waiting import wait_until
 
-pytestmark = [pytest.mark.docker, pytest.mark.slow]
+pytestmark = pytest.mark.docker
 
 PAGE = "docs/kubernetes.md"
 FOURTH = "service-registry-3"

@@ -6,8 +6,10 @@ import sys
 
 import pytest
 
-SEEDS = int(os.environ.get("SIM_SEEDS", "40"))
-JOBS = min(2, os.cpu_count() or 1)
+from tests.support.examples import examples
+
+pytestmark = pytest.mark.slow
+
 DEADLINE_S = 900
 
 
@@ -23,43 +25,38 @@ def run(*arguments: str) -> "subprocess.CompletedProcess[str]":
     )
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
-    ("workload", "share"),
+    ("workload", "seeds"),
     [
-        ("lists", 0.5),
-        ("catalog", 0.5),
-        ("members", 0.12),
-        ("addresses", 0.12),
-        ("images", 0.12),
-        ("leases", 0.03),
-        ("checks", 0.05),
-        ("moving", 0.02),
-        ("calls", 0.03),
+        ("lists", 20),
+        ("catalog", 20),
+        ("members", 8),
+        ("addresses", 8),
+        ("images", 8),
+        ("leases", 4),
+        ("checks", 4),
+        ("moving", 4),
+        ("calls", 4),
     ],
 )
-def test_seeds_without_violations(workload: str, share: float) -> None:
+def test_seeds_without_violations(workload: str, seeds: int) -> None:
     """I1, I6, I7, I9, I10 under crashes, power cuts, partitions, lost and old disks.
 
     And I4, with services that live and die, and what is promised of breakers, with
     calls that fail; their seeds take ten times as long.
     """
-    seeds = ("--seeds", str(max(1, int(SEEDS * share))), "--jobs", str(JOBS))
-    done = run(*seeds, "--workload", workload)
+    done = run("--seeds", str(examples(seeds)), "--workload", workload)
 
     assert done.returncode == 0, done.stdout[-20_000:] + done.stderr[-5_000:]
     assert " 0 violations" in done.stdout
 
 
-@pytest.mark.slow
 def test_a_restored_cluster_never_begins_without_its_state() -> None:
-    seeds = ("--seeds", str(max(1, int(SEEDS * 0.1))), "--jobs", str(JOBS))
-    done = run(*seeds, "--profile", "restored")
+    done = run("--seeds", str(examples(8)), "--profile", "restored")
 
     assert done.returncode == 0, done.stdout[-20_000:] + done.stderr[-5_000:]
 
 
-@pytest.mark.slow
 def test_seed_repeats_exactly() -> None:
     arguments = ("--seeds", "2", "--start", "1000", "--seconds", "15", "--digest")
     first, second = (run(*arguments).stdout.splitlines()[:2] for _ in range(2))

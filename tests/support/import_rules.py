@@ -8,7 +8,7 @@ import ast
 import sys
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from functools import cache, cached_property
+from functools import cache
 
 OWN = ("registry", "cluster", "tests", "bench")
 STDLIB = frozenset(sys.stdlib_module_names)
@@ -91,14 +91,14 @@ OWNERS = {
 }
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Module:
     """One source file; ``path`` with slashes, from the top of the project."""
 
     path: str
     source: str
 
-    @cached_property
+    @property
     def tree(self) -> ast.Module:
         """Its syntax tree."""
         return ast.parse(self.source, self.path)
@@ -113,7 +113,7 @@ class Module:
         return self.path.startswith(tuple(places))
 
 
-@cache  # Each rule asks for it, and the walk takes long.
+@cache  # Each rule asks for it, and parsing takes long.
 def imports(module: Module) -> list[str]:
     """Every name imported, wherever it stands; ``from a import b`` gives ``a.b``."""
     found: list[str] = []

@@ -47,7 +47,6 @@ EXPECTED = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("mistake", EXPECTED)
 def test_the_judge_finds_a_mistake(mistake: str) -> None:
     """I4, and that one blind replica is not taken for the death of a service.

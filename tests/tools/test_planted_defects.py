@@ -18,7 +18,7 @@ from tests.programs.chaos.nemesis import Step
 from tests.programs.chaos.run import cluster_settings, run_chaos
 from tests.programs.chaos.workload import record_endings
 
-pytestmark = [pytest.mark.e2e, pytest.mark.slow]
+pytestmark = pytest.mark.e2e
 
 PLANTED = (sys.executable, "-m", "tests.support.processes.planted")
 LONGEST_S = 60.0

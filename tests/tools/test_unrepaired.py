@@ -5,8 +5,6 @@ import re
 import subprocess
 import sys
 
-import pytest
-
 SEEDS = 8
 DEADLINE_S = 300
 
@@ -32,11 +30,9 @@ def broken(*arguments: str) -> int:
     return int(verdict[1])
 
 
-@pytest.mark.slow
 def test_the_released_protocol_breaks_promises_without_any_power_cut() -> None:
     assert broken() >= 2
 
 
-@pytest.mark.slow
 def test_the_released_library_loses_acknowledged_writes_in_power_cuts() -> None:
     assert broken("power") >= 4

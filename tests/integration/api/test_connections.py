@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from contextlib import suppress
 
 import pytest
 from aiohttp import web
@@ -34,7 +35,9 @@ async def test_a_connection_without_a_request_is_closed(
     monkeypatch.setattr(web.RequestHandler, "connection_made", accept_and_pause)
     async with running(keep_alive_s=0.05) as harness:
         assert await _exchange(harness, b"") == b""
-        assert await _exchange(harness, b"GET /hea") == b""
+        # A server that closes before it has read these bytes resets the connection.
+        with suppress(ConnectionResetError):
+            assert await _exchange(harness, b"GET /hea") == b""
 
         exposition = harness.cases.metrics.exposition().decode()
         assert "registry_connections_cut_off_total 2.0" in exposition
@@ -85,8 +88,9 @@ async def _exchange(harness: Harness, sent: bytes) -> bytes:
     """Send bytes, and return what comes until the server hangs up."""
     reader, writer = await asyncio.open_connection(LOOPBACK, harness.port)
     writer.write(sent)
-    async with asyncio.timeout(5.0):
-        received = await reader.read()
-    writer.close()
-    await writer.wait_closed()
-    return received
+    try:
+        async with asyncio.timeout(5.0):
+            return await reader.read()
+    finally:
+        writer.close()
+        await writer.wait_closed()

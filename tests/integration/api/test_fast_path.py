@@ -29,6 +29,7 @@ from tests.support.api.http_bytes import (
     request,
 )
 from tests.support.api.random_requests import manners, places, streams
+from tests.support.examples import examples
 
 WEB = "/services/web"
 GONE = get("/services/gone")
@@ -536,7 +537,7 @@ async def test_requests_after_a_cut_one_take_the_fast_path_again() -> None:
         await sides.agree([register()[:-5], register()[-5:], heartbeat()], fast=1)
 
 
-@hypothesis.settings(max_examples=40, derandomize=True, deadline=None)
+@hypothesis.settings(max_examples=examples(40))
 @given(data=streams, cuts=places, manner=manners)
 def test_random_requests_in_random_pieces(
     data: bytes, cuts: list[int], manner: Manner

@@ -20,6 +20,7 @@ MANY = [get(), EVERY, get() + heartbeat() + get(), register(), GONE, get() * 5]
 
 
 @pytest.mark.parametrize("piece_bytes", [7, 1_000, 200_000])
+@pytest.mark.slow
 async def test_a_long_stream_in_pieces_of_any_size(piece_bytes: int) -> None:
     data = b"".join(MANY) * (20 if piece_bytes >= 100 else 2)
     pieces = cut(data, range(piece_bytes, len(data), piece_bytes))

@@ -40,6 +40,7 @@ from tests.support.api.lives import (
     release,
 )
 from tests.support.api.random_lives import courses
+from tests.support.examples import examples
 from tests.support.fakes.recording_wire import Wire
 from tests.support.oracles.alike import masked
 
@@ -366,7 +367,7 @@ def test_gathered_heartbeats_are_answered_in_time() -> None:
     assert [time_s for time_s, _ in seen] == [0.02, 0.04, 1]
 
 
-@hypothesis.settings(max_examples=40, derandomize=True, deadline=None)
+@hypothesis.settings(max_examples=examples(40))
 @given(course=courses, gathers=st.booleans())
 def test_random_requests_at_random_times(course: Course, gathers: bool) -> None:
     agree(course, GATHERING if gathers else SHORT)
@@ -425,6 +426,7 @@ async def test_some_hundreds_of_requests_are_answered_in_a_turn(
     ids=["at once", "one by one", "in halves", "in chunks"],
 )
 @pytest.mark.parametrize("turns", [0, 1, 3])
+@pytest.mark.slow
 async def test_answers_to_a_client_that_had_to_wait(
     pieces: list[bytes], turns: int
 ) -> None:
@@ -472,6 +474,7 @@ async def _flood(side: Side, chunks: list[bytes]) -> tuple[Wire, int]:
 
 
 @pytest.mark.parametrize("kind", FLOODS)
+@pytest.mark.slow
 async def test_unread_answers_are_bounded(kind: str) -> None:
     chunk = FLOODS[kind] * (8_000 // len(FLOODS[kind]))
     async with both() as sides:

@@ -130,8 +130,8 @@ def test_answers_with_tls_announce_the_end(run: Run, tmp_path: Path) -> None:
     run(scenario())
 
 
-@pytest.mark.slow
 @on_both_loops
+@pytest.mark.slow
 def test_an_idle_client_with_tls_is_not_awaited(run: Run, tmp_path: Path) -> None:
     """It closes its side when it uses the connection again, perhaps never."""
     make, trust = _with_tls(tmp_path)

@@ -64,6 +64,7 @@ async def test_a_client_that_does_not_read_is_cut_off() -> None:
     assert "registry_connections_cut_off_total 1.0" in exposition
 
 
+@pytest.mark.slow
 async def test_a_client_that_reads_slowly_gets_its_whole_answer() -> None:
     async with running(stuck_s=0.15) as harness:
         await register_large(harness)

@@ -11,6 +11,7 @@ from yarl import URL
 
 from registry.api.openapi.nearly_right import corrected
 from tests.support.api.harness import Answer, Harness, running
+from tests.support.examples import examples
 
 BLUE = {
     "name": "web",
@@ -275,6 +276,7 @@ async def test_the_ignored_body_of_a_get_is_reported(
         assert ("warnings" in answer.json) == warns
 
 
+@pytest.mark.slow
 def test_any_query_is_corrected_once_and_known_options_stay_as_they_are() -> None:
     chance = random.Random(7)
     pieces = [
@@ -292,7 +294,7 @@ def test_any_query_is_corrected_once_and_known_options_stay_as_they_are() -> Non
         "+",
     ]
     pieces += ["Zone", "min-index", "é", "%FF", "/", "?", ";", "consistent"]
-    for _ in range(3_000):
+    for _ in range(examples(3_000)):
         query = "".join(chance.choices(pieces, k=chance.randint(0, 12)))
         url = URL(f"/services/web?tag=a%2Cb&{query}")
         once = corrected(make_mocked_request("GET", str(url)))

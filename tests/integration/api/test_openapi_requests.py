@@ -21,9 +21,12 @@ from schemathesis.specs.openapi import checks
 from registry.api.openapi.document import text
 from registry.api.openapi.operations import OPERATIONS
 from tests.support.api.harness import running
+from tests.support.examples import examples
+
+pytestmark = pytest.mark.slow
 
 # Of each kind, for each operation.
-EXAMPLES = 10
+EXAMPLES = examples(12)
 ENDLESS = "/events"
 Case = schemathesis.Case[Any]
 CHECKS = [

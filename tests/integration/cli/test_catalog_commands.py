@@ -446,7 +446,6 @@ def test_history_shows_each_change_with_its_cause() -> None:
     assert "has no history" in nothing.output
 
 
-@pytest.mark.slow
 def test_a_terminal_of_80_columns_breaks_no_id_and_no_address() -> None:
     web = WEB["instances"][0] | {
         "service_id": "0b8f1b52-6c0d-4f6e-9d5c-0c5b0f1f2a11",
@@ -465,7 +464,6 @@ def test_a_terminal_of_80_columns_breaks_no_id_and_no_address() -> None:
     assert f"\n  {web['host']}:80  healthy\n" in shown
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("verb", ["drain", "deregister"])
 def test_warnings_and_errors_fit_a_terminal_but_are_one_line_in_a_pipe(
     verb: str,

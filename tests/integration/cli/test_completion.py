@@ -16,6 +16,8 @@ from tests.support.fakes.web_server import HANG_UP, web_server
 from tests.support.machine.shells import shell
 from tests.support.processes.replica import environment
 
+pytestmark = pytest.mark.slow
+
 REGISTRY = Path(sys.executable).with_name("registry")
 BASH_BREAKS = " \t\n\"'><=;|&(:"
 DRAINED = "shop"
@@ -74,7 +76,6 @@ def suggested(line: str, url: str, *, breaks: str = "") -> list[str]:
     return done.stdout.split("\n")[:-1]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("line", "expected"),
     [
@@ -99,7 +100,6 @@ def test_a_line_gets_what_may_follow(line: str, expected: list[str]) -> None:
     assert found == [f"plain\t{text}" for text in expected]
 
 
-@pytest.mark.slow
 def test_bash_gets_only_what_follows_its_last_break() -> None:
     with catalog("orders", "shop") as url:
         line = "registry breakers reset shop 10.0.0.1:9"
@@ -108,13 +108,11 @@ def test_bash_gets_only_what_follows_its_last_break() -> None:
         assert suggested(option, url, breaks=BASH_BREAKS) == ["plain\tjson"]
 
 
-@pytest.mark.slow
 def test_url_on_the_line_counts() -> None:
     with catalog("orders") as other, catalog("shop") as url:
         assert suggested(f"registry why --url {url} ", other)[0] == "plain\tshop"
 
 
-@pytest.mark.slow
 def test_many_services_give_a_bounded_list_with_their_true_common_beginning() -> None:
     names = [f"svc-{number:05}" for number in range(10_000)]
     with catalog("other", *names, "svd") as url:
@@ -124,13 +122,11 @@ def test_many_services_give_a_bounded_list_with_their_true_common_beginning() ->
     assert os.path.commonprefix(texts) == "sv"  # noqa: RUF071
 
 
-@pytest.mark.slow
 def test_names_that_a_shell_could_run_are_not_suggested() -> None:
     with catalog("shop", "shop$(touch x)", "shop;ls", "shop`ls`", "shop *") as url:
         assert suggested("registry policy ", url) == ["plain\tshop"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "answer", [(401, '{"code": "token_required"}'), (200, "<html>"), HANG_UP]
 )
@@ -160,7 +156,6 @@ main()
 """
 
 
-@pytest.mark.slow
 def test_a_slow_machine_completes_options_all_the_same() -> None:
     environ = environment({"_REGISTRY_LINE": "registry drain --rea"})
     command = (sys.executable, "-c", SLOW_MACHINE)
@@ -169,7 +164,6 @@ def test_a_slow_machine_completes_options_all_the_same() -> None:
     assert done.stdout == "plain\t--reason\n"
 
 
-@pytest.mark.slow
 def test_a_replica_that_hangs_gives_nothing() -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         url = f"http://127.0.0.1:{silent.getsockname()[1]}"
@@ -188,7 +182,6 @@ SWITCH_ON = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", SWITCH_ON)
 @pytest.mark.parametrize("registry", ["registry", str(REGISTRY)])
 def test_shells_complete_names_and_addresses(

@@ -26,6 +26,8 @@ from tests.support.dev.parent import FAKE_REPLICA
 from tests.support.dev.ports import free_base
 from tests.support.processes.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 TOP = Path(__file__).parents[3]
 
 
@@ -48,7 +50,6 @@ def directory(tmp_path: Path) -> Iterator[DevDirectory]:
     opened.close()
 
 
-@pytest.mark.slow
 def test_the_cluster_becomes_ready_and_stops_in_order(directory: DevDirectory) -> None:
     with DevCluster(plan(free_base()), directory, command=FAKE_REPLICA) as cluster:
         wait_until(lambda: is_ready(cluster.states()), "a ready cluster")
@@ -59,7 +60,6 @@ def test_the_cluster_becomes_ready_and_stops_in_order(directory: DevDirectory) -
     assert all(is_gone(pid) for pid in pids)
 
 
-@pytest.mark.slow
 def test_replica_that_does_not_stop_is_killed(
     directory: DevDirectory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -72,7 +72,6 @@ def test_replica_that_does_not_stop_is_killed(
     assert {state.exit_code for state in cluster.states()} == {-signal.SIGKILL}
 
 
-@pytest.mark.slow
 def test_ended_replica_is_noticed_with_its_log(
     directory: DevDirectory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -115,7 +114,6 @@ def children_of(pid: int) -> list[int]:
     return [int(child) for child, owner in pairs if int(owner) == pid]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
 def test_signal_stops_all_processes(
     parent: subprocess.Popen[str], number: signal.Signals
@@ -131,7 +129,6 @@ def test_signal_stops_all_processes(
     assert all(is_gone(child) for child in children)
 
 
-@pytest.mark.slow
 def test_replicas_end_when_dev_is_killed(parent: subprocess.Popen[str]) -> None:
     children = children_of(parent.pid)
     assert len(children) == 3

@@ -21,6 +21,8 @@ from tests.support.processes.signals import heard
 from tests.support.programs import line, program
 from tests.support.until import until
 
+pytestmark = pytest.mark.slow
+
 REGISTRY = (sys.executable, "-m", "registry")
 SERVICE = """
 import signal, socket, sys, time

@@ -2,6 +2,8 @@
 
 import asyncio
 
+import pytest
+
 from registry.client import AsyncRegistry
 from registry.client.asking.transport import MAX_CONNECTIONS
 from tests.support.fakes.scripted_registry import ScriptedRegistry, scripted_registry
@@ -15,6 +17,7 @@ def times(replica: ScriptedRegistry, asked: str) -> int:
     return sum(line.startswith(asked) for line in replica.asked)
 
 
+@pytest.mark.slow
 async def test_idle_client_sends_only_heartbeats() -> None:
     loop = asyncio.get_running_loop()
     async with scripted_registry() as replica, AsyncRegistry(replica.url) as registry:

@@ -165,6 +165,7 @@ async def test_aiohttp_repeats_requests_to_other_urls_as_always() -> None:
     assert plain.lines == ["PUT /"] * 3
 
 
+@pytest.mark.slow
 async def test_httpx_client_may_have_a_base_url_hooks_and_streams() -> None:
     seen = []
 

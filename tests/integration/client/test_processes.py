@@ -17,6 +17,8 @@ from tests.support.fakes.scripted_registry import (
 from tests.support.programs import line, program
 from tests.support.until import until
 
+pytestmark = pytest.mark.slow
+
 HEAD = """
 import asyncio, os, signal, sys, time
 from registry.client import AsyncRegistry, Registry

@@ -60,6 +60,7 @@ async def test_service_starts_without_the_registry_and_is_listed_later() -> None
 
 
 @pytest.mark.parametrize("page", ["<h1>Log in</h1>", '{"status": "ok"}'])
+@pytest.mark.slow
 async def test_page_of_a_proxy_is_not_taken_for_a_registration(page: str) -> None:
     with web_server(lambda *_: (200, page)) as url:
         async with AsyncRegistry(url, timeout_s=0.2) as registry:
@@ -139,6 +140,7 @@ async def test_leaving_waits_for_the_answer_and_keeps_the_id_of_another(
     assert times(replica, "DELETE") == 0
 
 
+@pytest.mark.slow
 async def test_log_says_if_an_unanswered_registration_may_still_arrive(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
@@ -267,6 +269,7 @@ async def test_service_leaves_the_list_before_it_stops() -> None:
         assert loop.time() - began_s >= 0.2
 
 
+@pytest.mark.slow
 async def test_cancelled_start_leaves_no_registration() -> None:
     async with scripted_registry() as replica, AsyncRegistry(replica.url) as registry:
         replica.delays[REGISTER] = 60.0
@@ -299,6 +302,7 @@ async def test_reads_at_another_replica_include_own_writes() -> None:
         assert second.asked == ["GET /services/billing?min_index=7"]
 
 
+@pytest.mark.slow
 async def test_new_cluster_is_read_without_the_old_index() -> None:
     async with scripted_registry() as one:
         registry = AsyncRegistry(one.url, timeout_s=8.0)

@@ -12,6 +12,8 @@ from tests.support.api.harness import Harness, running
 from tests.support.fakes.http_proxy import HttpProxy, http_proxy
 from tests.support.until import until
 
+pytestmark = pytest.mark.slow
+
 SOON_S = 0.2
 
 

@@ -169,6 +169,7 @@ async def test_consul_that_hides_everything_is_no_success() -> None:
 @pytest.mark.parametrize(
     ("login", "options"), [("", ()), ("me:pw@", ()), ("", ("--follow", "--both-ways"))]
 )
+@pytest.mark.slow
 async def test_silent_source_is_not_called_the_earlier_registry(
     login: str, options: tuple[str, ...]
 ) -> None:
@@ -266,6 +267,7 @@ async def test_source_with_a_private_authority(tmp_path: Path) -> None:
     assert (untrusted.exit_code, trusted.exit_code) == (3, 0), trusted.output
 
 
+@pytest.mark.slow
 async def test_sigterm_removes_our_instances_at_the_source() -> None:
     async with rig_of("consul") as rig:
         await register(rig.here)

@@ -82,6 +82,7 @@ def test_a_peer_that_does_not_read_fills_its_buffer_and_loses_the_link(
 
 
 @pytest.mark.parametrize("mode", MODES)
+@pytest.mark.slow
 def test_a_peer_that_takes_nothing_for_too_long_loses_the_link(
     run: Run, mode: str, tmp_path: Path
 ) -> None:

@@ -144,6 +144,7 @@ def test_a_repeated_frame_ends_the_connection(run: Run) -> None:
     run(scenario())
 
 
+@pytest.mark.slow
 def test_two_thousand_connections_do_not_disturb_the_links(run: Run) -> None:
     async def scenario() -> None:
         async with replicas("ab", KEYED) as (a, b):

@@ -38,6 +38,8 @@ from tests.integration.links.replicas import (
     until,
 )
 
+pytestmark = pytest.mark.slow
+
 BY_PEERS = "the new certificate is refused by"
 # Nobody sends frames here, which would end the links after a while.
 QUIET = replace(LIMITS, silence_s=60.0)

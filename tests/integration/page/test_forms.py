@@ -11,7 +11,7 @@ from tests.support.api.harness import Harness, running
 from tests.support.api.tokens import SHOP, TOKENS, by, gate_of
 from tests.support.machine.browser import Page, browsing
 
-pytestmark = [pytest.mark.browser, pytest.mark.slow]
+pytestmark = pytest.mark.browser
 
 REGISTER = "#/register"
 LIVE = "document.getElementById('live')?.textContent == 'live'"

@@ -10,7 +10,7 @@ from tests.support.api.harness import Harness, running
 from tests.support.api.tokens import BILLING, ENTRIES, SHOP, TOKENS, by, gate_of
 from tests.support.machine.browser import Page, browsing
 
-pytestmark = [pytest.mark.browser, pytest.mark.slow]
+pytestmark = pytest.mark.browser
 
 LIVE = "document.getElementById('live')?.textContent == 'live'"
 ASKED = "document.querySelector('.login #token')"

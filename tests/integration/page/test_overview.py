@@ -8,7 +8,7 @@ from registry.telemetry.activity import Sample
 from tests.support.api.harness import Harness, running
 from tests.support.machine.browser import Page, browsing
 
-pytestmark = [pytest.mark.browser, pytest.mark.slow]
+pytestmark = pytest.mark.browser
 
 CLUSTER = "(document.getElementById('cluster')?.innerText ?? '')"
 SERVICES = "(document.getElementById('summary')?.innerText ?? '')"

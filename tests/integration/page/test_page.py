@@ -12,7 +12,7 @@ from tests.support.api.use_cases import UseCases
 from tests.support.fakes.clock import LoopClock
 from tests.support.machine.browser import SHIFT, Page, browsing
 
-pytestmark = [pytest.mark.browser, pytest.mark.slow]
+pytestmark = pytest.mark.browser
 
 ORDER = "[...document.querySelectorAll('.row b')].map(b => b.textContent)"
 LIVE = "document.getElementById('live')?.textContent == 'live'"

@@ -10,7 +10,7 @@ from tests.support.api.harness import Harness, running
 from tests.support.api.tokens import TOKENS, gate_of
 from tests.support.machine.browser import browsing
 
-pytestmark = [pytest.mark.browser, pytest.mark.slow]
+pytestmark = pytest.mark.browser
 
 MARKUP = "<img src=x onerror=alert(1)>"
 ROWS = "[...document.querySelectorAll('.row.instance b')].map(b => b.textContent)"

@@ -88,6 +88,7 @@ async def test_redirect_to_another_server_is_not_followed(
         assert other.connections == 0
 
 
+@pytest.mark.slow
 async def test_endless_answer_fails_at_the_time_out() -> None:
     async def hang(reader: Reader, writer: Writer) -> None:
         await reader.read()

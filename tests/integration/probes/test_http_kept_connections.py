@@ -88,6 +88,7 @@ async def test_connection_is_closed_after_its_last_use() -> None:
         assert len(open_ones) == 1
 
 
+@pytest.mark.slow
 async def test_silent_kept_connection_is_no_failure() -> None:
     async with servers.serving(answer_once) as running, servers.prober() as prober:
         target = servers.target(running.port, timeout_s=3.0)
@@ -98,6 +99,7 @@ async def test_silent_kept_connection_is_no_failure() -> None:
         assert running.connections == 3
 
 
+@pytest.mark.slow
 async def test_new_connection_decides_if_the_kept_one_is_silent() -> None:
     async with servers.serving(answer_once) as running, servers.prober() as prober:
         target = servers.target(running.port, timeout_s=3.0)
@@ -108,6 +110,7 @@ async def test_new_connection_decides_if_the_kept_one_is_silent() -> None:
     assert (result.cause, result.is_unreachable) == ("connect refused", True)
 
 
+@pytest.mark.slow
 async def test_slow_answer_on_a_kept_connection_counts() -> None:
     is_asked_again = asyncio.Event()
 

@@ -17,6 +17,8 @@ from tests.support.processes.replica import TOP
 from tests.support.sinks.hana_emulator import HanaEmulator
 from tests.support.sinks.log_producer import PASSWORD, POISON_EACH, USER
 
+pytestmark = pytest.mark.slow
+
 FAULTS = ("before_execute", "before_commit", "after_commit", "busy", "garbage")
 DEADLINE_S = 600.0
 
@@ -48,7 +50,6 @@ def produce(url: str, folder: Path, first: int, end: int, *, stop_at: int) -> in
     find_spec("hdbcli") is None and "CI" not in os.environ,
     reason="SAP has no driver for this platform",
 )
-@pytest.mark.slow
 @pytest.mark.parametrize("lines", [4_000, pytest.param(40_000, marks=pytest.mark.soak)])
 def test_every_line_arrives_once(
     tmp_path: Path, lines: int, capsys: pytest.CaptureFixture[str]

@@ -103,6 +103,7 @@ def serving(method: bytes, refusal: int) -> Iterator[Gateway]:
 
 @pytest.mark.parametrize("method", [b"PUT", b"PATCH"])
 @pytest.mark.parametrize("refusal", [400, 406, 415, 501])
+@pytest.mark.slow
 def test_a_batch_is_written_in_the_way_that_the_service_takes(
     method: bytes, refusal: int
 ) -> None:

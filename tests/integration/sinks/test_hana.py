@@ -161,6 +161,7 @@ main()
 """
 
 
+@pytest.mark.slow
 def test_a_replica_stops_cleanly_while_the_driver_is_busy() -> None:
     """If the interpreter ends during a call of the driver, the driver aborts the
     process. This would happen to every replica that stops while HANA does not answer.

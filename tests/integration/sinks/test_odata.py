@@ -26,7 +26,7 @@ from tests.support.sinks.cap_server import (
 from tests.support.sinks.contract import ENTRIES, SinkContract, closing
 from tests.support.sinks.fake import log_line
 
-pytestmark = [pytest.mark.hana, pytest.mark.slow]
+pytestmark = pytest.mark.hana
 
 WITHIN_S = 60.0
 SERVICES = (BY_ACTION, BY_BATCH)

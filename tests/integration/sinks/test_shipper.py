@@ -129,6 +129,7 @@ async def test_make_safe_writes_all_lines_to_the_disk(tmp_path: Path) -> None:
     shipper.stop(0.0)
 
 
+@pytest.mark.slow
 def test_without_an_address_no_sink_is_imported() -> None:
     program = (
         "import sys; from registry.node import log_shipping, node\n"

@@ -145,6 +145,7 @@ async def test_shared_answers_stay_equal_to_new_ones(
             assert document(shared) == document(new)
 
 
+@pytest.mark.slow
 async def test_changed_routes_wait_for_new_clusters_while_the_former_ones_stay(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -27,7 +27,7 @@ from tests.support.figures import FIGURE
 from tests.support.pages import replaced, steps
 from tests.support.processes.waiting import wait_until
 
-pytestmark = [pytest.mark.kubernetes, pytest.mark.slow]
+pytestmark = pytest.mark.kubernetes
 
 PAGE = "docs/kubernetes.md"
 SETTLE = "rollout status statefulset/service-registry"

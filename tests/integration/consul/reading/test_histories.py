@@ -31,6 +31,7 @@ from registry.protocols.consul.reading.query_cache import UNUSED_S, QueryCache
 from registry.services.discovery import Discovery, InstanceFilter
 from registry.services.watch import Watch
 from tests.support.catalog_driver import CatalogDriver
+from tests.support.examples import examples
 from tests.support.fakes.clock import FakeClock
 from tests.support.fakes.consensus import FakeConsensus
 
@@ -136,8 +137,7 @@ def content(answer: Answer) -> bytes:
     return re.sub(rb'("passing","Notes":"","Output":)"[^"]*"', rb"\1", body)
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", range(examples(8)))
 async def test_the_index_misses_no_change_and_invents_none(seed: int) -> None:
     history = History(seed)
     always, rarely, restored = history.cache(), history.cache(), history.cache()
@@ -158,7 +158,7 @@ async def test_the_index_misses_no_change_and_invents_none(seed: int) -> None:
                 assert now.index <= other.index <= other.ceiling == now.ceiling
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", range(examples(12)))
 async def test_an_instance_has_a_critical_check_unless_it_is_listed(seed: int) -> None:
     history = History(seed)
     cache, part = history.cache(), InstanceFilter(tags=("a",))

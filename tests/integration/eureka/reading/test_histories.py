@@ -27,6 +27,7 @@ from tests.integration.eureka.reading.replicas import (
     cluster,
     instances_of,
 )
+from tests.support.examples import examples
 
 ROUNDS = 80
 # The first two have one application.
@@ -104,7 +105,7 @@ def disturb(world: Cluster, replicas: list[Replica], random: Random) -> None:
     replicas[at].mirror.restored()
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", range(examples(8)))
 async def test_clients_that_switch_replicas_always_have_the_full_list(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

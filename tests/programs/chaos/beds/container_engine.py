@@ -4,12 +4,15 @@ What a run makes carries its label and the time; so whatever a run that was cut 
 left is found, and taken away by a later one.
 """
 
+import fcntl
 import functools
 import gc
 import os
 import subprocess
 import time
 import warnings
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -20,7 +23,7 @@ from testcontainers.core.docker_client import DockerClient
 from tests.programs.chaos.bed import BedFailed
 
 TOP = Path(__file__).parents[4]
-TOOLS = TOP / "tests" / "chaos" / "tools"
+TOOLS = Path(__file__).parents[1] / "tools"
 # Several checkouts can test at the same time, each with images of its own.
 TAG = os.environ.get("IMAGE_TAG", "test")
 IMAGE = f"service-registry:{TAG}"
@@ -45,6 +48,7 @@ def connect() -> Any:
     return client
 
 
+@functools.cache
 def is_there() -> bool:
     """Whether an engine answers."""
     with warnings.catch_warnings():
@@ -76,6 +80,19 @@ def build(tag: str, context: Path, *options: str) -> None:
     _command("docker", "build", "--tag", tag, _MARK, *options, str(context))
 
 
+@contextmanager
+def _one_at_a_time() -> Iterator[None]:
+    """Wait while another process builds or prunes images.
+
+    Two builds of one image would both do all the work, and the engine refuses a second
+    prune.
+    """
+    with Path(__file__).open() as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
+
+
+@_one_at_a_time()
 def _command(*command: str) -> None:
     done = subprocess.run(
         command,
@@ -103,6 +120,7 @@ def remove_run(client: Any, run: str) -> None:
         _remove(thing)
 
 
+@_one_at_a_time()
 def reap(client: Any) -> None:
     """Remove what runs that were cut off have left, and images that were replaced."""
     for thing in _things(client, _MADE):

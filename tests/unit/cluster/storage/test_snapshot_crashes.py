@@ -8,6 +8,7 @@ import pytest
 
 from cluster.storage.snapshot_file import SnapshotMeta
 from cluster.storage.snapshots import SnapshotStore, snapshot_name
+from tests.support.examples import examples
 from tests.support.simulation.files import SimFiles
 from tests.unit.cluster.storage.crashes import Crash, Trip
 
@@ -92,7 +93,7 @@ def length(scenario: Scenario) -> int:
 @SCENARIO
 def test_a_killed_process_loses_no_snapshot(scenario: Scenario) -> None:
     for at in range(1, length(scenario) + 1):
-        for seed in range(4):
+        for seed in range(examples(4)):
             files, acknowledged = interrupted(scenario, at, Crash())
             files.crash()
             check(files, acknowledged, seed)
@@ -101,7 +102,7 @@ def test_a_killed_process_loses_no_snapshot(scenario: Scenario) -> None:
 @SCENARIO
 def test_a_power_cut_loses_no_snapshot(scenario: Scenario) -> None:
     for at in range(1, length(scenario) + 1):
-        for seed in range(4):
+        for seed in range(examples(4)):
             files, acknowledged = interrupted(scenario, at, Crash())
             files.power_cut(Random(at * 10 + seed))
             check(files, acknowledged, seed)

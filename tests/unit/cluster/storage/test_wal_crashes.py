@@ -13,12 +13,13 @@ from cluster.identity import Identity
 from cluster.storage.exhaustion import lacking
 from cluster.storage.records import NO_OP, Commit, Entry, HardState, Reset, Truncate
 from cluster.storage.wal import Wal
+from tests.support.examples import examples
 from tests.support.simulation.files import SimFiles
 from tests.unit.cluster.storage.crashes import Crash, Trip
 from tests.unit.cluster.storage.samples import ALICE, SMALL, Model, entry, recover
 
 # Dice rolls per crash point.
-POWER_CUTS = 6
+POWER_CUTS = examples(8)
 
 
 def patiently(step: Callable[[], None]) -> None:
@@ -157,6 +158,7 @@ def test_a_missing_newest_segment_is_noticed_after_any_crash() -> None:
                 recover(files)
 
 
+@pytest.mark.slow
 def test_a_crash_while_recovering_loses_nothing_acknowledged() -> None:
     for at in range(1, length() + 1, 2):
         for recovery_at in range(1, 40):

@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 from registry.balancing.consistent_hash import ConsistentHash
 from registry.balancing.policy import Candidate, Pool
 from registry.balancing.ring import Ring
+from tests.support.examples import examples
 from tests.unit.registry.balancing.contract import PolicyContract
 from tests.unit.registry.balancing.pools import Make, first_begins, named
 
@@ -44,7 +45,7 @@ def test_owners_never_change_between_versions() -> None:
     assert [named(20).index(weighted[key]) for key in KEYS[:12]] == UNEVEN
 
 
-@settings(max_examples=15)
+@settings(max_examples=examples(15))
 @given(WEIGHTED, st.randoms())
 def test_the_order_of_candidates_does_not_matter(
     weights: list[float], random: Random
@@ -55,7 +56,7 @@ def test_the_order_of_candidates_does_not_matter(
     assert owners(dict(pairs)) == before
 
 
-@settings(max_examples=15)
+@settings(max_examples=examples(15))
 @given(WEIGHTED, st.data())
 def test_only_the_keys_of_a_removed_candidate_move(
     weights: list[float], data: st.DataObject
@@ -70,7 +71,7 @@ def test_only_the_keys_of_a_removed_candidate_move(
     assert moved == {key for key in KEYS if before[key] == gone}
 
 
-@settings(max_examples=15)
+@settings(max_examples=examples(15))
 @given(WEIGHTED, st.floats(0.5, 8.0), st.data())
 def test_more_weight_only_moves_keys_to_that_candidate(
     weights: list[float], weight: float, data: st.DataObject

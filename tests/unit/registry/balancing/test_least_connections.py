@@ -8,6 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from registry.balancing.least_connections import SLACK, LeastConnections
+from tests.support.examples import examples
 from tests.unit.registry.balancing.contract import PolicyContract, reachable
 from tests.unit.registry.balancing.pools import (
     WEIGHTS,
@@ -26,7 +27,7 @@ class TestLeastConnections(PolicyContract):
     share = 1.0
 
 
-@settings(max_examples=20)
+@settings(max_examples=examples(20))
 @given(WEIGHTS, st.integers(0, 9_999))
 def test_the_least_loaded_is_picked(weights: list[float], seed: int) -> None:
     calls, random, pool = Calls(LeastConnections, seed), Random(seed), pool_of(weights)

@@ -9,6 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from registry.balancing.p2c import PowerOfTwoChoices
+from tests.support.examples import examples
 from tests.unit.registry.balancing.contract import PolicyContract
 from tests.unit.registry.balancing.pools import (
     WEIGHTS,
@@ -72,7 +73,7 @@ def test_without_load_picks_follow_the_weights() -> None:
     assert picked.count(named(1)[0]) / 2_000 == pytest.approx(0.25, abs=0.03)
 
 
-@settings(max_examples=50)
+@settings(max_examples=examples(50))
 @given(WEIGHTS, st.floats(0.0, 1.0, exclude_max=True), st.floats(0.0, 1.0 - 1e-16))
 def test_any_random_numbers_draw_two_different_candidates(
     weights: list[float], one: float, other: float

@@ -6,6 +6,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from registry.balancing.round_robin import RoundRobin
+from tests.support.examples import examples
 from tests.unit.registry.balancing.contract import PolicyContract
 from tests.unit.registry.balancing.pools import Calls, Make, alike, named, pool_of
 
@@ -52,7 +53,7 @@ def test_a_pool_of_new_candidates_starts_at_random() -> None:
     assert {calls.pick(pools[step % 2]) for step in range(60)} == set("abcdef")
 
 
-@settings(max_examples=40)
+@settings(max_examples=examples(40))
 @given(st.integers(1, 12), st.integers(0, 99), st.data())
 def test_the_others_keep_their_turns_when_one_leaves(
     count: int, before: int, data: st.DataObject

@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 
 from registry.balancing.policy import Candidate, Pool
 from registry.balancing.weighted import Weighted
+from tests.support.examples import examples
 from tests.unit.registry.balancing.contract import PolicyContract
 from tests.unit.registry.balancing.pools import (
     WEIGHTS,
@@ -52,7 +53,7 @@ def test_the_heaviest_is_not_picked_in_a_row() -> None:
     assert [one == named(1)[0] for one in picked] == [True, False] * 20
 
 
-@settings(max_examples=30)
+@settings(max_examples=examples(30))
 @given(WEIGHTS, st.integers(1, 40), st.integers(0, 99))
 def test_any_picks_in_a_row_follow_the_weights(
     weights: list[float], length: int, seed: int
@@ -65,7 +66,7 @@ def test_any_picks_in_a_row_follow_the_weights(
         assert most_in_a_row_of(picked, id, length) <= most
 
 
-@settings(max_examples=30)
+@settings(max_examples=examples(30))
 @given(WEIGHTS, st.integers(0, 99))
 def test_picks_never_differ_from_the_share_by_more_than_one(
     weights: list[float], seed: int
@@ -103,7 +104,7 @@ def test_a_changed_weight_does_not_change_the_turn() -> None:
     assert third == pytest.approx(400 * 0.2 / 2.2, abs=5)
 
 
-@settings(max_examples=30)
+@settings(max_examples=examples(30))
 @given(WEIGHTS, st.floats(0.1, 50.0), st.integers(0, 60), st.integers(1, 40))
 def test_a_new_candidate_gets_no_burst(
     weights: list[float], own: float, before: int, length: int
@@ -118,7 +119,7 @@ def test_a_new_candidate_gets_no_burst(
     assert picked.count(new) == pytest.approx(share * 250, abs=1.01)
 
 
-@settings(max_examples=30)
+@settings(max_examples=examples(30))
 @given(WEIGHTS.filter(lambda some: len(some) > 2), st.integers(0, 60))
 def test_the_remaining_candidates_get_their_shares(
     weights: list[float], before: int

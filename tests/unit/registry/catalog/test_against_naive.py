@@ -1,9 +1,9 @@
 """Random commands: the catalog agrees with a naive second implementation (I1, I8)."""
 
-import pytest
 from hypothesis import given, settings
 
 from registry.catalog.machine import CatalogMachine
+from tests.support.examples import examples
 from tests.support.oracles.pair import Pair, Step
 from tests.unit.registry.catalog.histories import (
     LIMITS,
@@ -11,8 +11,7 @@ from tests.unit.registry.catalog.histories import (
 )
 
 
-@pytest.mark.slow
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=examples(200))
 @given(histories)
 def test_the_machine_agrees_with_the_naive_catalog(history: list[Step]) -> None:
     pair = Pair()
@@ -20,8 +19,7 @@ def test_the_machine_agrees_with_the_naive_catalog(history: list[Step]) -> None:
         pair.step(step)
 
 
-@pytest.mark.slow
-@settings(max_examples=50, deadline=None)
+@settings(max_examples=examples(50))
 @given(histories, histories)
 def test_a_snapshot_at_any_point_leads_to_the_same_future(
     past: list[Step], future: list[Step]

@@ -2,8 +2,6 @@
 
 import time
 
-import pytest
-
 from registry.catalog.limits import Limits
 from registry.catalog.outcomes import Code
 from registry.model import ServiceName, Status
@@ -103,7 +101,6 @@ def test_an_exclusive_registration_ends_a_limited_number_of_others() -> None:
     assert names(log) == ("api",)
 
 
-@pytest.mark.slow
 def test_thousands_of_services_at_one_address_are_fast() -> None:
     log = CatalogDriver()
     for number in range(10_000):

@@ -1,7 +1,6 @@
 """Since schema 6 all spellings of an address are one instance of a service."""
 
 import msgspec
-import pytest
 from hypothesis import given, settings
 
 from registry.addresses import canonical_host
@@ -22,6 +21,7 @@ from registry.catalog.outcomes import Code
 from registry.catalog.records import is_forced_open
 from registry.model import BreakerState, ServiceName, Status
 from tests.support.catalog_driver import CHECK, T0_MS, CatalogDriver
+from tests.support.examples import examples
 from tests.support.oracles import catalog_invariants
 from tests.support.oracles.pair import Pair, Step
 from tests.unit.registry.catalog.histories import LIMITS, histories
@@ -291,8 +291,7 @@ def _clean(command: AnyCommand) -> AnyCommand:
     return command
 
 
-@pytest.mark.slow
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=examples(60))
 @given(histories)
 def test_unclean_hosts_have_the_effect_of_clean_ones(history: list[Step]) -> None:
     """The catalog of all spellings, by value, equals that of one spelling, by text."""
@@ -311,8 +310,7 @@ def test_unclean_hosts_have_the_effect_of_clean_ones(history: list[Step]) -> Non
         assert list(unclean.snapshot()) == list(clean.snapshot()), command
 
 
-@pytest.mark.slow
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=examples(60))
 @given(histories, histories)
 def test_an_upgrade_at_any_time_leaves_one_instance_for_each_address(
     past: list[Step], future: list[Step]

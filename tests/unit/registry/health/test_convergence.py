@@ -8,6 +8,7 @@ import pytest
 from registry.catalog.commands import Deregister, Expire, Expiry, Key, Register, Renew
 from registry.model import Check, ServiceId, ServiceName, Status
 from registry.ports import ProbeResult
+from tests.support.examples import examples
 from tests.support.oracles import catalog_invariants
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.health.world import BROKEN, HOST, PASSED, REFUSED, World
@@ -22,7 +23,7 @@ CHECKS = (
     Check(path="/", interval_seconds=600.0),
 )
 GAPS_S = (0.0, 0.01, 0.5, 3.0, 40.0, 400.0)
-SEEDS = 12
+SEEDS = examples(12)
 # Six of the longest intervals, and some questions to the others.
 SETTLED_S = 3_700.0
 

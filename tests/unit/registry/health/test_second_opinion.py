@@ -2,6 +2,8 @@
 
 import asyncio
 
+import pytest
+
 from registry.catalog.commands import Opinion, Suspect, Suspicion, Verdict
 from registry.errors import NoLeader
 from registry.health.plan import CheckSettings
@@ -449,6 +451,7 @@ async def test_dead_instances_cause_few_questions() -> None:
 
 
 @virtually
+@pytest.mark.slow
 async def test_questions_about_dead_instances_do_not_delay_others() -> None:
     world = World(others=("b", "c"))
     await _down_for_all(world, range(1_000, 2_000))

@@ -87,15 +87,15 @@ def test_a_token_with_a_rate_limit_always_goes_to_the_guard() -> None:
 
 
 def test_known_requests_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(tokens, "MOST_BYTES", 20_000)
+    monkeypatch.setattr(tokens, "MOST_BYTES", 2_000)
     gate = Gate(token_file.read(ENTRY))
     known = known_tokens(gate)
     grant = gate.tokens and gate.tokens.of_token(TOKEN)
     assert grant
-    for number in range(1_000):
+    for number in range(100):
         pair = base64.b64encode(f"{number}:{TOKEN}".encode()).decode()
         learn(known, f"Basic {pair}", grant)
         learn(known, BEARER, grant, f"{LIST}?x={number}")
-        assert known.size_bytes <= 20_000
+        assert known.size_bytes <= 2_000
 
-    assert permits(known, BEARER, f"{LIST}?x=999")
+    assert permits(known, BEARER, f"{LIST}?x=99")

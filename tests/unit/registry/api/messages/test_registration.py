@@ -12,8 +12,9 @@ from registry.catalog.commands import Register
 from registry.errors import InvalidField, InvalidJson
 from registry.model import Status, description_of
 from tests.support.api.random_registrations import NUMBERS, bodies, damaged
+from tests.support.examples import examples
 
-bounded = hypothesis.settings(max_examples=500, derandomize=True)
+bounded = hypothesis.settings(max_examples=examples(500))
 
 
 def _check_log_keeps(body: bytes) -> None:
@@ -32,7 +33,6 @@ def _check_log_keeps(body: bytes) -> None:
     assert repr(decoded) == repr(command)
 
 
-@pytest.mark.slow
 @bounded
 @given(bodies())
 def test_log_keeps_every_accepted_registration(body: bytes) -> None:
@@ -40,7 +40,6 @@ def test_log_keeps_every_accepted_registration(body: bytes) -> None:
         _check_log_keeps(body)
 
 
-@pytest.mark.slow
 @bounded
 @given(damaged())
 def test_damaged_body_is_refused_or_kept_as_read(body: bytes) -> None:

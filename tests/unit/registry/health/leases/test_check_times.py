@@ -2,6 +2,8 @@
 
 import asyncio
 
+import pytest
+
 from registry.catalog.commands import Register, ReportCheck
 from registry.model import REPORTED_KIND, CheckState, Finding, NamedCheck, Status
 from tests.support.simulation.virtual import virtually
@@ -58,6 +60,7 @@ async def test_each_report_holds_for_the_ttl_of_its_own_check():
 
 
 @virtually
+@pytest.mark.slow
 async def test_a_failing_check_ends_its_registration_only_if_it_asks_for_that():
     world = World()
     async with world.leading():

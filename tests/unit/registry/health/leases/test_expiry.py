@@ -57,10 +57,10 @@ async def test_renewal_extends_the_lease_by_a_whole_ttl() -> None:
 
 @virtually
 async def test_permanent_registration_never_ends() -> None:
-    world = World()
+    world = World(settings=CheckSettings(deregister_after_s=100.0))
     async with world.leading():
         await world.register(ttl_s=0.0)
-        await asyncio.sleep(LONGER_THAN_KEPT_S)
+        await asyncio.sleep(400.0)  # Longer than that, and than the default lease.
         assert world.lives()
     assert world.observer.evictions == {}
 
@@ -83,6 +83,7 @@ async def test_expired_instance_with_a_check_is_kept_for_a_while() -> None:
 
 
 @virtually
+@pytest.mark.slow
 async def test_deregister_after_0_keeps_it_for_ever() -> None:
     world = World(settings=CheckSettings(deregister_after_s=0.0))
     async with world.leading():

@@ -155,6 +155,7 @@ async def test_unread_error_is_not_reported_by_asyncio() -> None:
 
 
 @virtually
+@pytest.mark.slow
 async def test_too_many_waiting_heartbeats_are_refused() -> None:
     world = World()
     batcher = _batcher(world)

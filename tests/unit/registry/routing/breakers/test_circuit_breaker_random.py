@@ -10,6 +10,7 @@ from registry.catalog.policy import BreakerMode, BreakerSettings, Window, Window
 from registry.model import Breaker, BreakerState
 from registry.routing.breakers.circuit_breaker import UNUSED_ROUNDS, CircuitBreaker
 from registry.routing.breakers.transitions import AFTER, Event, Step
+from tests.support.examples import examples
 
 CLOSED, OPEN, HALF_OPEN = BreakerState.CLOSED, BreakerState.OPEN, BreakerState.HALF_OPEN
 
@@ -211,7 +212,7 @@ class Model:
         self.is_used = False
 
 
-@hypothesis.settings(max_examples=300, derandomize=True)
+@hypothesis.settings(max_examples=examples(300))
 @hypothesis.given(
     SETTINGS,
     st.floats(0.0, 1.0, exclude_max=True),

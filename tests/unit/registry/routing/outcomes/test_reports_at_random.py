@@ -11,6 +11,7 @@ from registry.catalog.machine import Listener
 from registry.errors import NoLeader
 from registry.model import BreakerState
 from registry.routing.outcomes.reports import Report, ReportAnswer
+from tests.support.examples import examples
 from tests.support.fakes.clock import LoopClock
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.routing.outcomes.outcomes_world import World, key_of
@@ -89,7 +90,7 @@ class Client:
         self.sent += 1
 
 
-@pytest.mark.parametrize("seed", range(25))
+@pytest.mark.parametrize("seed", range(examples(25)))
 def test_only_reported_calls_are_sent_and_every_lease_ends(seed: int) -> None:
     @virtually
     async def live() -> None:

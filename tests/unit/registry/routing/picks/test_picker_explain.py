@@ -8,6 +8,7 @@ from registry.catalog.policy import Balancing, Policy, Route, Share, Subset
 from registry.errors import NoAvailableInstance
 from registry.model import BreakerState, Status
 from registry.routing.picks.request import Filters, Picked
+from tests.support.examples import examples
 from tests.unit.registry.routing.picks.pick_world import (
     World,
     key_of,
@@ -136,7 +137,7 @@ _REQUEST = st.fixed_dictionaries(
 )
 
 
-@settings(max_examples=150, deadline=None, suppress_health_check=list(HealthCheck))
+@settings(max_examples=examples(150), suppress_health_check=list(HealthCheck))
 @given(
     instances=st.lists(_INSTANCE, min_size=1, max_size=8),
     policy=_POLICY,

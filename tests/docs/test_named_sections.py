@@ -2,6 +2,7 @@
 
 import ast
 import re
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -51,6 +52,7 @@ def test_each_alert_has_its_section() -> None:
     assert all(_REFERENCE.fullmatch(notes["runbook"]) for notes in alerts.values())
 
 
+@cache
 def texts() -> list[str]:
     """Return all texts of the product's code, in lower case."""
     trees = [ast.parse(f.read_text()) for f in files() if f.suffix == ".py"]
@@ -76,6 +78,7 @@ def rows(page: str, title: str) -> list[str]:
     ],
     ids=["log messages", "troubleshooting"],
 )
+@pytest.mark.slow
 def test_each_documented_message_is_in_the_code(page: str, title: str) -> None:
     """A message that changes in the code must change in the table, too."""
     known = texts()
