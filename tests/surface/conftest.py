@@ -4,11 +4,15 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.processes.cluster import process_cluster
+from tests.surface.replica import Replica, running_replica
 
 
 @pytest.fixture(scope="session")
-def replica_url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """Run a cluster of one; return its URL."""
-    with process_cluster(tmp_path_factory.mktemp("replica"), size=1) as one:
-        yield one.urls[0]
+def replica(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Replica]:
+    with running_replica(tmp_path_factory.mktemp("replica")) as running:
+        yield running
+
+
+@pytest.fixture(scope="session")
+def replica_url(replica: Replica) -> str:
+    return replica.url

@@ -6,9 +6,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from tests.support.processes.replica import TOP
-from tests.surface.names import REQUIRED, Names, one_of
+from tests.surface.names import ALWAYS, REQUIRED, Names, one_of
 
-ALWAYS = "; always there"
 BOUNDS = {
     "exclusiveMaximum", "exclusiveMinimum", "maxItems", "maxLength", "maxProperties",
     "maximum", "minItems", "minLength", "minimum", "pattern",

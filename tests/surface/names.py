@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 
+ALWAYS = "; always there"
 REQUIRED = "; required"
 ONE_OF = "one of "
 

@@ -13,13 +13,18 @@ from collections.abc import Iterator
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from tests.support.processes.cluster import process_cluster
 from tests.support.processes.http import ask
 from tests.surface.client_names import client_names
 from tests.surface.command_names import command_names, setting_names
+from tests.surface.consul_names import consul_names
+from tests.surface.dns_names import dns_names
+from tests.surface.eureka_names import eureka_names
+from tests.surface.event_names import event_names
 from tests.surface.http_names import error_names, http_names, metric_names
 from tests.surface.names import ONE_OF, REQUIRED, Names
 from tests.surface.protocol_names import protocol_names
+from tests.surface.replica import Replica, running_replica, sample_services
+from tests.surface.xds_names import xds_names
 
 RECORD = Path(__file__).parent / "surface.json"
 Surface = dict[str, Names]
@@ -31,12 +36,20 @@ def recorded() -> Surface:
     return names
 
 
-def current(url: str) -> Surface:
+def current(replica: Replica) -> Surface:
     """Return the names of the present version, by a running replica of it.
 
     They are read from what users see, so the code behind them may move.
     """
-    document = ask(url, "/openapi.json").json
+    document = ask(replica.url, "/openapi.json").json
+    with sample_services(replica.url):
+        answers = {
+            "consul answers": consul_names(replica.url),
+            "dns answers": dns_names(replica.dns_port),
+            "eureka answers": eureka_names(replica.url),
+            "events": event_names(replica.url),
+            "xds answers": xds_names(replica),
+        }
     return {
         "client": client_names(),
         "commands": command_names(),
@@ -45,6 +58,7 @@ def current(url: str) -> Surface:
         "metrics": metric_names(),
         "settings": setting_names(),
         **protocol_names(),
+        **answers,
     }
 
 
@@ -87,8 +101,8 @@ def _merged(promised: Names, present: Names) -> Names:
 
 def main() -> int:
     """Add the new names; return 1 if promised ones no longer agree."""
-    with TemporaryDirectory() as folder, process_cluster(Path(folder), size=1) as one:
-        present = current(one.urls[0])
+    with TemporaryDirectory() as folder, running_replica(Path(folder)) as replica:
+        present = current(replica)
     promised = recorded() if RECORD.exists() else {}
     failures = [
         line

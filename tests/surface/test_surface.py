@@ -8,6 +8,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from prometheus_client import Metric
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests.support.processes.http import ask
@@ -15,13 +16,46 @@ from tests.support.processes.ports import LOOPBACK, ReservedPorts
 from tests.support.processes.replica import TOP, environment
 from tests.surface.http_names import labelled
 from tests.surface.record import Surface, broken, current, recorded
+from tests.surface.replica import Replica
 
 pytestmark = pytest.mark.e2e
 
+# A cluster of one has no links, and so none of their metrics.
+LINK_METRICS = {
+    "registry_raft_link_bytes_received_total",
+    "registry_raft_link_bytes_sent_total",
+    "registry_raft_links_rejected_total",
+    "registry_raft_links_up",
+}
+# These have samples only with peers, certificates, probes, calls or trouble.
+MAY_BE_EMPTY = {
+    "registry_breaker_transitions_total",
+    "registry_certificate_ends_soon",
+    "registry_certificate_ends_timestamp_seconds",
+    "registry_degraded",
+    "registry_health_check_duration_seconds",
+    "registry_opinions_total",
+    "registry_raft_peer_lag",
+    "registry_raft_peer_up",
+    "registry_reported_calls_total",
+    "registry_route_no_instance_total",
+    "registry_route_picks_total",
+}
+
 
 @pytest.fixture(scope="module")
-def present(replica_url: str) -> Surface:
-    return current(replica_url)
+def present(replica: Replica) -> Surface:
+    return current(replica)
+
+
+@pytest.fixture(scope="module")
+def scraped(replica_url: str, present: Surface) -> dict[str, Metric]:
+    """Scrape after ``present`` has used every protocol."""
+    text = ask(replica_url, "/metrics").body.decode()
+    return {
+        family.name + "_total" * (family.type == "counter"): family
+        for family in text_string_to_metric_families(text)
+    }
 
 
 def run(*words: str, **settings: str) -> subprocess.CompletedProcess[str]:
@@ -42,14 +76,34 @@ def test_public_names_keep_their_meaning(kind: str, present: Surface) -> None:
     assert not problems, "users rely on these:\n" + "\n".join(problems)
 
 
-def test_scraped_metrics_have_the_listed_types_and_labels(replica_url: str) -> None:
-    promised = recorded()["metrics"]
-    scrape = ask(replica_url, "/metrics").body.decode()
+@pytest.mark.parametrize("protocol", ["consul", "eureka", "xds"])
+def test_every_route_of_a_protocol_has_a_recorded_answer(protocol: str) -> None:
+    answered = {
+        name.removesuffix(" status").partition("?")[0]
+        for name in recorded()[f"{protocol} answers"]
+    }
+
+    assert sorted(recorded()[protocol].keys() - answered) == []
+
+
+def test_listed_metrics_are_in_a_scrape(scraped: dict[str, Metric]) -> None:
     shown = {
-        family.name + "_total" * (family.type == "counter"): labelled(
-            family.type, sample.labels.keys() - {"le"}
-        )
-        for family in text_string_to_metric_families(scrape)
+        name
+        for name, family in scraped.items()
+        if family.samples or name in MAY_BE_EMPTY
+    }
+    lost = sorted(recorded()["metrics"].keys() - LINK_METRICS - shown)
+
+    assert not lost, "users rely on these:\n" + "\n".join(lost)
+
+
+def test_scraped_metrics_have_the_listed_types_and_labels(
+    scraped: dict[str, Metric],
+) -> None:
+    promised = recorded()["metrics"]
+    shown = {
+        name: labelled(family.type, sample.labels.keys() - {"le"})
+        for name, family in scraped.items()
         for sample in family.samples
     }
 
