@@ -8,11 +8,11 @@ it and done.
 import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
 from itertools import pairwise
 from statistics import median
 
 from tests.programs.chaos.evidence import DONE, Call, Evidence, Fault, Look
+from tests.programs.chaos.findings import Figure
 from tests.programs.chaos.moments import (
     began_s,
     ended_s,
@@ -47,16 +47,6 @@ MEANS: dict[str, Callable[[Look], float]] = {
     "open files": lambda look: look.open_files,
     "tasks": lambda look: look.tasks,
 }
-
-
-@dataclass(frozen=True, slots=True)
-class Figure:
-    """One number. ``target`` is told in words; ``met`` is None where there is none."""
-
-    name: str
-    value: str
-    target: str = ""
-    met: bool | None = None
 
 
 def figures(evidence: Evidence) -> list[Figure]:

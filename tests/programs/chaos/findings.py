@@ -1,4 +1,4 @@
-"""A finding of a checker: its text, and its time."""
+"""What a run reports: the findings of its checkers, and figures."""
 
 import re
 from collections.abc import Iterable
@@ -34,3 +34,13 @@ def _with_count(first: Finding, more: int) -> Finding:
     if not more:
         return first
     return replace(first, text=f"{first.text}, and {more:,} more like it")
+
+
+@dataclass(frozen=True, slots=True)
+class Figure:
+    """One number. ``target`` is told in words; ``met`` is None where there is none."""
+
+    name: str
+    value: str
+    target: str = ""
+    met: bool | None = None

@@ -8,8 +8,7 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 
 from tests.programs.chaos.evidence import Evidence, Fault
-from tests.programs.chaos.figures import Figure
-from tests.programs.chaos.findings import Finding
+from tests.programs.chaos.findings import Figure, Finding
 from tests.programs.chaos.moments import began_s, ended_s, fault_spans
 from tests.programs.chaos.page_parts import (
     STYLE,

@@ -8,7 +8,7 @@ HdrHistogram does for an expected interval (against coordinated omission).
 from collections.abc import Iterator
 
 from tests.programs.chaos.evidence import DONE, Call, Evidence
-from tests.programs.chaos.figures import Figure
+from tests.programs.chaos.findings import Figure
 from tests.programs.chaos.moments import fault_spans, is_plain_read, percentile
 from tests.programs.chaos.spans import Spans, anywhere, by_replica
 from tests.programs.chaos.workload.readers import PERIOD_S

@@ -13,8 +13,8 @@ from pathlib import Path
 from tests.programs.chaos.bed import Bed
 from tests.programs.chaos.checkers import CHECKERS, judge
 from tests.programs.chaos.evidence import Evidence, Recorder, Run, Stuck
-from tests.programs.chaos.figures import Figure, figures
-from tests.programs.chaos.findings import Finding, gathered
+from tests.programs.chaos.figures import figures
+from tests.programs.chaos.findings import Figure, Finding, gathered
 from tests.programs.chaos.nemesis import Nemesis, Step
 from tests.programs.chaos.page import page
 from tests.programs.chaos.recorded import NeverReady, Recorded
