@@ -2,6 +2,8 @@
 
 import errno
 
+import pytest
+
 from cluster.batcher import Verdict
 from cluster.describe import describe
 from cluster.raft.appends import WINDOW_BYTES
@@ -201,6 +203,7 @@ async def test_a_full_disk_makes_old_answers_look_old() -> None:
     assert seen.contact_age_s < 1.0
 
 
+@pytest.mark.slow
 async def test_entries_that_wait_for_a_full_disk_are_bounded() -> None:
     stage = await Stage.open("abc")
     stage.elect("a", "b", "c")

@@ -261,6 +261,7 @@ SLOW = {
 
 
 @pytest.mark.parametrize("kind", SLOW)
+@pytest.mark.slow
 async def test_all_other_requests_are_left_to_aiohttp(kind: str) -> None:
     async with both() as sides:
         for sent in SLOW[kind]:
@@ -349,6 +350,7 @@ async def test_a_service_forgets_its_oldest_targets() -> None:
         ),
     ],
 )
+@pytest.mark.slow
 async def test_bodies_of_registrations(body: bytes) -> None:
     sent = _post("/register", body)
     async with both() as sides:
@@ -417,6 +419,7 @@ TOO_LONG = get(WEB, "X: " + "y" * 9_000)
         ([GONE, get(), get()], 0),
     ],
 )
+@pytest.mark.slow
 async def test_requests_in_one_chunk_are_answered_in_order(
     requests: list[bytes], fast: int
 ) -> None:
@@ -464,6 +467,7 @@ async def test_requests_in_several_chunks_are_answered_in_order(
         bytewise(get() + heartbeat("web-2") + get()),
     ],
 )
+@pytest.mark.slow
 async def test_chunks_that_wait_behind_a_request_stay_apart(
     behind: list[bytes],
 ) -> None:
@@ -512,6 +516,7 @@ def _cuts(data: bytes) -> Iterator[list[bytes]]:
         heartbeat("unknown") + GONE,
     ],
 )
+@pytest.mark.slow
 async def test_requests_may_be_cut_anywhere(data: bytes) -> None:
     async with both() as sides:
         for pieces in _cuts(data):
@@ -520,6 +525,7 @@ async def test_requests_may_be_cut_anywhere(data: bytes) -> None:
 
 
 @pytest.mark.parametrize("data", BODIES_LIKE_REQUESTS)
+@pytest.mark.slow
 async def test_a_body_that_looks_like_requests_is_a_body(data: bytes) -> None:
     async with both() as sides:
         await sides.agree([get() + data + get()])

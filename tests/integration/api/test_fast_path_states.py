@@ -396,6 +396,7 @@ def _answered(wires: list[Wire]) -> int:
 @pytest.mark.parametrize(
     ("clients", "each"), [(CROWD, 1), (100, 50)], ids=["single", "pipelined"]
 )
+@pytest.mark.slow
 async def test_some_hundreds_of_requests_are_answered_in_a_turn(
     clients: int, each: int
 ) -> None:

@@ -3,6 +3,7 @@
 import re
 
 import orjson
+import pytest
 import schemathesis
 
 from registry.api.openapi.document import document, text
@@ -12,6 +13,7 @@ from tests.integration.api.routes import paths
 from tests.support.api.harness import running
 
 
+@pytest.mark.slow
 def test_the_document_is_openapi() -> None:
     schemathesis.openapi.from_dict(orjson.loads(text())).validate()
 

@@ -104,6 +104,7 @@ async def client() -> AsyncIterator[Client]:
         yield Client(harness, session)
 
 
+@pytest.mark.slow
 async def test_each_right_permits_what_the_manual_says() -> None:
     rows = {needs: ROUTE.findall(routes) for needs, routes in ROW.findall(MANUAL)}
     assert rows.keys() == PERMITTED.keys()
@@ -123,6 +124,7 @@ async def test_each_right_permits_what_the_manual_says() -> None:
 
 
 @pytest.mark.parametrize("name", NAMES)
+@pytest.mark.slow
 async def test_a_refusal_names_the_line_that_permits_the_request(name: str) -> None:
     async with client() as shop:
         for route in RULES:

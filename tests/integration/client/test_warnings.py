@@ -45,6 +45,7 @@ async def test_log_says_once_that_answers_are_old(
     assert told.startswith("The registry's answers may be 61 s old")
 
 
+@pytest.mark.slow
 async def test_commands_show_the_warnings_of_a_registration() -> None:
     registry = (sys.executable, "-m", "registry")
     async with scripted_registry() as replica:

@@ -93,6 +93,7 @@ async def test_each_node_with_one_id_meets_its_own_copy() -> None:
 @pytest.mark.parametrize("looks_between", [0, 2])
 @pytest.mark.parametrize("registers_first", [True, False])
 @pytest.mark.parametrize("fields", [{}, {"Check": None}, {"Port": 81}, {"ID": "new"}])
+@pytest.mark.slow
 async def test_service_moves_by_a_restart(
     *, fields: dict[str, Any], registers_first: bool, looks_between: int
 ) -> None:

@@ -95,6 +95,7 @@ def test_deleted_key_opens_no_new_connection_and_breaks_none(
     run(scenario())
 
 
+@pytest.mark.slow
 def test_three_replicas_change_to_certificates_and_back(run: Run, kit: Kit) -> None:
     """In any order, beside replicas that only have one of the two."""
 

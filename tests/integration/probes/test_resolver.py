@@ -104,6 +104,7 @@ async def test_number_of_remembered_names_is_limited() -> None:
         await found.close()
 
 
+@pytest.mark.slow
 async def test_dead_name_server_delays_no_check_that_needs_no_look_up() -> None:
     async with (
         servers.answering(servers.OK) as web,

@@ -4,6 +4,8 @@ deadline.
 
 import asyncio
 
+import pytest
+
 from cluster.waiters import MAX_WAITERS, IndexWaiters
 from tests.support.simulation.virtual import virtually
 
@@ -47,6 +49,7 @@ async def test_a_cancelled_caller_does_not_affect_others() -> None:
 
 
 @virtually
+@pytest.mark.slow
 async def test_waiters_are_bounded() -> None:
     waiters = IndexWaiters()
     loop = asyncio.get_running_loop()

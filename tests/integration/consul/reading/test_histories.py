@@ -138,6 +138,7 @@ def content(answer: Answer) -> bytes:
 
 
 @pytest.mark.parametrize("seed", range(examples(8)))
+@pytest.mark.slow
 async def test_the_index_misses_no_change_and_invents_none(seed: int) -> None:
     history = History(seed)
     always, rarely, restored = history.cache(), history.cache(), history.cache()

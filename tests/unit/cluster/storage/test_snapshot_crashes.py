@@ -110,6 +110,7 @@ def test_a_power_cut_loses_no_snapshot(scenario: Scenario) -> None:
 
 @SCENARIO
 @pytest.mark.parametrize("code", [errno.EIO, errno.ENOSPC])
+@pytest.mark.slow
 def test_an_io_error_leaves_the_former_snapshot(scenario: Scenario, code: int) -> None:
     for at in range(1, length(scenario) + 1):
         error = OSError(code, "simulated")

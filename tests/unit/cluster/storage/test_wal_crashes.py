@@ -128,6 +128,7 @@ def test_a_power_cut_loses_nothing_acknowledged() -> None:
             write_on(files, check(files, models))
 
 
+@pytest.mark.slow
 def test_a_full_disk_loses_nothing_acknowledged() -> None:
     """What it refused is repeated; then the power is cut, at once or later."""
     began = Trip(-1, Crash())

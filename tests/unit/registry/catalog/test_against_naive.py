@@ -1,5 +1,6 @@
 """Random commands: the catalog agrees with a naive second implementation (I1, I8)."""
 
+import pytest
 from hypothesis import given, settings
 
 from registry.catalog.machine import CatalogMachine
@@ -21,6 +22,7 @@ def test_the_machine_agrees_with_the_naive_catalog(history: list[Step]) -> None:
 
 @settings(max_examples=examples(50))
 @given(histories, histories)
+@pytest.mark.slow
 def test_a_snapshot_at_any_point_leads_to_the_same_future(
     past: list[Step], future: list[Step]
 ) -> None:

@@ -1,6 +1,7 @@
 """Since schema 6 all spellings of an address are one instance of a service."""
 
 import msgspec
+import pytest
 from hypothesis import given, settings
 
 from registry.addresses import canonical_host
@@ -312,6 +313,7 @@ def test_unclean_hosts_have_the_effect_of_clean_ones(history: list[Step]) -> Non
 
 @settings(max_examples=examples(60))
 @given(histories, histories)
+@pytest.mark.slow
 def test_an_upgrade_at_any_time_leaves_one_instance_for_each_address(
     past: list[Step], future: list[Step]
 ) -> None:

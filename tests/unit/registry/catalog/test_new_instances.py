@@ -99,6 +99,7 @@ class Replica(CatalogMachine):
 
 @pytest.mark.parametrize("limits", [LIMITS, TIGHT], ids=["wide", "tight"])
 @pytest.mark.parametrize("schema", [5, c.SCHEMA])
+@pytest.mark.slow
 def test_both_ways_give_the_same_outcomes_events_and_snapshots(limits, schema):
     for seed in range(25):
         random = Random(seed)

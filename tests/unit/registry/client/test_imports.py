@@ -22,6 +22,7 @@ def test_modules_can_be_used_without_an_import_of_their_own() -> None:
 
 @pytest.mark.parametrize("name", ["aiohttp", "json", "typing"])
 @pytest.mark.parametrize("is_program", [True, False])
+@pytest.mark.slow
 def test_a_file_that_hides_a_module_is_named(
     name: str, is_program: bool, tmp_path: Path
 ) -> None:

@@ -336,6 +336,7 @@ for thread in threads:
 """
 
 
+@pytest.mark.slow
 def test_several_threads_may_read_settings_at_once() -> None:
     """`registry doctor` does. Without care, msgspec ends half of these processes."""
     for _ in range(5):

@@ -13,6 +13,7 @@ from tests.unit.registry.health.world import World
 
 
 @pytest.mark.parametrize("each_s", [10.0, 20.0])
+@pytest.mark.slow
 def test_every_lease_is_renewed_in_time_while_leaders_change_often(
     each_s: float,
 ) -> None:

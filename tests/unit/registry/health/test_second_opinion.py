@@ -352,6 +352,7 @@ async def test_hanging_target_does_not_delay_other_answers() -> None:
 
 
 @virtually
+@pytest.mark.slow
 async def test_answering_restarts_after_an_unexpected_exception() -> None:
     world = _world("b")
     await world.register()

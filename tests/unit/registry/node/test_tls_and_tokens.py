@@ -142,6 +142,7 @@ def test_an_expiring_certificate_is_reported_until_it_is_replaced(
         ({"foreign": True}, "unable to get local issuer certificate"),
     ],
 )
+@pytest.mark.slow
 def test_a_certificate_that_clients_would_refuse_does_not_replace_a_good_one(
     tmp_path: Path, made: dict[str, Any], reason: str
 ) -> None:

@@ -5,6 +5,7 @@ import logging
 import re
 import sys
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -119,6 +120,7 @@ ANY_TEXT = st.text(st.characters(exclude_categories=()))
         ),
     )
 )  # fmt: skip
+@pytest.mark.slow
 def test_any_fields_make_one_line_of_json(fields: dict[str, object]) -> None:
     fields.pop("exc_info", None)
     line = json_line(**{**fields, "event": "x", "level": "info"})

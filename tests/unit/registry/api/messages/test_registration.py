@@ -35,6 +35,7 @@ def _check_log_keeps(body: bytes) -> None:
 
 @bounded
 @given(bodies())
+@pytest.mark.slow
 def test_log_keeps_every_accepted_registration(body: bytes) -> None:
     with suppress(InvalidJson, InvalidField):
         _check_log_keeps(body)
@@ -42,6 +43,7 @@ def test_log_keeps_every_accepted_registration(body: bytes) -> None:
 
 @bounded
 @given(damaged())
+@pytest.mark.slow
 def test_damaged_body_is_refused_or_kept_as_read(body: bytes) -> None:
     with suppress(InvalidJson, InvalidField):
         _check_log_keeps(body)

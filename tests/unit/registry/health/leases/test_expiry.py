@@ -187,6 +187,7 @@ async def test_after_a_hold_each_lease_has_time_for_one_more_heartbeat() -> None
 
 
 @virtually
+@pytest.mark.slow
 async def test_ended_registration_is_forgotten_after_a_day() -> None:
     world = World()
     async with world.leading():

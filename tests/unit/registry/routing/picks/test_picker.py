@@ -270,6 +270,7 @@ def test_a_route_matches_the_attributes_of_the_call() -> None:
     assert caught.value.reasons == {"subset": 2}
 
 
+@pytest.mark.slow
 def test_a_key_gets_the_same_side_of_a_split_on_every_replica() -> None:
     world = _canary()
     other = World(driver=world.driver, seed=2)
