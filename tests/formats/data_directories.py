@@ -1,9 +1,12 @@
 """Three replicas' data directories, a saved snapshot, and what they answered then.
 
-    python -m tests.formats.data_directories
+    python -m tests.formats.data_directories RELEASE
 
 writes a sample with the code at hand. Run it when a version is released, with that
 version; a sample that exists is kept, because users have such data.
+
+The services ``*-saved`` are in the snapshot, ``*-logged`` in the log behind it, and the
+log changes what the snapshot has of ``both``.
 """
 
 import json
@@ -11,10 +14,21 @@ import shutil
 import subprocess
 import sys
 import tarfile
+from collections.abc import Iterable
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
+from cluster.raft import high_water
+from cluster.storage.files import DirectoryFiles
+from tests.formats.consul_and_eureka import (
+    BUSY,
+    FIRST,
+    call,
+    fill_consul,
+    fill_eureka,
+    reads,
+)
 from tests.support.fakes.web_server import web_server
 from tests.support.processes.cluster import process_cluster
 from tests.support.processes.http import Reply, ask
@@ -24,11 +38,16 @@ from tests.support.processes.waiting import wait_until
 SAMPLES = Path(__file__).parent
 DISKS = "disks.tar.xz"
 ANSWERS = "answers.json"
+MARKS = "high-water.json"
 SNAPSHOT = "catalog.snap"
+# How the names of the files begin that hold no data.
+NOT_PACKED = ("lock", "reserve", "admin.sock")
 # The one check passes at once, and is next due in a day, when its server has ended.
 CHECK = {"interval_seconds": 86400, "failures": 1000}
 # For replicas that open a sample: its port may belong to another program by now.
 NO_CHECKS = {"HEALTH_CHECK_DENY": "0.0.0.0/0,::/0"}
+ONLY_LOOPBACK = {"HEALTH_CHECK_ALLOW": "127.0.0.0/8"}
+# For a new sample. An older one is asked for the paths in its own answers.
 PATHS = (
     "/services",
     "/services/billing?status=all",
@@ -47,7 +66,18 @@ PATHS = (
     "/why?q=gone",
     "/why?q=shop",
     "/cluster",
+    "/services/spelled-saved?status=all",
+    "/services/spelled-logged?status=all",
+    *reads("consul-saved", "eureka-saved"),
+    *reads("consul-logged", "eureka-logged"),
+    "/v1/health/service/both",
+    "/v1/catalog/services",
+    "/eureka/apps/both",
 )
+# Nothing is written after the snapshot to a service with one of these in its name.
+ONLY_IN_SNAPSHOT = ("shop", "saved")
+# In Consul's answers: a restart may raise the index, and a new field changes the hash.
+VOLATILE = ("ModifyIndex", "ContentHash")
 
 
 def registry(*words: object) -> None:
@@ -75,7 +105,7 @@ def register(url: str, service_id: str, host: str, **fields: object) -> None:
     send(url, "POST /register", **body | {"ttl_seconds": 0} | fields)
 
 
-def fill(urls: list[str], checked: str) -> None:
+def fill(urls: list[str], checked_port: int) -> None:
     """Write one of each kind, through every replica."""
     a, b, c = urls
     details = {
@@ -91,8 +121,7 @@ def fill(urls: list[str], checked: str) -> None:
     register(a, "shop-4", "10.0.0.3", version="2.0.1")  # behind the same address
     register(b, "billing-1", "10.0.0.1", ttl_seconds=2_592_000)
     register(c, "billing-2", "fd00::7", ttl_seconds=2_592_000)
-    port = int(checked.rpartition(":")[2])
-    register(a, "checked-1", "127.0.0.1", port=port, check=CHECK)
+    register(a, "checked-1", "127.0.0.1", port=checked_port, check=CHECK)
     register(b, "gone-1", "10.0.0.8")
     register(c, "gone-2", "10.0.0.9", ttl_seconds=1)
     send(b, "POST /heartbeat/billing-1")
@@ -109,9 +138,25 @@ def fill(urls: list[str], checked: str) -> None:
     send(a, "POST /breakers/shop/shop-3/force-open", reason="wrong prices")
     send(b, "POST /breakers/billing/billing-1/force-closed", reason="load test")
     wait_until(lambda: not send(a, "GET /services/gone").json["instances"], "expiry")
+    fill_spellings(urls, "spelled-saved")
+    fill_consul(urls, "consul-saved", checked_port)
+    fill_eureka(urls, "eureka-saved")
+    # The log changes this registration.
+    check = {"CheckID": "both-alive", "TTL": "720h"}
+    both = {"ID": "both-1", "Name": "both", "Address": "10.0.5.1", "Check": check}
+    send(a, "PUT /v1/agent/service/register", **both)
 
 
-def fill_again(urls: list[str]) -> None:
+def fill_spellings(urls: list[str], name: str) -> None:
+    """Register three addresses in two spellings each, and drain one."""
+    a, b, c = urls
+    hosts = ("fd00::a", "[FD00:0::A]", "::ffff:10.0.0.7", "10.0.0.7", "db", "DB")
+    for number, host in enumerate(hosts):
+        register((a, b)[number % 2], f"{name}-{number}", host)
+    send(c, f"POST /instances/{name}-0/drain", reason="new cable")
+
+
+def fill_again(urls: list[str], checked_port: int) -> None:
     """Write what only the log has, after the snapshot."""
     a, b, c = urls
     register(b, "late-1", "10.0.1.1", metadata={"since": "the snapshot"})
@@ -121,16 +166,36 @@ def fill_again(urls: list[str]) -> None:
     send(c, "POST /hosts/10.0.1.1/drain", reason="new kernel")
     send(a, "PUT /services/late/policy", breaker={"mode": "monitor"})
     send(b, "POST /breakers/billing/billing-1/reset")
+    fill_spellings(urls, "spelled-logged")
+    fill_consul(urls, "consul-logged", checked_port)
+    fill_eureka(urls, "eureka-logged")
+    added = {"ID": "both-added", "Name": "Added", "TTL": "720h", "Status": "passing"}
+    send(a, "PUT /v1/agent/check/register", ServiceID="both-1", **added)
+    send(b, "PUT /v1/agent/check/update/both-alive", Status="warning", Output="late")
+    send(c, "PUT /eureka/apps/BOTH/both-1/status?value=DOWN")
     send(c, "PUT /cluster/members/d")
     send(a, "DELETE /cluster/members/d")
 
 
-def answers(url: str) -> dict[str, object]:
-    """Return what a replica answers to each of PATHS, if it comes from its disk."""
-    return {path: lasting(path, ask(url, path).json) for path in PATHS}
+def answers(url: str, paths: Iterable[str]) -> dict[str, Any]:
+    """Return what a replica answers to each path, if it comes from its disk."""
+    return {path: answer(url, path) for path in paths}
 
 
-def lasting(path: str, answer: dict[str, Any]) -> dict[str, Any]:
+def answer(url: str, path: str) -> Any:
+    """Return one answer. ``PATH from ADDRESS`` asks as the client at that address."""
+    path, _, client = path.partition(" from ")
+    reply = call(url, f"GET {path}", client or FIRST)
+    assert reply.status == 200, (path, reply.status, reply.body)
+    return lasting(path, json.loads(reply.body, object_hook=without_volatile))
+
+
+def without_volatile(fields: dict[str, Any]) -> dict[str, Any]:
+    """Return an object without the fields in VOLATILE."""
+    return {key: value for key, value in fields.items() if key not in VOLATILE}
+
+
+def lasting(path: str, answer: Any) -> Any:
     """Leave out what a restart may change: order, leader, indexes, and wording."""
     if path == "/cluster":
         members = sorted(member["node_id"] for member in answer["members"])
@@ -138,51 +203,95 @@ def lasting(path: str, answer: dict[str, Any]) -> dict[str, Any]:
     if path.startswith("/why"):
         codes = sorted(finding["code"] for finding in answer["findings"])
         return {key: answer[key] for key in ("matched", "counts")} | {"codes": codes}
+    if path.startswith("/eureka/apps/"):
+        answer["application"]["instance"].sort(key=lambda one: one["instanceId"])
     if "instances" in answer:
         answer["instances"].sort(key=lambda instance: instance["service_id"])
     return answer
 
 
-def write_sample(folder: Path) -> str:
-    """Have replicas write their directories in ``folder``; return their version."""
+def marks(folder: Path, cluster_id: str) -> dict[str, dict[str, dict[str, int]]]:
+    """Return how far each replica remembers its peers' logs to reach.
+
+    A replica whose file cannot be read remembers nothing.
+    """
+    found = {}
+    for node_id in "abc":
+        remembered = high_water.read(DirectoryFiles(folder / node_id), cluster_id)
+        peers = {} if remembered is None else remembered.marks
+        found[node_id] = {peer: peers[peer]._asdict() for peer in sorted(peers)}
+    return found
+
+
+def write_sample(folder: Path) -> None:
+    """Have replicas write their directories in ``folder``, and note their answers."""
     before = folder / "before"
     before.mkdir()
-    with web_server(lambda *_: (200, "")) as checked, process_cluster(before) as three:
-        fill(three.urls, checked)
-        registry("snapshot", "save", folder / SNAPSHOT, "--url", three.urls[0])
-    # A cluster that begins with a snapshot has one on each disk, and a log behind it.
-    registry("snapshot", "restore", folder / SNAPSHOT, "--data-dir", folder / "a")
-    with process_cluster(folder, settings=lambda _: NO_CHECKS) as three:
-        fill_again(three.urls)
-        three.wait_caught_up()
-        found = answers(three.urls[0])
-        version = str(ask(three.urls[0], "/cluster")["version"])
-    lines = (f"{json.dumps(path)}: {json.dumps(found[path])}" for path in PATHS)
-    (folder / ANSWERS).write_text("{\n" + ",\n".join(lines) + "\n}\n")
-    return version
+    with web_server(lambda _, path, __: (429 if path == BUSY else 200, "")) as checked:
+        port = int(checked.rpartition(":")[2])
+        with process_cluster(before, settings=lambda _: ONLY_LOOPBACK) as three:
+            fill(three.urls, port)
+            registry("snapshot", "save", folder / SNAPSHOT, "--url", three.urls[0])
+        # A cluster that begins with a snapshot has one on each disk, and a log behind.
+        registry("snapshot", "restore", folder / SNAPSHOT, "--data-dir", folder / "a")
+        (restored,) = snapshots(folder)
+        with process_cluster(folder, settings=lambda _: ONLY_LOOPBACK) as three:
+            # Each replica soon replaces that snapshot. Earlier writes would be in the
+            # new one, and no replica would read them from the log.
+            wait_until(
+                lambda: all(path.name != restored.name for path in snapshots(folder)),
+                "a new snapshot on each disk",
+            )
+            before_the_log = snapshots(folder)
+            fill_again(three.urls, port)
+            cluster_id = str(three["a"].told("cluster_id"))
+            wait_until(
+                lambda: all(len(m) >= 2 for m in marks(folder, cluster_id).values()),
+                "the marks of both peers on each disk",
+            )
+            three.wait_caught_up()
+            write_json(folder / ANSWERS, answers(three.urls[0], PATHS))
+    assert snapshots(folder) == before_the_log, "a snapshot has replaced the log"
+    write_json(folder / MARKS, marks(folder, cluster_id))
 
 
-def main() -> int:
-    """Write the sample of this version, unless there is one."""
+def snapshots(folder: Path) -> list[Path]:
+    """Return the snapshots in the replicas' directories."""
+    return sorted(folder.glob("?/snapshot-*.snap"))
+
+
+def write_json(file: Path, content: dict[str, Any]) -> None:
+    """Write an object with one line for each key."""
+    lines = (f"{json.dumps(key)}: {json.dumps(content[key])}" for key in content)
+    file.write_text("{\n" + ",\n".join(lines) + "\n}\n")
+
+
+def pack(folder: Path, archive: Path) -> None:
+    """Pack the saved snapshot and the directories, without their owner and times."""
+    files = [p for p in folder.glob("?/*") if not p.name.startswith(NOT_PACKED)]
+    with tarfile.open(archive, "w:xz") as disks:
+        for path in sorted([folder / SNAPSHOT, *files]):
+            member = tarfile.TarInfo(str(path.relative_to(folder)))
+            member.size, member.mode = path.stat().st_size, 0o600
+            with path.open("rb") as content:
+                disks.addfile(member, content)
+
+
+def main(release: str) -> int:
+    """Write the sample of a release, unless there is one."""
+    target = SAMPLES / f"data-{release}"
+    if target.exists():
+        sys.stderr.write(f"{target} exists: users have such data\n")
+        return 1
     with TemporaryDirectory() as name:
         folder = Path(name)
-        version = write_sample(folder)
-        target = SAMPLES / f"data-{version}"
-        if target.exists():
-            sys.stderr.write(f"{target} exists: users have such data\n")
-            return 1
+        write_sample(folder)
         target.mkdir()
         shutil.copy(folder / ANSWERS, target)
-        files = [
-            folder / SNAPSHOT,
-            *folder.glob("?/snapshot-*"),
-            *folder.glob("?/wal-*"),
-        ]
-        with tarfile.open(target / DISKS, "w:xz") as disks:
-            for path in sorted(files):
-                disks.add(path, path.relative_to(folder))
+        shutil.copy(folder / MARKS, target)
+        pack(folder, target / DISKS)
     return 0
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main(sys.argv[1]))

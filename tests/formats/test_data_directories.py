@@ -2,64 +2,149 @@
 
 import json
 import tarfile
+from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 
+from cluster.storage.end_marker import EndMarker
+from cluster.storage.files import DirectoryFiles
+from tests.formats.consul_and_eureka import FIRST, SECOND, call
 from tests.formats.data_directories import (
     ANSWERS,
     DISKS,
+    MARKS,
     NO_CHECKS,
+    ONLY_IN_SNAPSHOT,
     SAMPLES,
     SNAPSHOT,
     answers,
+    marks,
     register,
     registry,
     send,
 )
-from tests.support.processes.cluster import ALONE, process_cluster
+from tests.support.processes.cluster import ALONE, ProcessCluster, process_cluster
+from tests.support.processes.http import instances
 from tests.support.processes.waiting import wait_until
+from tests.support.releases import RELEASES
 
-pytestmark = pytest.mark.e2e
+# The first release has no `high-water`, no API of Consul or Eureka, and keeps the
+# spellings of an address apart.
+FIRST_RELEASE, *LATER_RELEASES = RELEASES
+# The keys of these objects are a user's data, so another key is no new field.
+MAPS = ("metadata", "Meta", "TaggedAddresses", "Services", "/v1/catalog/services")
 
-
-@pytest.fixture(params=sorted(SAMPLES.glob("data-*")), ids=lambda path: path.name)
-def sample(request: pytest.FixtureRequest) -> Path:
-    path: Path = request.param
-    return path
-
-
-@pytest.fixture
-def disks(sample: Path, tmp_path: Path) -> Path:
-    with tarfile.open(sample / DISKS) as packed:
-        packed.extractall(tmp_path, filter="data")
-    return tmp_path
+in_snapshot_and_log = pytest.mark.parametrize("place", ["saved", "logged"])
 
 
-@pytest.fixture
-def expected(sample: Path) -> dict[str, object]:
-    found: dict[str, object] = json.loads((sample / ANSWERS).read_text())
-    return found
+def unpack(release: str, folder: Path) -> Path:
+    with tarfile.open(SAMPLES / f"data-{release}" / DISKS) as packed:
+        packed.extractall(folder, filter="data")
+    return folder
 
 
-def test_replicas_read_the_disks_of_older_versions(
-    disks: Path, expected: dict[str, object]
+def recorded(release: str, file: str) -> Any:
+    return json.loads((SAMPLES / f"data-{release}" / file).read_text())
+
+
+def differences(expected: Any, found: Any, *at: object) -> Iterator[str]:
+    """Name each value that is lost or changed. New fields are allowed."""
+    place = " > ".join(map(str, at))
+    is_map = bool(at) and at[-1] in MAPS
+    if isinstance(expected, dict) and isinstance(found, dict):
+        if is_map and (added := found.keys() - expected.keys()):
+            yield f"{place} has gained {sorted(added)}"
+        for key, value in expected.items():
+            if key in found:
+                yield from differences(value, found[key], *at, key)
+            else:
+                yield f"{place} has lost {key}"
+    elif isinstance(expected, list) and isinstance(found, list):
+        if len(expected) != len(found):
+            yield f"{place} had {len(expected)} items and has {len(found)}"
+        for number, pair in enumerate(zip(expected, found, strict=False)):
+            yield from differences(*pair, *at, number)
+    elif json.dumps(expected) != json.dumps(found):  # For Python, True equals 1.
+        yield f"{place} was {expected!r} and is {found!r}"
+
+
+def assert_answers(cluster: ProcessCluster, expected: dict[str, Any]) -> None:
+    cluster.wait_caught_up()
+    for replica in cluster:
+        found = list(differences(expected, answers(replica.url, expected)))
+        assert not found, "\n".join([f"replica {replica.node_id}:", *found])
+
+
+@pytest.mark.e2e
+@pytest.mark.parametrize("release", RELEASES)
+def test_replicas_answer_as_the_release_did_before_and_after_finalizing(
+    release: str, tmp_path: Path
 ) -> None:
+    expected = recorded(release, ANSWERS)
+    disks = unpack(release, tmp_path)
     with process_cluster(disks, settings=lambda _: NO_CHECKS) as three:
-        assert answers(three.urls[0]) == expected
+        assert_answers(three, expected)
+
+        send(three.urls[0], "POST /upgrade/finalize")
+        assert_answers(three, expected)
+
+        for replica in three:
+            replica.kill()
+        three.start()
+        assert_answers(three, expected)
 
 
+@pytest.mark.e2e
+@pytest.mark.parametrize("release", RELEASES)
+def test_a_saved_snapshot_is_restored(release: str, tmp_path: Path) -> None:
+    expected = {
+        path: answer
+        for path, answer in recorded(release, ANSWERS).items()
+        if any(word in path for word in ONLY_IN_SNAPSHOT)
+    }
+    disks = unpack(release, tmp_path)
+    registry("snapshot", "restore", disks / SNAPSHOT, "--data-dir", disks / ALONE)
+    with process_cluster(disks, size=1, settings=lambda _: NO_CHECKS) as one:
+        assert_answers(one, expected)
+
+
+# A replica starts even if it cannot read these two files, so the tests ask the readers.
+
+
+@pytest.mark.parametrize("release", LATER_RELEASES)
+def test_high_water_marks_are_read(release: str, tmp_path: Path) -> None:
+    cluster_id = recorded(release, ANSWERS)["/cluster"]["cluster_id"]
+
+    assert marks(unpack(release, tmp_path), cluster_id) == recorded(release, MARKS)
+
+
+@pytest.mark.parametrize("release", LATER_RELEASES)
+def test_the_marker_of_the_newest_segment_is_read(release: str, tmp_path: Path) -> None:
+    cluster_id = recorded(release, ANSWERS)["/cluster"]["cluster_id"]
+    folder = unpack(release, tmp_path) / "a"
+    newest = int(max(folder.glob("wal-*")).stem.removeprefix("wal-"), 16)
+    files = DirectoryFiles(folder)
+    marker = EndMarker(files, files.names())
+
+    assert marker.names_later(newest - 1, cluster_id)
+    assert not marker.names_later(newest, cluster_id)
+
+
+@pytest.mark.e2e
 def test_spellings_of_an_address_merge_when_the_upgrade_is_finalized(
-    disks: Path,
+    tmp_path: Path,
 ) -> None:
+    disks = unpack(FIRST_RELEASE, tmp_path)
     with process_cluster(disks, settings=lambda _: NO_CHECKS) as three:
         a, b, c = three.urls
         register(a, "billing-3", "[FD00:0::7]", ttl_seconds=2_592_000)
         send(b, "POST /instances/billing-3/drain", reason="new disk")
 
         def hosts(url: str) -> list[str]:
-            listed = send(url, "GET /services/billing?status=all").json["instances"]
-            return sorted(instance["host"] for instance in listed)
+            listed = instances(url, "billing", query="?status=all")
+            return sorted(str(instance["host"]) for instance in listed)
 
         assert hosts(a) == ["10.0.0.1", "[FD00:0::7]", "fd00::7"]
         send(c, "POST /upgrade/finalize")
@@ -76,13 +161,77 @@ def test_spellings_of_an_address_merge_when_the_upgrade_is_finalized(
         assert hosts(three.urls[0]) == ["10.0.0.1", "fd00::7"]
 
 
-def test_a_saved_snapshot_is_restored(disks: Path, expected: dict[str, object]) -> None:
-    registry("snapshot", "restore", disks / SNAPSHOT, "--data-dir", disks / ALONE)
-    with process_cluster(disks, size=1, settings=lambda _: NO_CHECKS) as one:
-        found = answers(one.urls[0])
+# No read shows all that is stored, so the tests below write to what the sample holds.
+# They share a cluster, and each changes other registrations.
 
-    # Nothing was written to this service after the snapshot.
-    of_shop = [path for path in expected if "shop" in path]
-    assert {path: found[path] for path in of_shop} == {
-        path: expected[path] for path in of_shop
-    }
+
+@pytest.fixture(scope="module", params=LATER_RELEASES)
+def url(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[str]:
+    disks = unpack(request.param, tmp_path_factory.mktemp("upgraded"))
+    with process_cluster(disks, settings=lambda _: NO_CHECKS) as three:
+        send(three.urls[0], "POST /upgrade/finalize")
+        yield three.urls[0]
+
+
+def check_of(url: str, service: str, check_id: str) -> tuple[str, str]:
+    checks = json.loads(call(url, f"GET /v1/health/checks/{service}?consistent").body)
+    (check,) = (check for check in checks if check["CheckID"] == check_id)
+    return check["Status"], check["Output"]
+
+
+@pytest.mark.e2e
+@in_snapshot_and_log
+def test_another_spelling_joins_the_stored_instance(url: str, place: str) -> None:
+    name = f"spelled-{place}"
+    register(url, f"{name}-9", "FD00::000A")
+
+    found = send(url, f"GET /instances/{name}-9").json
+    assert (found["host"], found["status"]) == ("fd00::a", "draining")
+    assert found["registrations"] == 3
+    assert len(instances(url, name, query="?status=all")) == 3
+
+
+@pytest.mark.e2e
+@in_snapshot_and_log
+def test_a_stored_check_takes_reports_and_keeps_its_ttl(url: str, place: str) -> None:
+    name = f"consul-{place}"
+    for check in ("db", "silent"):
+        assert call(url, f"PUT /v1/agent/check/pass/{name}-{check}").status == 200
+
+    expired = ("critical", "no report for 1 s")
+    wait_until(lambda: check_of(url, name, f"{name}-silent") == expired, "expiry")
+    assert check_of(url, name, f"{name}-db") == ("passing", "")
+
+
+@pytest.mark.e2e
+@in_snapshot_and_log
+def test_a_replaced_consul_client_cannot_end_its_successor(
+    url: str, place: str
+) -> None:
+    request = f"PUT /v1/agent/service/deregister/consul-{place}-moved"
+
+    assert call(url, request, FIRST).status == 404
+    assert call(url, request, SECOND).status == 200
+
+
+@pytest.mark.e2e
+@in_snapshot_and_log
+def test_a_consul_client_ends_its_stored_maintenance(url: str, place: str) -> None:
+    resting = f"consul-{place}-resting"
+    request = f"PUT /v1/agent/service/maintenance/{resting}?enable=false"
+
+    assert call(url, request).status == 200
+    assert send(url, f"GET /instances/{resting}")["status"] == "healthy"
+
+
+@pytest.mark.e2e
+@in_snapshot_and_log
+def test_eureka_clients_renew_and_end_a_stored_override(url: str, place: str) -> None:
+    app = f"/eureka/apps/eureka-{place}"
+    for instance in ("full?lastDirtyTimestamp=1700000000000", "down@home", "resting"):
+        assert call(url, f"PUT {app}/{instance}").status == 200
+
+    assert call(url, f"DELETE {app}/resting/status").status == 200
+    assert send(url, f"GET /instances/eureka-{place}~resting")["status"] == "healthy"
