@@ -30,7 +30,11 @@ def _metric(url: str, name: str) -> float:
 
 
 def test_only_clients_that_wait_for_the_election_are_registered(tmp_path: Path) -> None:
-    with process_cluster(tmp_path, settings=lambda _: PATIENT) as cluster:
+    def settings(node_id: str) -> dict[str, str]:
+        # Only a log that is shipped has every event, also those of an election.
+        return PATIENT | {"HANA_ODATA_URL": (tmp_path / f"{node_id}.jsonl").as_uri()}
+
+    with process_cluster(tmp_path, settings=settings) as cluster:
         alone = cluster.others(cluster.leader())[0]
         assert ask(alone.url, "/register", method="POST", body=_body(80)).status == 200
         for other in cluster.others(alone):
@@ -64,5 +68,7 @@ def test_only_clients_that_wait_for_the_election_are_registered(tmp_path: Path) 
         assert _metric(alone.url, 'registry_proposals_total{result="withdrawn"}') == 2
         refusals = ask(alone.url, "/refusals?name=web")["refusals"]
         assert [one["code"] for one in refusals] == ["client_gone"] * 2
-        log = cluster.leader().log
-        wait_until(lambda: "10.0.0.1:81" in log.read_text(), "its line in the log")
+        wait_until(
+            lambda: any("10.0.0.1:81" in one.log.read_text() for one in cluster),
+            "its line in the log",
+        )
