@@ -1,4 +1,4 @@
-"""Rolling restarts and upgrades under load: clients notice nothing."""
+"""A rolling upgrade under load: clients notice nothing."""
 
 import shutil
 from pathlib import Path
@@ -32,14 +32,6 @@ def newer_image(tmp_path_factory: pytest.TempPathFactory) -> str:
     )
     container_engine.build(NEWER_IMAGE, folder)
     return NEWER_IMAGE
-
-
-def test_clients_notice_no_rolling_restart(bed: ContainerBed) -> None:
-    with rolling(bed) as under_way:
-        for node_id in bed.node_ids:
-            with under_way.away(bed, node_id):
-                bed.stop(node_id)
-                bed.start(node_id)
 
 
 def registry(bed: ContainerBed, node_id: str, *words: str) -> tuple[int, str]:

@@ -14,6 +14,7 @@ import warnings
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from tempfile import gettempdir
 from typing import Any
 
 from docker import errors  # type: ignore[import-untyped]
@@ -71,8 +72,10 @@ def labels(run: str, *, made_s: float | None = None) -> dict[str, str]:
 @functools.cache
 def build_images() -> None:
     """Build the registry's image, as a user would, and that of the tools; once."""
-    _command("make", "--no-print-directory", "image", f"IMAGE={IMAGE}", f"ARGS={_MARK}")
-    build(TOOLS_IMAGE, TOOLS)
+    make = ("make", "--no-print-directory", "image", f"IMAGE={IMAGE}", f"ARGS={_MARK}")
+    with _alone_at("build"):
+        _command(*make)
+        build(TOOLS_IMAGE, TOOLS)
 
 
 def build(tag: str, context: Path, *options: str) -> None:
@@ -81,18 +84,17 @@ def build(tag: str, context: Path, *options: str) -> None:
 
 
 @contextmanager
-def _one_at_a_time() -> Iterator[None]:
-    """Wait while another process builds or prunes images.
+def _alone_at(job: str) -> Iterator[None]:
+    """Wait while another worker does this job.
 
     Two builds of one image would both do all the work, and the engine refuses a second
     prune.
     """
-    with Path(__file__).open() as lock:
+    with (Path(gettempdir()) / f"{LABEL}-{os.getuid()}-{job}.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         yield
 
 
-@_one_at_a_time()
 def _command(*command: str) -> None:
     done = subprocess.run(
         command,
@@ -120,7 +122,7 @@ def remove_run(client: Any, run: str) -> None:
         _remove(thing)
 
 
-@_one_at_a_time()
+@_alone_at("reap")
 def reap(client: Any) -> None:
     """Remove what runs that were cut off have left, and images that were replaced."""
     for thing in _things(client, _MADE):
