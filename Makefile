@@ -66,18 +66,18 @@ run: $(VENV)/.installed
 # Many tests start Python: without bytecode each start would compile every module.
 PYTEST = env -u PYTHONDONTWRITEBYTECODE $(PY) -m pytest --numprocesses $(JOBS) --dist loadgroup
 test: $(VENV)/.installed-dev
-	$(PYTEST) tests -m quick $(ARGS)
-	@echo "These were the quick tests; for the slow ones, too, run: make test-all"
+	@$(PYTEST) -m quick $(ARGS); code=$$?; \
+	  echo "make test has only the quick tests. To run the slow ones, too: make test-all"; exit $$code
 
 test-all: $(VENV)/.installed-dev
-	$(PYTEST) tests -m "not (docker or browser or hana or clients or kubernetes or soak)" $(ARGS)
+	$(PYTEST) -m "not (docker or browser or hana or clients or kubernetes or soak)" $(ARGS)
 
 test-tools: $(VENV)/.installed-dev
-	$(PYTEST) tests -m tools $(ARGS)
+	$(PYTEST) -m tools $(ARGS)
 
 # All kinds of tests in one run, so that one kind computes while another waits. `make check` has the architecture.
 test-rest: $(VENV)/.installed-dev install-clients install-hana
-	$(PYTEST) tests -m "not (quick or tools or kubernetes or soak)" --ignore tests/test_architecture.py $(ARGS)
+	$(PYTEST) -m "not (quick or tools or kubernetes or soak)" --ignore tests/test_architecture.py $(ARGS)
 
 # The client needs less than a replica, so each has an environment of its own.
 install-lowest: $(VENV)/lowest-client/.installed $(VENV)/lowest-server/.installed
@@ -88,7 +88,7 @@ test-lowest: install-lowest
 	  tests/integration/xds/grpc/test_access.py tests/integration/xds/grpc/test_streams.py $(ARGS)
 
 test-browser: $(VENV)/.installed-dev
-	$(PYTEST) tests -m browser $(ARGS)
+	$(PYTEST) -m browser $(ARGS)
 
 HANA_TESTS := tests/integration/sinks tests/e2e/test_hana.py
 install-hana: $(VENV)/cap/.installed
@@ -156,7 +156,7 @@ include $(wildcard $(PROGRAMS)/*/install.mk)
 
 # Without a docker engine these tests are skipped; with CI=true they fail.
 test-docker: $(VENV)/.installed-dev
-	$(PYTEST) tests -m docker $(ARGS)
+	$(PYTEST) -m docker $(ARGS)
 
 # Runs a Kubernetes of one node, in namespaces of its own. Debian has the other programs that it
 # needs: apt-get install containerd runc iptables iproute2.

@@ -23,7 +23,7 @@ CANDIDATES = (10, 1_000)
 PICK_US = 20.0
 # Until the first pick of a pool of 1,000 is made; 3 is the aim.
 CHANGE_MS = 10.0
-# Of a turn, by the size of a sequential measurement.
+# A turn has this many picks for each request of a sequential measurement.
 PICKS_A_REQUEST = 5
 
 

@@ -11,7 +11,7 @@ class Size(msgspec.Struct, frozen=True):
 
     # That are sent one after another.
     requests: int
-    # Of a turn under load.
+    # The length of a turn under load.
     seconds: float
     turns: int
     # That the catalog holds.
@@ -32,7 +32,7 @@ class Stage(msgspec.Struct, frozen=True):
     trees: Mapping[str, Path]
     # The peers to compare with: those of the command line, then the scenario's own.
     others: tuple[str, ...]
-    # Of each side, instead of the usual number: `--turns`.
+    # The turns of each side, if `--turns` replaces the usual number.
     turns: int | None
     # A cluster to measure instead of one that is started here.
     url: str | None

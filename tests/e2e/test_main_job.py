@@ -18,6 +18,12 @@ pytestmark = [pytest.mark.e2e, pytest.mark.main_job]
 WRITES = 50
 
 
+def restart(cluster: ProcessCluster) -> None:
+    """Start the replicas that are down; none may end again."""
+    cluster.start()
+    assert [one.log.read_text() for one in cluster if not one.is_running] == []
+
+
 def test_a_service_is_found_at_every_replica_until_it_leaves(
     cluster: ProcessCluster,
 ) -> None:
@@ -49,7 +55,7 @@ def test_writes_go_on_and_none_is_lost_when_the_leader_is_killed(
         assert cluster.leader() is not leader
         load.wait_acknowledged(WRITES)
 
-    cluster.start()
+    restart(cluster)
     cluster.wait_caught_up()
     for url in cluster.urls:
         load.verify(url)
@@ -66,6 +72,6 @@ def test_the_catalog_survives_a_restart_of_all_replicas(
     for replica in cluster:
         replica.wait()
 
-    cluster.start()
+    restart(cluster)
 
     assert [listed(url, name) for url in cluster.urls] == [{service_id}] * 3

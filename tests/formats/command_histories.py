@@ -12,6 +12,7 @@ version; a sample that exists is kept, because users have such replicas.
 version took for one address, it must be until the upgrade is finalized.
 """
 
+import argparse
 import dataclasses
 import lzma
 import random
@@ -28,6 +29,7 @@ from registry.catalog.machine import CatalogMachine
 from registry.model import REPORTED_KIND, CheckState, Finding, NamedCheck
 from tests.support.one_by_one import apply_one
 from tests.support.oracles.pair import Pair
+from tests.support.releases import RELEASES
 from tests.unit.registry.catalog.histories import IDS, LIMITS, NAMES, histories
 
 SAMPLES = Path(__file__).parent
@@ -168,4 +170,6 @@ def main(release: str) -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1]))
+    parser = argparse.ArgumentParser(description=main.__doc__)
+    parser.add_argument("release", choices=RELEASES)
+    sys.exit(main(parser.parse_args().release))

@@ -9,6 +9,7 @@ The services ``*-saved`` are in the snapshot, ``*-logged`` in the log behind it,
 log changes what the snapshot has of ``both``.
 """
 
+import argparse
 import json
 import shutil
 import subprocess
@@ -34,6 +35,7 @@ from tests.support.processes.cluster import process_cluster
 from tests.support.processes.http import Reply, ask
 from tests.support.processes.replica import TOP, environment
 from tests.support.processes.waiting import wait_until
+from tests.support.releases import RELEASES
 
 SAMPLES = Path(__file__).parent
 DISKS = "disks.tar.xz"
@@ -294,4 +296,6 @@ def main(release: str) -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1]))
+    parser = argparse.ArgumentParser(description=main.__doc__)
+    parser.add_argument("release", choices=RELEASES)
+    sys.exit(main(parser.parse_args().release))

@@ -21,7 +21,7 @@ JSON_TYPES = {
 TRANSPORT_HEADERS = {
     "connection", "content-length", "date", "server", "transfer-encoding",
 }  # fmt: skip
-# Of other headers only the type is recorded.
+# The values of these headers are recorded; other headers have only their type.
 FIXED_HEADERS = {
     "cache-control", "content-encoding", "content-type", "vary", "x-accel-buffering",
     "x-registry-code",

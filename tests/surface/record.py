@@ -7,6 +7,7 @@ nothing: users rely on each line. Where a change is meant, edit the file by hand
 say in the commit what users must do.
 """
 
+import argparse
 import json
 import sys
 from collections.abc import Iterator
@@ -120,4 +121,5 @@ def main() -> int:
 
 
 if __name__ == "__main__":
+    argparse.ArgumentParser(description=main.__doc__).parse_args()
     sys.exit(main())
