@@ -24,6 +24,7 @@ from tests.support.services.small import SmallServices
 
 pytestmark = [
     pytest.mark.docker,
+    pytest.mark.tools,
     pytest.mark.usefixtures("healed"),
 ]
 
@@ -70,7 +71,6 @@ def test_paused_replica_answers_after_it_is_resumed(bed: ContainerBed) -> None:
     assert try_ask(bed.url(victim), "/health") is not None
 
 
-@pytest.mark.tools
 def test_paused_replica_can_be_killed(bed: ContainerBed) -> None:
     bed.pause("b")
     bed.kill("b")
@@ -100,7 +100,6 @@ def processor_share(url: str, *, seconds: float) -> float:
         return (used() - before_s) / (time.monotonic() - began_s)
 
 
-@pytest.mark.tools
 def test_starved_replica_gets_little_processor_time(bed: ContainerBed) -> None:
     victim = others(bed, leader_of(bed))[0]
 
@@ -156,7 +155,6 @@ def test_replicas_reach_services_on_this_machine(bed: ContainerBed) -> None:
         wait_listed(urls, "checked", set())
 
 
-@pytest.mark.tools
 def test_nothing_is_left_behind(tmp_path: Path) -> None:
     client = container_engine.connect()
     made: dict[str, list[str]] = {}
@@ -176,7 +174,6 @@ def test_nothing_is_left_behind(tmp_path: Path) -> None:
     client.close()
 
 
-@pytest.mark.tools
 def test_what_is_old_is_taken_away(bed: ContainerBed) -> None:
     client = container_engine.connect()
     made_s = time.time() - container_engine.LEFT_BEHIND_S - 60.0

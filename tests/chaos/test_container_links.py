@@ -20,6 +20,7 @@ from tests.support.processes.waiting import wait_until
 
 pytestmark = [
     pytest.mark.docker,
+    pytest.mark.tools,
     pytest.mark.usefixtures("healed"),
 ]
 
@@ -57,7 +58,6 @@ def received(bed: ContainerBed, node_id: str, from_: str) -> Callable[[], int]:
 
 
 @pytest.mark.parametrize("is_inbound", [True, False], ids=["inbound", "outbound"])
-@pytest.mark.tools
 def test_a_partition_can_be_one_way(bed: ContainerBed, is_inbound: bool) -> None:
     at_a, at_b = received(bed, "a", "b"), received(bed, "b", "a")
     lost, kept = (at_a, at_b) if is_inbound else (at_b, at_a)
@@ -76,7 +76,6 @@ def write_s(bed: Bed, node_id: str) -> float:
     return time.monotonic() - began_s
 
 
-@pytest.mark.tools
 def test_a_slow_link_delays_what_is_written(bed: ContainerBed) -> None:
     leader = leader_of(bed)
 
