@@ -25,7 +25,7 @@ help:
 	@echo "make demo             kill a service, the leader and then all replicas within half a minute; writes $(PAGE)"
 	@echo "make hana-demo        run a local cluster that sends its logs to SAP's own framework (needs npm)"
 	@echo "make install          install the command registry in .venv/bin"
-	@echo "make test             run the quick tests, and the main job on real replicas (JOBS=$(JOBS) at a time, ARGS=\"-k name\")"
+	@echo "make test             run the quick tests, and the main job on real replicas (JOBS=2 at a time, ARGS=\"-k name\")"
 	@echo "make test-all         run all tests that need no docker, browser, npm or real clients (ALL_EXAMPLES=true: all random examples)"
 	@echo "make test-tools       run only the tests of the simulation, chaos, benchmarks and other tools"
 	@echo "make test-rest        run what .ci/run runs after make test (needs docker, Chromium, npm and the real clients)"
@@ -65,6 +65,8 @@ run: $(VENV)/.installed
 # Tests of whole replicas wait much of their time, so three at a time fit two cores.
 # Many tests start Python: without bytecode each start would compile every module.
 PYTEST = env -u PYTHONDONTWRITEBYTECODE $(PY) -m pytest --numprocesses $(JOBS) --dist loadgroup
+# The quick tests hardly wait, and each further worker has to collect them.
+test: JOBS = 2
 test: $(VENV)/.installed-dev
 	@$(PYTEST) -m quick $(ARGS); code=$$?; \
 	  echo "make test has only the quick tests. To run the slow ones, too: make test-all"; exit $$code

@@ -42,6 +42,7 @@ WITH_LOCKED_TOOLS = ("--no-build-isolation", "--use-pep517")
 RARELY_USED = (
     r"site-packages/(pip|setuptools|envoy/extensions|google/api)/"
     r"|pygments/(lexers|styles)/"
+    r"|site-packages/(fontTools|matplotlib|mpl_toolkits|mypy|mypyc|numpy|PIL)/"
 )
 # Not every platform has these, and most of the product works without them.
 OPTIONAL = {

@@ -27,8 +27,17 @@ TIMED = ("e2e", "docker", "browser", "hana", "clients")
 # The property of a test's report that says why its first try failed.
 FIRST_FAILURE = "first failure"
 
+HERE = Path(__file__).parent
 # Every test in this folder tests a tool, not the product.
-TOOLS = Path(__file__).parent / "tools"
+TOOLS = HERE / "tools"
+# Every test in these folders counts as slow, so `make test` need not import them.
+SLOW_FOLDERS = {
+    HERE / name
+    for name in (
+        *("chaos", "clients", "deploy", "k8s", "simulation", "surface", "tools"),
+        *("integration/cli", "integration/importing", "integration/page"),
+    )
+}
 # `make test` leaves out the tests with these markers, except those of the main job.
 NOT_QUICK = ("slow", "tools", "soak", "kubernetes", *TIMED)
 
@@ -55,6 +64,11 @@ def pytest_configure() -> None:
         signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    is_quick_run = config.getoption("markexpr") == "quick"
+    return True if is_quick_run and collection_path in SLOW_FOLDERS else None
+
+
 def pytest_itemcollected(item: pytest.Item) -> None:
     """Add the markers that follow from the others, before ``-m`` and xdist read them.
 
@@ -64,6 +78,8 @@ def pytest_itemcollected(item: pytest.Item) -> None:
     """
     if item.path.is_relative_to(TOOLS):
         item.add_marker(pytest.mark.tools)
+    if not SLOW_FOLDERS.isdisjoint(item.path.parents):
+        item.add_marker(pytest.mark.slow)
     markers = {marker.name for marker in item.iter_markers()}
     if "main_job" in markers or markers.isdisjoint(NOT_QUICK):
         item.add_marker(pytest.mark.quick)
