@@ -35,7 +35,8 @@ SLOW_FOLDERS = {
     HERE / name
     for name in (
         *("chaos", "clients", "deploy", "k8s", "simulation", "surface", "tools"),
-        *("integration/cli", "integration/importing", "integration/page"),
+        *("integration/cli", "integration/importing", "integration/links"),
+        *("integration/page", "integration/probes", "integration/sinks"),
     )
 }
 # `make test` leaves out the tests with these markers, except those of the main job.
