@@ -46,7 +46,6 @@ T = TypeVar("T")
 
 SERVICES = 12
 CANARY_EACH_S = 0.15
-CANARIES_AT_ONCE = 30
 CANARY = ServiceId("a-canary")
 REQUEST_S = 2.0
 GIVES_UP_S = 3.0
@@ -73,8 +72,7 @@ class LeaseWorkload:
         self._is_calm = asyncio.Event()
         self._random = Random(caller.random.getrandbits(64))
         self._wall_offsets_s: dict[str, float] = {}
-        self._background: set[asyncio.Task[None]] = set()
-        self._canaries = 0
+        self._background: set[asyncio.Task[object]] = set()
         truth, told = WatchTruth(judge), ToldJudge(judge)
         self.scene = Scene(
             judge, self.lease_judge, caller.net, self._wall_ms, truth, told
@@ -223,18 +221,16 @@ class LeaseWorkload:
         return await self._write(node, command) is not None
 
     async def _sing(self) -> None:
+        """Write at every host, however many writes wait at the others.
+
+        The judge takes a silent log for a cluster that cannot commit. GIVES_UP_S bounds
+        the writes that wait.
+        """
         while True:
             await asyncio.sleep(CANARY_EACH_S)
             for node in self.caller.nodes:
-                if node.serving and self._canaries < CANARIES_AT_ONCE:
-                    self._go_on(self._sing_once(node))
-
-    async def _sing_once(self, node: SimNode) -> None:
-        self._canaries += 1
-        try:
-            await self._canary(node)
-        finally:
-            self._canaries -= 1
+                if node.serving:
+                    self._go_on(self._canary(node))
 
     # -- how they ask
 
@@ -276,13 +272,13 @@ class LeaseWorkload:
         offset_s = self._wall_offsets_s.get(node_id, 0.0)
         return T0_MS + int((self.caller.now_s() + offset_s) * 1000)
 
-    def _go_on(self, story: Coroutine[Any, Any, None]) -> None:
+    def _go_on(self, story: Coroutine[Any, Any, object]) -> None:
         """Let ``story`` go on beside all else; a mistake in it ends the run."""
         task = asyncio.get_running_loop().create_task(story)
         self._background.add(task)
         task.add_done_callback(self._ended)
 
-    def _ended(self, task: asyncio.Task[None]) -> None:
+    def _ended(self, task: asyncio.Task[object]) -> None:
         self._background.discard(task)
         if not task.cancelled():
             task.result()

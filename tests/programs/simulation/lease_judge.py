@@ -32,7 +32,8 @@ from tests.programs.simulation.judge import Judge
 from tests.programs.simulation.services import SimService
 
 NONCE_BYTES = 8
-# Commands come all the time: a longer silence of the log is a time without writes.
+# Every host is asked to write all the time (`LeaseWorkload._sing`), so a longer silence
+# of the log is a time in which none could.
 ABLE_GAP_S = 0.5
 ROUNDING_S = 0.01
 UNABLE_SLACK_S = 0.1

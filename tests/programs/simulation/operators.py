@@ -11,7 +11,7 @@ from typing import cast
 from cluster.errors import ChangeRefused, ClusterError
 from cluster.members import Members
 from cluster.replica import Replica
-from cluster.status import Role
+from cluster.status import ClusterView, Role
 from tests.programs.simulation.means import Means
 from tests.support.simulation.host import NodeDown, ReplicaPort
 from tests.support.simulation.node import SimNode
@@ -96,10 +96,7 @@ class Operators(Means):
         """Once all is healed: have every host as a voting member, or say why not."""
         try:
             async with asyncio.timeout(self._conditions.settle_s):
-                while not self._is_settled() or (outside := self._outside()):
-                    if not self._is_settled():
-                        await asyncio.sleep(PAUSE_S)
-                        continue
+                while outside := await self._outside_once_settled():
                     for node in outside:
                         node.start()  # it may have ended when it was removed
                         if members := self._members_but(node):
@@ -115,20 +112,31 @@ class Operators(Means):
         known = [(other, other.status()) for other in self._nodes if other is not node]
         return [other for other, view in known if view is not None and view.caught_up]
 
-    def _is_settled(self) -> bool:
-        """Whether no change is under way, be it one that a log still holds."""
+    async def _outside_once_settled(self) -> list[SimNode]:
+        """Wait until no change is under way, be it one that a log still holds.
+
+        While writes go on, the leader may never have applied its whole log. So wait
+        for what the log held at first.
+        """
+        first: ClusterView | None = None
+        while True:
+            view = None if self._changing else self._newest_leader()
+            if view is None or first is None or view.term != first.term:
+                first = view
+            if view and first and view.applied_index >= first.last_index:
+                return self._outside()
+            await asyncio.sleep(PAUSE_S)
+
+    def _newest_leader(self) -> ClusterView | None:
+        """Return the view of the leader of the newest term, if that has one."""
         views = []
         for node in self._nodes:
             if (view := node.status()) is not None:
                 views.append(view)
                 self._judge.on_status(node.lives, view)  # it may change by this alone
         term = max((view.term for view in views), default=0)
-        return not self._changing and any(
-            view.role is Role.LEADER
-            and view.term == term
-            and view.applied_index == view.last_index
-            for view in views
-        )
+        leaders = (v for v in views if v.role is Role.LEADER and v.term == term)
+        return next(leaders, None)
 
     def _outside(self) -> list[SimNode]:
         """Return the members without a vote, by the newest list of all replicas."""
