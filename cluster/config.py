@@ -35,6 +35,14 @@ class Timing:
         """
         return 3 * self.election_max_s
 
+    @property
+    def near_s(self) -> float:
+        """A replica is near the leader if it has all that was committed so long ago.
+
+        Longer than an attempt, so every replica that can complete a write is near.
+        """
+        return 2 * self.attempt_s
+
 
 @dataclass(frozen=True, slots=True)
 class Limits:
@@ -58,6 +66,9 @@ class Limits:
     # Entries kept behind a snapshot, so that a follower a little behind needs no
     # snapshot.
     trailing_entries: int = 1_000
+    # A leader keeps more for a follower that needs it: CATCH_UP_RATIO times the last
+    # snapshot's size, but at most this. A follower that needs more gets a snapshot.
+    catch_up_max_bytes: int = 256 * MIB
     # With less free disk, writes are refused with DiskLow and leadership is handed
     # over.
     disk_low_bytes: int = 64 * MIB

@@ -118,7 +118,7 @@ class ClusterView:
     applied_index: int
     commit_index: int
     last_index: int
-    # True once it has applied an entry of the leader's term since its start.
+    # True once it has led, or been near the leader's index, since its start.
     caught_up: bool
     # Since the leader was last heard (0.0 on the leader); None before the first time.
     contact_age_s: float | None

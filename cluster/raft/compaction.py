@@ -3,6 +3,10 @@
 A snapshot is taken on the event loop by shallow copies, and written in the bulk worker.
 The log is shortened only when the snapshot is durable. While a received snapshot is
 being installed, no entry is applied.
+
+A leader keeps the older log that its followers still need, up to `catch_up_bytes`.
+Otherwise a follower whose snapshot takes longer than the leader's next one would need
+one snapshot after another.
 """
 
 import asyncio
@@ -28,6 +32,9 @@ from cluster.storage.snapshot_file import SnapshotMeta
 # the state exceeds ``snapshot_log_max_bytes``), but a tenth of its processor time, as
 # entries must be applied and snapshots only encoded.
 SNAPSHOT_RATIO = 1
+# A snapshot may be one interval old when its transfer begins. A link that is faster
+# than the writes sends it within one more. The rest is for the install, and for pauses.
+CATCH_UP_RATIO = 4
 # Pause after a failed snapshot.
 RETRY_S = 10.0
 READ_AGAIN_S = 1.0
@@ -40,8 +47,18 @@ def log_kept_bytes(newest: SnapshotMeta | None, limits: Limits) -> int:
     return min(limits.snapshot_log_max_bytes, due_bytes)
 
 
+def catch_up_bytes(newest: SnapshotMeta, limits: Limits) -> int:
+    """Return how much log before the newest snapshot a leader keeps for followers."""
+    interval_bytes = max(limits.snapshot_log_min_bytes, newest.size_bytes)
+    return min(limits.catch_up_max_bytes, CATCH_UP_RATIO * interval_bytes)
+
+
 class Compaction:
-    """Makes and installs snapshots. Peers get the one in ``newest``."""
+    """Makes and installs snapshots. Peers get the one in ``newest``.
+
+    ``needed()`` returns (index, follower) for each entry behind which a follower will
+    continue.
+    """
 
     def __init__(
         self,
@@ -54,6 +71,7 @@ class Compaction:
         *,
         identity: Callable[[], Identity],
         installed: Callable[[int], None],
+        needed: Callable[[], list[tuple[int, str]]],
     ) -> None:
         self.newest = recovery.newest
         self.made = 0
@@ -75,6 +93,12 @@ class Compaction:
         self._installed = installed
         # How many bytes of log had been written at the newest snapshot.
         self._log_bytes = 0
+        self._needed = needed
+        # Index and ``_log_bytes`` of each snapshot that the log reaches back to. They
+        # measure the log without a look at its entries, which may be a million.
+        self._marks = [(0, 0)]
+        # True while the log is longer than usual, for a follower.
+        self._is_keeping = False
         self._task: asyncio.Task[None] | None = None
         self._closed = False
         # When the next snapshot may be tried after a failure.
@@ -143,12 +167,40 @@ class Compaction:
     def _adopt(self, meta: SnapshotMeta) -> None:
         self.newest = meta
         self.is_failing = False
-        kept_from = meta.index - self._limits.trailing_entries
+        self._marks.append((meta.index, self._log_bytes))
+        self._shorten_log(meta)
+
+    # -- shortening the log
+
+    def release(self) -> None:
+        """Drop log that was kept for followers, if it is no longer needed."""
+        if self._is_keeping and self.newest is not None:
+            self._shorten_log(self.newest)
+
+    def _shorten_log(self, newest: SnapshotMeta) -> None:
+        usual = newest.index - self._limits.trailing_entries
+        kept_from = self._kept_from(newest, usual)
+        self._is_keeping = kept_from < usual
         self._journal.compact(kept_from)
         first = self._journal.first_index
+        while len(self._marks) > 1 and self._marks[1][0] <= first:
+            del self._marks[0]
         self._log_worker.submit(
             lambda: self._wal.drop_before(first), lambda _: None, self._not_dropped
         )
+
+    def _kept_from(self, newest: SnapshotMeta, usual: int) -> int:
+        """Return the oldest entry that a follower needs and that the bound allows."""
+        most_bytes = 0 if self._room.is_low else catch_up_bytes(newest, self._limits)
+        for index, peer in sorted(self._needed()):
+            if not self._journal.first_index <= index < usual:
+                continue
+            written_bytes = max(n for at, n in self._marks if at <= index)
+            if not self._room.is_low and self._log_bytes - written_bytes <= most_bytes:
+                return index
+            fields: dict[str, object] = {"peer": peer, "most_bytes": most_bytes}
+            self._report("dropped log that a follower still needs", fields)
+        return usual
 
     def _not_dropped(self, error: BaseException) -> None:
         if not lacking(error):  # Otherwise the next snapshot tries it again.

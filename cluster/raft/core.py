@@ -73,6 +73,8 @@ class RaftCore(LibraryCore):
         self._want_tick = want_tick
         # True while proposals may wait in the library's queue.
         self.has_proposals = False
+        # True once a proposal of this process was applied while it was still awaited.
+        self.has_applied_own = False
         self._quiet_until_s = 0.0
         # What the followers were sent last: the commit index, and the newest entry.
         self._sent_commit = 0
@@ -229,6 +231,7 @@ class RaftCore(LibraryCore):
             self.applied_term = term
             for proposed_term, answer in proposals:
                 if proposed_term == term:
+                    self.has_applied_own = True
                     answer(result, FAIL_REASON.SUCCESS)
                 else:
                     answer(None, FAIL_REASON.DISCARDED)

@@ -16,6 +16,7 @@ from cluster.raft.hello import Hello, Logs
 from cluster.raft.high_water import HighWater, HighWaterMarks
 from cluster.raft.journal import RaftJournal
 from cluster.raft.leader_contact import LeaderContact
+from cluster.raft.nearness import Nearness
 from cluster.raft.outbox import Outbox
 from cluster.raft.peers import Peers
 from cluster.raft.removal import Removal
@@ -57,6 +58,7 @@ class Node(Protocol):
     outbox: Outbox
     election: Election
     leader_contact: LeaderContact
+    nearness: Nearness
     founding: Founding
     removal: Removal
     rollback: Rollback
@@ -131,6 +133,8 @@ class Gateway:
             wire.Found: founding.on_found,
             wire.LogEnd: self._on_log_end,
             wire.Condition: self._on_condition,
+            wire.IndexQuery: node.nearness.on_query,
+            wire.IndexAnswer: node.nearness.on_answer,
         }
 
     # -- receiving (LinkEvents)
@@ -156,6 +160,7 @@ class Gateway:
                 peer_addresses=self._links.peer_addresses(),
                 logs=self._logs(),
                 knows_condition=True,
+                knows_index_query=True,
             )
         )
 

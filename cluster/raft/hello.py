@@ -77,6 +77,8 @@ class Hello(msgspec.Struct, frozen=True, array_like=True):
     logs: Logs | None = None
     # True if its version knows the message `Condition`.
     knows_condition: bool = False
+    # True if its version answers the message `IndexQuery`.
+    knows_index_query: bool = False
 
     @property
     def member_list(self) -> Members:

@@ -2,18 +2,29 @@
 replica has caught up.
 """
 
+from collections.abc import Callable
+
 from cluster.raft import library
 from cluster.raft.core import RaftCore
 from cluster.raft.transport import RaftTransport
 
 
 class LeaderContact:
-    """Invariant: ``caught_up`` never becomes false again."""
+    """A replica catches up in two steps. Neither is ever taken back.
 
-    def __init__(self, core: RaftCore, transport: RaftTransport) -> None:
+    1. ``has_leaders_log``: it has all that was committed before its start.
+    2. ``caught_up``: it has also led, or been near the leader's index (``is_near()``).
+       The first step may have taken minutes, in which the cluster went on.
+    """
+
+    def __init__(
+        self, core: RaftCore, transport: RaftTransport, is_near: Callable[[], bool]
+    ) -> None:
         self._core = core
         self._transport = transport
         self._seen: tuple[str | None, int] = (None, 0)
+        self._is_near = is_near
+        self.has_leaders_log = False
         self.caught_up = False
         # The newest term that this replica led since its start.
         self.led_term = 0
@@ -28,14 +39,17 @@ class LeaderContact:
         """Return (leader, term) if they have changed since the last call, else None."""
         core = self._core
         if not self.caught_up:
-            self.caught_up = self._is_caught_up()
+            self.has_leaders_log = self.has_leaders_log or self._has_leaders_log()
+            self.caught_up = self.has_leaders_log and (
+                core.applied_term == self.led_term or self._is_near()
+            )
         seen = (core.leader, core.term)
         if seen == self._seen:
             return None
         self._seen = seen
         return seen
 
-    def _is_caught_up(self) -> bool:
+    def _has_leaders_log(self) -> bool:
         """True once this replica has applied, since its start, an entry of a term
 
         1. in which it led itself, or

@@ -29,6 +29,7 @@ from cluster.raft.high_water import FORMAT, HighWater, HighWaterMarks, Remembere
 from cluster.raft.leader_contact import LeaderContact
 from cluster.raft.log_writer import LogWriter
 from cluster.raft.missing_files import MissingFiles
+from cluster.raft.nearness import Nearness
 from cluster.raft.outbox import Outbox
 from cluster.raft.recovery import Recovery
 from cluster.raft.removal import Removal
@@ -39,6 +40,8 @@ from cluster.raft.snapshot_sender import SnapshotSender
 from cluster.raft.transport import RaftTransport
 
 HOUSEKEEPING_S = 1.0
+# No log is kept for a follower that has not answered for so long.
+FOLLOWER_GONE_S = 30.0
 
 
 class NodeEvents(Protocol):
@@ -111,12 +114,13 @@ class RaftNode:
             offer_snapshot=self._offer_snapshot,
             is_receiving=self.sender.is_receiving,
         )
+        request_base = surroundings.random.getrandbits(40) << 20
         self.transport = RaftTransport(
             self.journal,
             self.outbox,
             self.appends,
             config.peers,
-            request_base=surroundings.random.getrandbits(40) << 20,
+            request_base=request_base,
         )
         self.core = RaftCore(
             self.journal,
@@ -129,7 +133,17 @@ class RaftNode:
             state_changed=self._state_changed,
             want_tick=self.wake,
         )
-        self.leader_contact = LeaderContact(self.core, self.transport)
+        self.nearness = Nearness(
+            self.core,
+            self.transport,
+            self.peers,
+            self.gateway.put,
+            config.timing,
+            first_number=request_base,
+        )
+        self.leader_contact = LeaderContact(
+            self.core, self.transport, self.nearness.check
+        )
         self.high_water = HighWaterMarks(
             recovery.remembered,
             surroundings.files,
@@ -170,6 +184,7 @@ class RaftNode:
             self.room,
             identity=lambda: self.identity,
             installed=self._installed,
+            needed=self._needed_by_followers,
         )
         self.missing_files = MissingFiles(
             recovery.wal, surroundings, snapshot=lambda: self.compaction.newest
@@ -248,6 +263,7 @@ class RaftNode:
             self.room.check()
             self.missing_files.check()
             self.compaction.make_if_due()
+            self.compaction.release()
             self.high_water.save_if_due(now)
             if self.journal.write_commit():
                 self.wake()
@@ -382,6 +398,21 @@ class RaftNode:
     def _offer_snapshot(self, peer: str) -> None:
         if (newest := self.compaction.newest) is not None:
             self.sender.offer(peer, newest, self.core.term)
+
+    def _needed_by_followers(self) -> list[tuple[int, str]]:
+        """As leader, return the entries behind which living followers will continue.
+
+        That is where a follower's log ends, or a snapshot beyond that.
+        """
+        core, now_s = self.core, library.now_s()
+        needed = []
+        for node in core.quorum.followers if core.is_leader else ():
+            peer = str(node)
+            end = self.transport.follower_ends.get(peer)
+            if end is not None and now_s - core.answered_s[node] <= FOLLOWER_GONE_S:
+                indexes = (end, *self.sender.indexes(peer))
+                needed += [(index, peer) for index in indexes if index >= end]
+        return needed
 
     def _installed(self, index: int) -> None:
         self.durable_identity.follow(self.journal.member_lists.committed)

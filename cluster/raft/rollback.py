@@ -99,7 +99,7 @@ class Rollback:
         """A peer says how far our log once reached."""
         is_member = self._identity().standing is Standing.MEMBER
         reaches = self._journal.reaches
-        if not is_member or self._leader_contact.caught_up:
+        if not is_member or self._leader_contact.has_leaders_log:
             return
         if not mark.is_beyond(reaches) or not self._core.quorum.voters:
             return
@@ -153,7 +153,7 @@ class Rollback:
         if self._lost is None or not self._is_following:
             return
         is_back = self._journal.reaches.end >= self._lost.end
-        if is_back and self._leader_contact.caught_up:
+        if is_back and self._leader_contact.has_leaders_log:
             self._lost = None
             self._core.adopt_vote(self._core.leader or self._identity().node_id)
             self._report("the lost part of the log is back", {})

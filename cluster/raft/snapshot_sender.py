@@ -48,6 +48,8 @@ class SnapshotSender:
         self._now_s = now_s
         self._failed = failed
         self._active: dict[str, _Outgoing] = {}
+        # The index of the last snapshot that each peer began to take.
+        self._accepted: dict[str, int] = {}
         # Transfers finished, for the metrics.
         self.sent = 0
 
@@ -60,6 +62,16 @@ class SnapshotSender:
             self.stop(peer)
             return False
         return True
+
+    def indexes(self, peer: str) -> list[int]:
+        """Return where the snapshots end with which ``peer`` may go on.
+
+        These are the last one that it accepted, and the one on offer. They differ if an
+        install takes longer than SILENCE_S.
+        """
+        offered = [self._active[peer].index] if peer in self._active else []
+        accepted = [self._accepted[peer]] if peer in self._accepted else []
+        return accepted + offered
 
     def offer(self, peer: str, meta: SnapshotMeta, term: int) -> None:
         """Offer the snapshot, unless one is already under way."""
@@ -86,6 +98,7 @@ class SnapshotSender:
             self.sent += 1
             self.stop(peer)
             return
+        self._accepted[peer] = outgoing.index
         self._fill_window(peer, outgoing)
 
     def _fill_window(self, peer: str, outgoing: _Outgoing) -> None:

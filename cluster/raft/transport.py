@@ -52,6 +52,10 @@ class RaftTransport(Transport):  # type: ignore[misc]
         self.complete_s: float | None = None
         # (term, leader's commit index) at the first matching append of that term.
         self.first_match: tuple[int, int] = (0, 0)
+        # The commit index in the last append of a leader.
+        self.leader_commit = 0
+        # As leader: the entry behind which each follower last asked us to continue.
+        self.follower_ends: dict[str, int] = {}
         self.stale_dropped = 0
         self._journal = journal
         self._outbox = outbox
@@ -131,6 +135,7 @@ class RaftTransport(Transport):  # type: ignore[misc]
         may be full for days.
         """
         self.last_append_s = library.now_s()
+        self.leader_commit = message.commit_index
         if message.entries and self._journal.unsynced_bytes > MOST_UNSYNCED_BYTES:
             return
         self._answering_seq = message.seq
@@ -210,6 +215,7 @@ class RaftTransport(Transport):  # type: ignore[misc]
         ):
             self.stale_dropped += 1
             return
+        self.follower_ends[peer] = ack.next_index - 1
         reset, success = ack.reset, ack.success
         if reset:
             if ack.seq <= self._rewound_at.get(peer, 0):

@@ -196,6 +196,21 @@ class Condition(Message, frozen=True, gc=False, tag=19, forbid_unknown_fields=Fa
     degraded: Annotated[list[Word], msgspec.Meta(max_length=MAX_CODES)]
 
 
+class IndexQuery(Message, frozen=True, gc=False, tag=20):
+    """A replica that has just started asks how far the leader is. Goes only to a leader
+    that knows this message.
+    """
+
+    number: Count
+
+
+class IndexAnswer(Message, frozen=True, gc=False, tag=21):
+    """``index`` includes every write that was acknowledged before the query."""
+
+    number: Count
+    index: Count
+
+
 AnyMessage = (
     Append
     | Ack
@@ -216,6 +231,8 @@ AnyMessage = (
     | Found
     | LogEnd
     | Condition
+    | IndexQuery
+    | IndexAnswer
 )
 
 _encoder = msgspec.msgpack.Encoder()

@@ -64,6 +64,7 @@ WARNINGS = frozenset(
         "data of another cluster",
         "could not reserve disk space",
         "disk low",
+        "dropped log that a follower still needs",
         "the log cannot be written now",
         "removed from the cluster",
         "this disk went back in time",

@@ -2,7 +2,7 @@
 
 Table I10 in docs/architecture.md says what follows from each state:
 
-    not caught up --(applied an entry of the leader's term)--> in contact
+    not caught up --(has been near the leader's index)--> in contact
     in contact <--(leader silent / heard again)--> leader silent
     any --(asked to stop)--> stopping         any --(disk error)--> disk failed
     any <--(removed from the cluster / added again)--> removed

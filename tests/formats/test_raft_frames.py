@@ -37,6 +37,8 @@ MESSAGES: tuple[wire.AnyMessage, ...] = (
     wire.Found("c1", ["a", "b"]),
     wire.LogEnd(1, 2, 3),
     wire.Condition("1.2.3", 1234, ["disk_low"]),
+    wire.IndexQuery(1),
+    wire.IndexAnswer(1, 2),
 )
 HELLO = hello.Hello(
     format=1,
@@ -54,7 +56,7 @@ HELLO = hello.Hello(
 )
 # The "Hello" in the file is of a version that did not tell where its peers are, and the
 # "FullHello" of one that did not compare logs, and the "ComparingHello" of one that did
-# not tell its condition.
+# not tell its condition, and the "TellingHello" of one that knew no `IndexQuery`.
 FULL_HELLO = msgspec.structs.replace(HELLO, peer_addresses={"b": "10.0.0.2:8101"})
 COMPARING_HELLO = msgspec.structs.replace(
     FULL_HELLO,
@@ -66,17 +68,19 @@ COMPARING_HELLO = msgspec.structs.replace(
     ),
 )
 TELLING_HELLO = msgspec.structs.replace(COMPARING_HELLO, knows_condition=True)
+ANSWERING_HELLO = msgspec.structs.replace(TELLING_HELLO, knows_index_query=True)
 
 
 def frames() -> dict[str, str]:
     """Return each message as this version sends it."""
     found = {type(one).__name__: wire.encode(LIFE, one).hex() for one in MESSAGES}
-    return found | {"TellingHello": hello.encode(TELLING_HELLO).hex()}
+    return found | {"AnsweringHello": hello.encode(ANSWERING_HELLO).hex()}
 
 
 def test_messages_are_sent_as_released_versions_send_them() -> None:
     samples = json.loads(SAMPLES.read_text())
     del samples["Hello"], samples["FullHello"], samples["ComparingHello"]
+    del samples["TellingHello"]
 
     assert frames() == samples
 
@@ -88,6 +92,7 @@ def test_messages_of_released_versions_keep_their_meaning() -> None:
     assert hello.decode(samples.pop("FullHello")) == FULL_HELLO
     assert hello.decode(samples.pop("ComparingHello")) == COMPARING_HELLO
     assert hello.decode(samples.pop("TellingHello")) == TELLING_HELLO
+    assert hello.decode(samples.pop("AnsweringHello")) == ANSWERING_HELLO
     assert [wire.decode(frame)[1] for frame in samples.values()] == list(MESSAGES)
 
 

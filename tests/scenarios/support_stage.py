@@ -18,7 +18,8 @@ from tests.scenarios.support_hands import HandClock, Wires
 
 # A script's leader goes on leading though its followers are silent for a while.
 PATIENT = Timing(leader_fallback_s=30.0)
-SMALL = Limits(trailing_entries=0, snapshot_piece_bytes=64)
+# A follower that lacks a part of a snapshot gets the snapshot.
+SMALL = Limits(trailing_entries=0, catch_up_max_bytes=0, snapshot_piece_bytes=64)
 
 
 class Stage:
@@ -38,13 +39,14 @@ class Stage:
         *,
         lacking: tuple[type, ...] = (),
         timing: Timing = PATIENT,
+        limits: Limits = SMALL,
         founded: str | None = None,
     ) -> "Stage":
         """Start replicas named by the letters of ``names``, and link them all."""
         stage = cls(timing)
         members = tuple(names)
         for name in names:
-            config = ClusterConfig(name, members, timing=timing, limits=SMALL)
+            config = ClusterConfig(name, members, timing=timing, limits=limits)
             actor = stage.actors[name] = Actor(stage.wires, config, lacking)
             if founded is None or name in founded:
                 actor.found()

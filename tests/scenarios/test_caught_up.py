@@ -14,12 +14,12 @@ from tests.scenarios.support_stage import Stage
 class ByWhoLeads(LeaderContact):
     """Without the repair: the applied entry must be of the present leader."""
 
-    def _is_caught_up(self) -> bool:
+    def _has_leaders_log(self) -> bool:
         core = self._core
         return (
             core.leader is not None
             and core.applied_term == core.term
-            and super()._is_caught_up()
+            and super()._has_leaders_log()
         )
 
 

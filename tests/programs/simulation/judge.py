@@ -6,15 +6,20 @@ defines it, and every other one must agree, entry, outcome and state.
 """
 
 import hashlib
+from bisect import bisect_left
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from cluster.config import Timing
 from cluster.state_machine import Applied
 from cluster.status import ClusterView, Role
 from tests.programs.simulation.removals import Removals
 from tests.programs.simulation.timeline import Timeline
 from tests.programs.simulation.versions import FIRST, UPGRADE_FIRST
+
+# Each look at its clock may cost a replica a little time.
+NEAR_SLACK_S = 0.05
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,12 +63,15 @@ class Judge:
         self.first_index = 1
         # False for a replica that cannot tell whether it is caught up.
         self.compares_lives = True
+        self.near_s = Timing().near_s
         self._stop = stop
         self._former: Judge | None = None
         self._position_of: dict[bytes, int] = {}
         self._state_at: dict[int, bytes] = {}
         self._content_at: dict[int, bytes] = {}
         self._leaders: dict[int, str] = {}
+        # By term: when its leader was seen, and what it had applied.
+        self._leader_indexes: dict[int, list[tuple[float, int]]] = {}
         # By number: each list of members that a replica took for committed.
         self._voters: dict[int, list[str]] = {}
         self._seen: dict[str, tuple[int, ClusterView]] = {}
@@ -80,6 +88,7 @@ class Judge:
         """
         judge = Judge(self.timeline, self._stop)
         judge._former = self
+        judge.near_s = self.near_s
         judge.counts, judge._digest = self.counts, self._digest
         return judge
 
@@ -172,6 +181,10 @@ class Judge:
             self._check_progress(before, status)
         if status.caught_up and (before is None or not before.caught_up):
             self._check_former_lives(status)
+            self._check_near(status)
+        if status.role is Role.LEADER:
+            indexes = self._leader_indexes.setdefault(status.term, [])
+            indexes.append((self.timeline.now_s(), status.applied_index))
         self._shown[name] = max(self._shown.get(name, 0), status.applied_index)
 
     def _check_leadership(self, before: ClusterView | None, now: ClusterView) -> None:
@@ -206,6 +219,18 @@ class Judge:
             self.violated(
                 f"{now.node_id} is caught up at {now.applied_index}, but showed "
                 f"{shown} in a former life"
+            )
+
+    def _check_near(self, now: ClusterView) -> None:
+        """A replica that becomes ready has what its leader had a moment ago (I10)."""
+        indexes = self._leader_indexes.get(now.term, [])
+        then_s = self.timeline.now_s() - self.near_s - NEAR_SLACK_S
+        earlier = bisect_left(indexes, (then_s, 0))
+        index = indexes[earlier - 1][1] if earlier else 0
+        if self.compares_lives and now.applied_index < index:
+            self.violated(
+                f"{now.node_id} is ready at {now.applied_index}, but its leader was at "
+                f"{index} more than {self.near_s:g} s ago"
             )
 
     def on_wiped(self, node_id: str) -> None:

@@ -239,7 +239,6 @@ def draw_for_moving(
     """Draw the conditions of one seed with services whose registry's members change."""
     # Without upgrades: the judge takes hosts outside of the cluster for members.
     drawn = _draw_with_services(profile, random, nodes=nodes or 5, seconds=seconds)
-    # Not one alone: of five hosts it is asked so seldom that its log falls silent.
     return _with_changes(drawn, founders=random.choice((3, 5, 5)))
 
 
@@ -336,6 +335,7 @@ def _limits(random: Random) -> Limits:
         snapshot_log_max_bytes=(log_bytes := random.choice((4, 16, 64)) * KIB),
         snapshot_log_min_bytes=log_bytes // 4,
         trailing_entries=random.choice((1, 5, 50)),
+        catch_up_max_bytes=16 * log_bytes,
         disk_low_bytes=64 * KIB,
         reserve_bytes=64 * KIB,
         snapshot_piece_bytes=random.choice((1, 4)) * KIB,

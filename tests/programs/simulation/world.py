@@ -74,6 +74,7 @@ class World:
         self.schema = OLD if conditions.upgrades else schema
         self.sim = SimLoop()
         self.judge = Judge(Timeline(self.sim.time, echo), self.sim.stop)
+        self.judge.near_s = conditions.timing.near_s
         self.net = SimNetwork(self.sim, self._random("net"), conditions.weather)
         self.net.on_arrival = self._on_arrival
         self.net.on_dishonest = self._on_dishonest
@@ -246,10 +247,11 @@ class World:
         now_s = self.sim.time()
         if now_s < self._observed_s.get(node.node_id, 0.0):
             return
-        self._observed_s[node.node_id] = now_s + OBSERVE_EVERY_S
         if node.replica is None or not node.serving:
             return
         seen = node.lives, node.replica.schema, node.replica.glance()
+        if seen[2].caught_up:  # The very turn in which it catches up must be seen.
+            self._observed_s[node.node_id] = now_s + OBSERVE_EVERY_S
         if seen == self._seen.get(node.node_id):
             return  # nothing that the judge looks at
         self._seen[node.node_id] = seen

@@ -26,7 +26,7 @@ class Follower:
             applied_term=0,
         )
         self.transport = _some(first_match=(0, 0), last_append_s=None)
-        self.leader_contact = LeaderContact(self.core, self.transport)
+        self.leader_contact = LeaderContact(self.core, self.transport, lambda: True)
 
     def applied(self, index: int, term: int) -> bool:
         """Apply up to an entry; return whether that is being caught up."""

@@ -32,6 +32,8 @@ def test_every_message_comes_back_as_it_was() -> None:
         wire.Found("c1", ["a", "b"]),
         wire.LogEnd(1, 2, 3),
         wire.Condition("1.2.3", 1234, ["disk_low"]),
+        wire.IndexQuery(1),
+        wire.IndexAnswer(1, 2),
     ]
 
     for message in messages:
