@@ -7,7 +7,7 @@
     |  +- InvalidPolicy       400  the policy breaks rules; ``mistakes`` lists them
     |  +- AddressDenied       400  health checks may not go to this address
     |  +- MalformedRequest    400  not valid HTTP, or the body broke off
-    |  +- ClientGone          400  it disconnected before its registration was proposed
+    |  +- ClientGone          400  it disconnected while it waited for a leader
     |  +- BodyTimeout         408  the body arrived too slowly
     |  +- BodyTooLarge        413  the body is larger than its bound
     |  +- EncodedBody         415  the body is compressed
@@ -128,7 +128,7 @@ class MalformedRequest(BadRequest):
 
 
 class ClientGone(BadRequest):
-    """No client reads it; it is for `registry why` and the metrics."""
+    """Its client rarely reads it; it is for `registry why` and the metrics."""
 
     code = "client_gone"
     title = "The client disconnected"

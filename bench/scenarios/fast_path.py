@@ -260,7 +260,12 @@ async def _sides() -> _Sides:
     api = create_api(dependencies(cases))
     manager = await _manager(api.app)
     settings = ConnectionSettings(
-        node_id="a", observer=cases.metrics, keep_alive_s=75.0, on_closed=lambda _: None
+        node_id="a",
+        observer=cases.metrics,
+        keep_alive_s=75.0,
+        on_closed=lambda _: None,
+        now_s=cases.clock.now_s,
+        has_leader=cases.registrar.has_leader,
     )
     loop = asyncio.get_running_loop()
 

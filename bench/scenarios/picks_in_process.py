@@ -150,7 +150,12 @@ async def _opened() -> tuple[_Connection, bytes, bytes]:
     await runner.setup()
     assert runner.server is not None
     settings = ConnectionSettings(
-        node_id="a", observer=cases.metrics, keep_alive_s=75.0, on_closed=lambda _: None
+        node_id="a",
+        observer=cases.metrics,
+        keep_alive_s=75.0,
+        on_closed=lambda _: None,
+        now_s=cases.clock.now_s,
+        has_leader=cases.registrar.has_leader,
     )
     connection = _Connection(
         FastProtocol(

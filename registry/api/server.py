@@ -19,6 +19,7 @@ from registry.api.connections.connection import (
     ConnectionSettings,
     RefusedConnection,
 )
+from registry.api.connections.half_close import HalfClosingTls
 from registry.api.connections.limits import Connections
 from registry.api.connections.open_files import (
     LEAST_CONNECTIONS,
@@ -98,8 +99,12 @@ class ApiServer:
             observer=deps.metrics,
             keep_alive_s=deps.keep_alive_s,
             on_closed=self._connections.remove,
+            now_s=deps.clock.now_s,
+            has_leader=deps.registrar.has_leader,
         )
         self._tls = tls
+        if tls is not None:
+            tls.sslobject_class = HalfClosingTls
         self._handshakes = TurnQueue(
             Share(1, 1, HANDSHAKE_S),
             deps.clock,
@@ -207,15 +212,18 @@ class ApiServer:
         if self._tls is None or isinstance(pending, RefusedConnection):
             return pending
         loop = asyncio.get_running_loop()
-        make_tls = partial(
-            tls_protocol(loop),
-            loop,
-            pending,
-            self._tls,
-            None,
-            server_side=True,
-            ssl_handshake_timeout=HANDSHAKE_S,
-        )
+
+        def make_tls(tcp: asyncio.Transport) -> asyncio.BufferedProtocol:
+            pending.tcp = tcp
+            return tls_protocol(loop)(
+                loop,
+                pending,
+                self._tls,
+                None,
+                server_side=True,
+                ssl_handshake_timeout=HANDSHAKE_S,
+            )
+
         return QueuedHandshake(self._handshakes, make_tls, within_s=HANDSHAKE_S)
 
     async def _open_admin_socket(

@@ -13,6 +13,7 @@ from registry.catalog.commands import AnyCommand, needing
 from registry.catalog.outcomes import Code, Outcome, decode
 from registry.errors import RegistryError
 from registry.ports import LEFT_OUT, Applied, Clock, Consensus, Withdrawn
+from registry.replication.readiness import is_leader_silent
 
 TOOK_EFFECT = frozenset((Code.OK, Code.REVIVED, Code.UNCHANGED))
 
@@ -50,8 +51,8 @@ class Proposals:
         self.before_each: Callable[[], None] = lambda: None
 
     def has_leader(self) -> bool:
-        """True if this replica knows the present leader."""
-        return self._consensus.view().leader is not None
+        """True if this replica hears a leader."""
+        return not is_leader_silent(self._consensus.view())
 
     async def propose(
         self, command: AnyCommand, *, deadline_s: float, alone: bool = True

@@ -187,7 +187,7 @@ def _refusal(code: Code | None, service_id: ServiceId) -> RegistryError:
     """Return the error for a command that did not take effect; None: withdrawn."""
     if code is None:
         return ClientGone(
-            "not registered: the client disconnected without waiting for the answer"
+            "not registered: the client disconnected while it waited for a leader"
         )
     if code is Code.UNKNOWN_SERVICE_ID:
         return _unknown_id(service_id)
@@ -260,6 +260,7 @@ class Registrar:
         self._proposals = proposals
         # Begins a heartbeat without a report, for callers that need no task to wait.
         self.renew = renewer.renew
+        self.has_leader = proposals.has_leader
         self._catalog = machine.catalog
         self._clock = clock
         self._new_id = new_id

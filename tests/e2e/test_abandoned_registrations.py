@@ -1,6 +1,7 @@
-"""A registration whose client gives up before it is proposed is not made."""
+"""A registration whose client gives up waiting for a leader is not made."""
 
 import socket
+import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -8,6 +9,7 @@ from urllib.parse import urlsplit
 import orjson
 import pytest
 
+from registry.api.connections.connection import GIVES_UP_AFTER_S
 from tests.support.api.http_bytes import request
 from tests.support.processes.cluster import process_cluster
 from tests.support.processes.http import ask
@@ -29,7 +31,9 @@ def _metric(url: str, name: str) -> float:
     return sum(float(line.split()[-1]) for line in lines if line.startswith(name))
 
 
-def test_only_clients_that_wait_for_the_election_are_registered(tmp_path: Path) -> None:
+def test_clients_that_give_up_during_an_election_are_not_registered(
+    tmp_path: Path,
+) -> None:
     def settings(node_id: str) -> dict[str, str]:
         # Only a log that is shipped has every event, also those of an election.
         return PATIENT | {"HANA_ODATA_URL": (tmp_path / f"{node_id}.jsonl").as_uri()}
@@ -54,17 +58,21 @@ def test_only_clients_that_wait_for_the_election_are_registered(tmp_path: Path) 
                 client = socket.create_connection((where.hostname, where.port))
                 client.sendall(request("POST", "/register", *headers, body=body))
                 clients.append(client)
+                with socket.create_connection((where.hostname, where.port)) as script:
+                    body = orjson.dumps(_body(90 + port))
+                    script.sendall(request("POST", "/register", *headers, body=body))
             wait_until(
-                lambda: _metric(alone.url, "registry_raft_waiting") == 3,
-                "three to wait",
+                lambda: _metric(alone.url, "registry_raft_waiting") == 5,
+                "five to wait",
             )
+            time.sleep(GIVES_UP_AFTER_S + 0.1)
             for client in clients:
                 client.close()
             cluster.start()
             assert waits.result().status == 200
 
         listed = ask(alone.url, "/services/web?consistent=true")["instances"]
-        assert sorted(instance["port"] for instance in listed) == [80, 81]
+        assert sorted(instance["port"] for instance in listed) == [80, 81, 91, 92]
         assert _metric(alone.url, 'registry_proposals_total{result="withdrawn"}') == 2
         refusals = ask(alone.url, "/refusals?name=web")["refusals"]
         assert [one["code"] for one in refusals] == ["client_gone"] * 2

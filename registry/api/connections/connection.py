@@ -6,6 +6,10 @@ off: it would keep its answers and its descriptor for ever.
 
 When the replica stops, the next answer of a connection says ``Connection: close``. So
 the client sends nothing more on it, and no request is lost.
+
+A client may stop sending, or close the connection, without waiting for its answers.
+Requests that arrived whole are carried out all the same, and answered if it still
+reads. Only streams and blocking queries end with the input.
 """
 
 import asyncio
@@ -16,12 +20,14 @@ import termios
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from math import inf
 from typing import Any, Protocol, cast
 
 from aiohttp import web
 from aiohttp.abc import AbstractAccessLogger
 from aiohttp.http_exceptions import LineTooLong
 
+from registry.api.connections.half_close import DiscardingTransport, allow_half_close
 from registry.api.connections.middleware import NODE_HEADER, UNMATCHED, RequestObserver
 from registry.api.messages.problems import from_status, problem_response, unexpected
 from registry.errors import HeadTooLarge, RegistryError
@@ -33,6 +39,12 @@ TOO_MANY_HEADERS = "Too many headers received"
 # How long to read on after a refusal or the last answer, so that the client can still
 # read it.
 LINGER_S = 2.0
+# A close and a half-close look the same. A client that ends its input after it has
+# waited so long for a leader has given up; a script does so at once.
+GIVES_UP_AFTER_S = 1.0
+# After the end of the input: the first and the longest pause between two looks whether
+# all requests are answered. aiohttp does not tell.
+FIRST_LOOK_S, LOOK_EVERY_S = 0.001, 0.1
 # The place of ``tcpi_bytes_acked`` in Linux' ``tcp_info``.
 _BYTES_ACKED = slice(120, 128)
 
@@ -52,6 +64,8 @@ class ConnectionSettings:
     observer: ConnectionObserver
     keep_alive_s: float
     on_closed: Callable[["ApiProtocol"], None]
+    now_s: Callable[[], float]
+    has_leader: Callable[[], bool]
 
 
 class ConnectionListener(Protocol):
@@ -124,11 +138,15 @@ class PendingConnection(asyncio.Protocol):
     ) -> None:
         """``ready`` makes the protocol for the time after the handshake."""
         self._ready = ready
+        # With TLS: the transport below it.
+        self.tcp: asyncio.Transport | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Hand over to the protocol that speaks HTTP."""
         protocol = self._ready(self)
         transport.set_protocol(protocol)
+        if self.tcp is not None and isinstance(protocol, ApiProtocol):
+            allow_half_close(self.tcp, transport, protocol.end_input)
         protocol.connection_made(transport)
 
 
@@ -139,7 +157,10 @@ class ApiProtocol(web.RequestHandler):
         "__weakref__",
         "_acked_bytes",
         "_first_request_timer",
+        "_has_input_ended",
         "_is_ending",
+        "_is_watching",
+        "_left_without_leader_s",
         "_open_transport",
         "_settings",
         "_stuck_checks",
@@ -177,6 +198,11 @@ class ApiProtocol(web.RequestHandler):
         self._is_ending = False
         # Of the present request, if it waits or its answer is long.
         self.listener: ConnectionListener | None = None
+        # Whether the present request is a stream or a blocking query.
+        self._is_watching = False
+        self._has_input_ended = False
+        # When the input ended, if the cluster had no leader then.
+        self._left_without_leader_s = -inf
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Bound the wait for the first request.
@@ -189,9 +215,16 @@ class ApiProtocol(web.RequestHandler):
         )
         super().connection_made(transport)
         self._open_transport = cast(asyncio.Transport, transport)
+        _ = self.peername  # It is remembered: a lost connection no longer knows it.
 
     def connection_lost(self, exc: BaseException | None) -> None:
-        """Tell all that hold on to this connection."""
+        """Finish the requests that arrived, then tell all that hold on to it."""
+        is_read_or_answered = self.listener is not None or self._paused
+        if self._has_work() and not is_read_or_answered:
+            lost = cast(asyncio.Transport, self.transport)
+            self.transport = self._open_transport = DiscardingTransport(lost, self)
+            self.end_input()
+            return
         if self._first_request_timer is not None:
             self._first_request_timer.cancel()
         self._open_transport = None
@@ -207,15 +240,20 @@ class ApiProtocol(web.RequestHandler):
             self.listener.resumed()
 
     @contextmanager
-    def listened_by(self, listener: ConnectionListener) -> Iterator[None]:
-        """Tell ``listener`` of changes until the block ends."""
-        self.listener = listener
-        if self.transport is None:
+    def listened_by(
+        self, listener: ConnectionListener, *, is_watching: bool = False
+    ) -> Iterator[None]:
+        """Tell ``listener`` of changes until the block ends. It is for reads only.
+
+        ``is_watching``: the end of the input ends the connection.
+        """
+        self.listener, self._is_watching = listener, is_watching
+        if self.transport is None or isinstance(self.transport, DiscardingTransport):
             listener.lost()  # before we began
         try:
             yield
         finally:
-            self.listener = None
+            self.listener, self._is_watching = None, False
 
     def cut_off_if_stuck(self, checks: int) -> None:
         """Cut it off if ``checks`` checks in a row found that the client read nothing.
@@ -254,11 +292,57 @@ class ApiProtocol(web.RequestHandler):
             self._task_handler.cancel()
         if self._open_transport is not None:
             self._open_transport.abort()
+        self.force_close()
 
     def _close_if_silent(self) -> None:
         if self._request_count == 0:
             self._settings.observer.observe_cut_off()
             self.force_close()
+
+    # -- the end of the input
+
+    def eof_received(self) -> bool:  # type: ignore[override]
+        """Return True if the connection stays open for its answers."""
+        if not self._has_work():
+            return False
+        self.end_input()
+        return True
+
+    def end_input(self) -> None:
+        """Close the connection as soon as its requests are answered."""
+        if self._has_input_ended:
+            return
+        self._has_input_ended = True
+        if not self._settings.has_leader():
+            self._left_without_leader_s = self._settings.now_s()
+        self._close_when_done(FIRST_LOOK_S)
+
+    def has_given_up(self, since_s: float) -> bool:
+        """True if the client left after it had waited for a leader from ``since_s``."""
+        return self._left_without_leader_s - since_s > GIVES_UP_AFTER_S
+
+    def _close_when_done(self, pause_s: float) -> None:
+        if self._has_work():
+            next_s = min(2 * pause_s, LOOK_EVERY_S)
+            self._loop.call_later(pause_s, self._close_when_done, next_s)
+            return
+        # After the last answer aiohttp no longer has the transport.
+        if self.transport is None and self._open_transport is not None:
+            self._open_transport.close()
+        self.force_close()
+
+    def _has_work(self) -> bool:
+        """True while a request that can end without more input is not answered."""
+        task = self._task_handler
+        if self.transport is None or task is None or task.done() or self._is_watching:
+            return False
+        if self._current_request is not None:
+            return self._current_request.content.is_eof() or self._holds_input()
+        return self._waiter is None or self._waiter.done() or self._holds_input()
+
+    def _holds_input(self) -> bool:
+        """True if bytes have arrived that aiohttp has not got, or will not get."""
+        return False
 
     # -- the last answer
 

@@ -73,10 +73,10 @@ def priority_of(
 
 
 async def wait_for_turn(queue: TurnQueue, connection: ApiProtocol) -> None:
-    """Return when a request of this connection may start. Raises Overloaded.
+    """Return when a read of this connection may start. Raises Overloaded.
 
-    A client that disconnects leaves the queue. Otherwise clients that connect again and
-    again would fill it with requests that have no reader.
+    It leaves the queue if its connection is lost. A client that has only stopped
+    sending may still read; it keeps its place, and counts among the connections.
     """
     if queue.enter():
         return
@@ -120,6 +120,8 @@ class RequestQueues:
         queue = self._of[priority_of(request.method, path, self._priorities)]
         if queue.enter():
             return None
+        if request.method not in ("GET", "HEAD"):
+            return queue.wait()  # A write is carried out even if its client has gone.
         return wait_for_turn(queue, cast(ApiProtocol, request.protocol))
 
     def counters(self) -> dict[str, float]:

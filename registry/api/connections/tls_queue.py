@@ -18,6 +18,9 @@ from registry.api.connections.turn_queue import TurnQueue
 # After so many bytes reading pauses: a ClientHello is much smaller.
 MOST_HELLO_BYTES = 64 * 1024
 
+# Makes the protocol that speaks TLS over a transport.
+MakeTls = Callable[[asyncio.Transport], asyncio.BufferedProtocol]
+
 
 class QueuedHandshake(asyncio.Protocol):
     """A connection before its handshake.
@@ -28,13 +31,12 @@ class QueuedHandshake(asyncio.Protocol):
     def __init__(
         self,
         queue: TurnQueue,
-        make_tls: Callable[[], asyncio.BufferedProtocol],
+        make_tls: MakeTls,
         *,
         within_s: float,
     ) -> None:
-        """``make_tls`` makes the protocol that speaks TLS."""
         self._queue = queue
-        self._make_tls: Callable[[], asyncio.BufferedProtocol] | None = make_tls
+        self._make_tls: MakeTls | None = make_tls
         self._within_s = within_s
         self._transport: asyncio.Transport | None = None
         self._timer: asyncio.TimerHandle | None = None
@@ -94,7 +96,7 @@ class QueuedHandshake(asyncio.Protocol):
         if transport.is_closing():
             return
         transport.pause_reading()
-        protocol = self._make_tls()
+        protocol = self._make_tls(transport)
         # After a failure a traceback keeps this object alive. Without this line that
         # would also keep a place among the connections.
         self._make_tls = None

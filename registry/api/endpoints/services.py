@@ -8,11 +8,13 @@ import zlib
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
+from typing import cast
 
 from aiohttp import web
 
 from registry.api.access.grants import EVERY, Right
 from registry.api.access.guard import judged_service, may, permit
+from registry.api.connections.connection import ApiProtocol
 from registry.api.messages import (
     heartbeat,
     options,
@@ -75,11 +77,12 @@ class NativeApi:
         body = await parse.read_body(request, within_s=self._body_within_s)
         wanted = registration.parse(body, partial(warn, request), request.remote or "")
         permit(request, Right.REGISTER, wanted.name, *self._former(wanted.service_id))
+        connection = cast(ApiProtocol, request.protocol)
         service_id, index = await self._registrar.register(
             wanted,
             deadline_s=self._deadline_s(),
             may_replace=may(request, Right.REGISTER, EVERY),
-            is_abandoned=lambda: request.transport is None,
+            is_abandoned=partial(connection.has_given_up, self._clock.now_s()),
         )
         return written_response(service_id, "registered", index)
 

@@ -293,6 +293,9 @@ class FastProtocol(ApiProtocol):
     def _has_more(self, *, has_whole_body: bool = True) -> bool:
         return bool(self._held) or super()._has_more(has_whole_body=has_whole_body)
 
+    def _holds_input(self) -> bool:
+        return self._is_busy
+
     def _process_keepalive(self) -> None:
         if self._write is not None:
             self._stay_open()

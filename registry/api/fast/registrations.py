@@ -6,8 +6,8 @@ A group has one task and one place in the log's queue, and each step runs for al
 members in a row. Each still gets its own answer, from the same parser and use case as
 in the ordinary handler.
 
-A registration whose connection ends before it is proposed is not made: its client could
-never learn the id, and would register again.
+A registration is not made if its client has given up waiting for a leader: the client
+could never learn the id, and would register again.
 """
 
 import asyncio
@@ -17,7 +17,7 @@ from typing import Any
 
 import msgspec
 
-from registry.api.connections.connection import CancelWhenLost, remote_of
+from registry.api.connections.connection import remote_of
 from registry.api.connections.turn_queue import TurnQueue
 from registry.api.fast.write_answers import Caller, WriteAnswers
 from registry.api.messages import parse, registration
@@ -39,6 +39,7 @@ class _Arrival(msgspec.Struct):
     # Kept, as a connection that has ended no longer knows it.
     peer: object
     body: bytes
+    arrived_s: float
     # 0: it is not timed.
     began_s: float
     # None: its body is not small and typical, and is parsed when its turn has come.
@@ -78,13 +79,11 @@ class FastRegistrations:
         now_s, answers = self._now_s(), self._answers
         began_s = answers.begin_timing(now_s) if now_s >= answers.time_at_s else 0.0
         request = registration.parse_typical(body) if len(body) <= SMALL_BYTES else None
-        arrival = _Arrival(caller, caller.peername, body, began_s, request)
+        arrival = _Arrival(caller, caller.peername, body, now_s, began_s, request)
         if self._queue.enter(is_small=request is not None):
             self._add(arrival)
             return
-        turn = self._queue.wait()
-        caller.listener = CancelWhenLost(turn)
-        turn.add_done_callback(partial(self._end_wait, arrival))
+        self._queue.wait().add_done_callback(partial(self._end_wait, arrival))
 
     def abandon(self) -> None:
         """Give up all that are under way. Those that were proposed may take effect."""
@@ -92,10 +91,7 @@ class FastRegistrations:
             task.cancel()
 
     def _end_wait(self, arrival: _Arrival, turn: "asyncio.Future[None]") -> None:
-        arrival.caller.listener = None
-        if turn.cancelled():
-            arrival.caller.answer_write(None)
-        elif isinstance(error := turn.exception(), Exception):
+        if isinstance(error := turn.exception(), Exception):
             self._refuse(arrival, error)
         else:
             self._add(arrival)
@@ -147,7 +143,11 @@ class FastRegistrations:
 
     async def _register(self, members: list[_Arrival], group: list[Prepared]) -> None:
         def withdrawn() -> set[int]:
-            return {n for n, one in enumerate(members) if one.caller.transport is None}
+            return {
+                n
+                for n, one in enumerate(members)
+                if one.caller.has_given_up(one.arrived_s)
+            }
 
         # The deadline is for the cluster, so it begins after the wait for a turn.
         deadline_s = self._now_s() + self._request_deadline_s

@@ -10,7 +10,7 @@ from typing import Any, Protocol
 
 from aiohttp import web
 
-from registry.api.connections.connection import ConnectionListener, remote_of
+from registry.api.connections.connection import remote_of
 from registry.api.connections.middleware import NODE_HEADER
 from registry.api.fast import encoding
 from registry.api.messages.problems import problem_response, unexpected
@@ -30,11 +30,13 @@ class Caller(Protocol):
 
     # None once it has ended.
     transport: asyncio.Transport | None
-    listener: ConnectionListener | None
 
     @property
     def peername(self) -> Any:
         """The client's address."""
+
+    def has_given_up(self, since_s: float) -> bool:
+        """True if the client left after it had waited for a leader from ``since_s``."""
 
     def answer_write(self, answer: bytes | None) -> None:
         """Called once for each write. None closes the connection."""

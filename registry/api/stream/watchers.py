@@ -52,7 +52,7 @@ class Watchers:
         connection = cast(ApiProtocol, request.protocol)
         self.count += 1
         try:
-            with connection.listened_by(listener):
+            with connection.listened_by(listener, is_watching=True):
                 yield
         finally:
             self.count -= 1

@@ -231,7 +231,7 @@ async def test_etags_change_with_the_cluster() -> None:
 
 @pytest.mark.parametrize("first", [heartbeat(), register(), heartbeat("unknown")])
 @pytest.mark.parametrize("are_joined", [False, True])
-async def test_only_the_write_in_progress_continues_after_a_disconnect(
+async def test_all_writes_that_arrived_continue_after_a_disconnect(
     first: bytes, are_joined: bool
 ) -> None:
     sent = [first, get(), heartbeat("web-2"), register(9)]
@@ -246,11 +246,12 @@ async def test_only_the_write_in_progress_continues_after_a_disconnect(
             wire.close()
             await side.settled(wire)
             side.cases.consensus.release()
-            await side.settled(wire)
+            async with asyncio.timeout(5.0):
+                while side.cases.consensus.index < before + 3:
+                    await side.settled(wire)
             assert wire.sent == b""
 
         assert sides.fast.effects() == sides.plain.effects()
-        assert sides.fast.cases.consensus.index == before + 1
 
 
 @pytest.mark.parametrize("piece", [get("/services/web", "X: " + "y" * 4_000), b"G" * 9])

@@ -3,12 +3,10 @@
 import asyncio
 import re
 
-import pytest
-
 from registry.api.connections.request_queue import SHARES, Priority
 from registry.api.connections.turn_queue import Share
-from tests.support.api.harness import LOOPBACK, Answer, Harness, running
-from tests.support.api.http_bytes import get, register
+from tests.support.api.harness import LOOPBACK, Answer, Harness, reset, running
+from tests.support.api.http_bytes import get
 
 CROWD = 60
 # A request that has to wait is refused.
@@ -73,28 +71,20 @@ async def test_all_watching_clients_get_a_change() -> None:
     assert all(b"10.0.0.2" in answer.body for answer in answers)
 
 
-@pytest.mark.parametrize(
-    ("asked", "urgency"),
-    [(get("/services"), Priority.COSTLY), (register(), Priority.REGISTRATION)],
-    ids=["listing", "registration"],
-)
-async def test_disconnected_clients_leave_the_queue(
-    asked: bytes, urgency: Priority
-) -> None:
-    async with running(shares={**SHARES, urgency: NEVER}) as harness:
+async def test_reads_of_lost_connections_leave_the_queue() -> None:
+    async with running(shares={**SHARES, Priority.COSTLY: NEVER}) as harness:
         clients = [
             await asyncio.open_connection(LOOPBACK, harness.port)
             for _ in range(CROWD + 1)  # One of them begins.
         ]
         for _, writer in clients:
-            writer.write(asked)
+            writer.write(get("/services"))
         async with asyncio.timeout(10.0):
             while await _number(harness, "registry_requests_waiting") < CROWD:
                 await asyncio.sleep(0.01)
             for _, writer in clients:
-                writer.close()
+                reset(writer)
             while await _number(harness, "registry_requests_waiting"):
                 await asyncio.sleep(0.01)
 
         assert await _number(harness, "registry_requests_shed_total") == 0
-        assert len(harness.cases.consensus.proposed) <= 1

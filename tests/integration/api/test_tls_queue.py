@@ -27,7 +27,7 @@ Run = Callable[[Coroutine[object, object, None]], None]
 on_both_loops = pytest.mark.parametrize("run", [asyncio.run, uvloop.run])
 
 
-def _nobody() -> asyncio.BufferedProtocol:
+def _nobody(_tcp: asyncio.Transport) -> asyncio.BufferedProtocol:
     raise AssertionError("no handshake may begin")
 
 

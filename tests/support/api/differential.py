@@ -113,6 +113,8 @@ class Side:
             observer=self.cases.metrics,
             keep_alive_s=self._settings.keep_alive_s,
             on_closed=lambda _: None,
+            now_s=self.cases.clock.now_s,
+            has_leader=self.cases.registrar.has_leader,
         )
         protocol: ApiProtocol
         if self._is_plain:

@@ -1,6 +1,8 @@
 """A real HTTP server on loopback over the use cases, and a client of it."""
 
 import asyncio
+import socket
+import struct
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
@@ -22,6 +24,13 @@ from tests.support.api.use_cases import UseCases
 from tests.support.fakes.clock import LoopClock
 
 LOOPBACK = "127.0.0.1"
+
+
+def reset(writer: asyncio.StreamWriter) -> None:
+    """End a connection with RST, as the kernel does if answers are unread."""
+    own = writer.get_extra_info("socket")
+    own.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+    writer.transport.abort()
 
 
 @dataclass(frozen=True, slots=True)

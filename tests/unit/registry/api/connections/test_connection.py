@@ -61,6 +61,8 @@ class Stage:
             observer=UseCases().metrics,
             keep_alive_s=75.0,
             on_closed=self.connections.remove,
+            now_s=asyncio.get_running_loop().time,
+            has_leader=lambda: True,
         )
         loop = asyncio.get_running_loop()
 
@@ -153,6 +155,7 @@ async def test_a_connection_counts_from_its_start_to_its_end() -> None:
     second = stage.admit()
 
     refused = stage.admit()
+    await asyncio.sleep(0)  # Now it waits for a request.
     first.connection_lost(None)
 
     assert isinstance(refused, RefusedConnection)

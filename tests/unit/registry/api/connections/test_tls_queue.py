@@ -47,7 +47,7 @@ class Port:
     def _observe(self) -> None:
         self.shed += 1
 
-    def _make_tls(self) -> Handshake:
+    def _make_tls(self, _tcp: asyncio.Transport) -> Handshake:
         self.handshakes.append(Handshake())
         return self.handshakes[-1]
 

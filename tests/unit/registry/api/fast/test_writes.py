@@ -22,7 +22,7 @@ class Client:
     """Stands for a connection with one write."""
 
     def __init__(self, writes, target=b"/register", peer="10.0.0.7", **body):
-        self.transport, self.listener, self.peername = self, None, (peer, 50_000)
+        self.transport, self.peername = self, (peer, 50_000)
         self.answer = asyncio.get_running_loop().create_future()
         sent = {"name": "web", "host": "10.0.0.1", "port": 80} | body
         data = orjson.dumps(sent) if target == b"/register" else b""
@@ -33,6 +33,9 @@ class Client:
 
     def abort(self):
         self.transport = None
+
+    def has_given_up(self, since_s):
+        return self.transport is None
 
     async def told(self):
         """Return the status, the index and the body."""
@@ -113,7 +116,7 @@ async def test_a_registration_that_needs_an_upgrade_is_refused_alone():
     ]
 
 
-async def test_a_registration_whose_client_has_left_is_not_made():
+async def test_a_registration_whose_client_has_given_up_is_not_made():
     cases = UseCases()
     writes = _writes(cases)
     cases.consensus.hold()

@@ -1,0 +1,80 @@
+"""What a connection needs to finish its requests after the client has stopped sending.
+
+Scripts send a request and then close the connection, or only its sending half. The
+event loop's TLS knows no half-close, and aiohttp drops its requests with a connection.
+"""
+
+import asyncio
+import ssl
+from collections.abc import Callable
+from typing import Any, cast
+
+# What handlers ask a transport to learn which client they have.
+_EXTRA_INFO = ("peername", "sockname", "socket", "ssl_object", "sslcontext")
+
+
+class DiscardingTransport(asyncio.Transport):
+    """Replaces a lost connection until the requests that arrived are carried out."""
+
+    def __init__(self, lost: asyncio.Transport, protocol: asyncio.Protocol) -> None:
+        super().__init__({name: lost.get_extra_info(name) for name in _EXTRA_INFO})
+        # None once it is closed.
+        self._protocol: asyncio.Protocol | None = protocol
+
+    def write(self, data: Any) -> None:
+        """Discard an answer."""
+
+    def pause_reading(self) -> None:
+        """Do nothing: no more bytes arrive."""
+
+    def resume_reading(self) -> None:
+        """Do nothing: no more bytes arrive."""
+
+    def get_write_buffer_size(self) -> int:
+        """Return 0."""
+        return 0
+
+    def can_write_eof(self) -> bool:
+        """Return False."""
+        return False
+
+    def is_closing(self) -> bool:
+        """Return True after ``close``."""
+        return self._protocol is None
+
+    def close(self) -> None:
+        """Tell the protocol that its connection has ended."""
+        protocol, self._protocol = self._protocol, None
+        if protocol is not None:
+            asyncio.get_running_loop().call_soon(protocol.connection_lost, None)
+
+    abort = close
+
+
+class HalfClosingTls(ssl.SSLObject):
+    """Hides the client's ``close_notify`` from the loop, which would close at once."""
+
+    on_close_notify: Callable[[], None] | None = None
+
+    def read(self, len: int = 1024, buffer: Any = None) -> bytes:
+        """Like the original, but the end of the input looks like a pause."""
+        data = super().read(len, buffer)
+        if data or self.on_close_notify is None:
+            return data
+        self.on_close_notify()
+        raise ssl.SSLWantReadError
+
+
+def allow_half_close(
+    tcp: asyncio.Transport, tls: asyncio.BaseTransport, end_input: Callable[[], None]
+) -> None:
+    """Keep ``tls`` open after ``close_notify``, and call ``end_input`` instead."""
+
+    def on_close_notify() -> None:
+        # The end of TCP's input may follow, which would close the connection, too.
+        tcp.pause_reading()
+        # The loop has not yet passed on what it has decrypted before.
+        asyncio.get_running_loop().call_soon(end_input)
+
+    session = cast(HalfClosingTls, tls.get_extra_info("ssl_object"))
+    session.on_close_notify = on_close_notify

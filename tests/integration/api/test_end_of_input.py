@@ -1,0 +1,75 @@
+"""Clients that stop sending, or leave, without waiting for their answers."""
+
+import asyncio
+
+import pytest
+
+from registry.api.connections.request_queue import SHARES, Priority
+from registry.api.connections.turn_queue import Share
+from tests.support.api.harness import LOOPBACK, reset, running
+from tests.support.api.http_bytes import get, register, request
+
+# Nearly every request has to wait for its turn.
+CROWDED = dict.fromkeys(SHARES, Share(1, 8, 60.0)) | {Priority.FIRST: Share(1, 2, 60.0)}
+both_paths = pytest.mark.parametrize("plain", [False, True], ids=["fast", "aiohttp"])
+
+
+async def _half_closed(port, sent):
+    """Return all that arrives until the server closes."""
+    reader, writer = await asyncio.open_connection(LOOPBACK, port)
+    writer.write(sent)
+    writer.write_eof()
+    async with asyncio.timeout(5.0):
+        received = await reader.read()
+    writer.close()
+    return received
+
+
+async def _listed(harness, count):
+    async with asyncio.timeout(5.0):
+        while len((await harness.get("/services/web")).json["instances"]) < count:
+            await asyncio.sleep(0.01)
+
+
+@both_paths
+async def test_requests_that_wait_for_their_turn_are_answered(plain):
+    async with running(plain=plain, shares=CROWDED) as harness:
+        sent = [register(port) for port in range(1, 9)]
+        sent += [get("/ready"), get("/services"), get("/services/web")] * 4
+        answers = await asyncio.gather(*(_half_closed(harness.port, s) for s in sent))
+
+    assert {answer[:12] for answer in answers} == {b"HTTP/1.1 200"}
+
+
+@both_paths
+async def test_all_whole_requests_are_answered_and_half_a_one_is_not(plain):
+    async with running(plain=plain) as harness:
+        whole = register(1) + get("/ready") + register(2)
+        received = await _half_closed(harness.port, whole + register(3)[:-5])
+        listed = (await harness.get("/services/web")).json["instances"]
+
+    assert received.count(b"HTTP/1.1 ") == received.count(b"HTTP/1.1 200") == 3
+    assert {instance["port"] for instance in listed} == {1, 2}
+
+
+@both_paths
+async def test_writes_are_carried_out_after_a_reset(plain):
+    async with running(plain=plain) as harness:
+        harness.consensus.hold()
+        _, writer = await asyncio.open_connection(LOOPBACK, harness.port)
+        writer.write(register(1) + register(2) + register(3))
+        await harness.get("/ready")  # By then the server has read them.
+        reset(writer)
+        await harness.get("/ready")
+        harness.consensus.release()
+
+        await _listed(harness, 3)
+
+
+@pytest.mark.parametrize("target", ["/events", "/services/web?index={}&wait=60s"])
+async def test_the_end_of_the_input_ends_a_watch(target):
+    async with running() as harness:
+        index = (await harness.register()).headers["X-Registry-Index"]
+        await _half_closed(harness.port, request("GET", target.format(index)))
+
+        assert b"\nregistry_watchers 0" in (await harness.get("/metrics")).body
