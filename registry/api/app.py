@@ -196,7 +196,7 @@ def create_api(deps: ApiDependencies, *, most_connections: int = 1_000) -> HttpA
         explain,
         refused,
         admin,
-        AccessApi(gate),
+        AccessApi(gate, deps.discovery),
         PrometheusApi(deps.discovery, deps.clock, deps.request_deadline_s),
         MembersApi(
             MembersDependencies(deps.membership, deps.clock, deps.request_deadline_s)

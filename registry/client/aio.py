@@ -20,6 +20,7 @@ from registry.client.asking.queries import (
     service_path,
 )
 from registry.client.asking.transport import Answer, HttpTransport
+from registry.client.authorities import tls_context
 from registry.client.calling.calls import Calls, Choice
 from registry.client.calling.picking import key_of
 from registry.client.calling.reporter import Reporter
@@ -74,16 +75,23 @@ class AsyncRegistry:
         - ``token``: default: the value of ``SERVICE_REGISTRY_TOKEN``, or the content of
           the file that ``SERVICE_REGISTRY_TOKEN_FILE`` names. The file may change while
           the client is used.
-        - ``tls``: for a client certificate. By default the authorities are those of the
-          system, or of ``SSL_CERT_FILE``.
+        - ``tls``: for a client certificate. By default the authorities are those in the
+          file that ``SERVICE_REGISTRY_CA_FILE`` names, else those of the system.
 
-        Raises ValueError for a wrong address, token or time limit.
+        Raises ValueError for a wrong address, token, time limit or file of authorities.
         """
         given = replica_urls(urls or os.environ.get(URL_SETTING) or DEFAULT_URL)
         authorization = Authorization(given, token)
         self._timeout_s = timeout_s = float(timeout_s)  # Settings are often texts.
-        self._transport = HttpTransport(headers, authorization=authorization, tls=tls)
-        self._asker = Asker(authorization.urls, self._transport, timeout_s=timeout_s)
+        self._transport = HttpTransport(
+            headers, authorization=authorization, tls=tls or tls_context(given)
+        )
+        self._asker = Asker(
+            authorization.urls,
+            self._transport,
+            timeout_s=timeout_s,
+            reads_ca_setting=tls is None,
+        )
         self.registrations = Registrations(self._asker, timeout_s=timeout_s)
         self._feed = Feed(
             self._asker,

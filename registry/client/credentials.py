@@ -106,15 +106,29 @@ def _is_file(text: str) -> bool:
         return False
 
 
+def file_name(setting: str) -> str:
+    """Return the file that a setting means: env files leave quotes and ``~`` in it."""
+    name = setting.strip().strip(_QUOTES)
+    with suppress(RuntimeError):  # There is no such home.
+        return name and str(Path(name).expanduser())
+    return name
+
+
+def shown_name(name: str) -> str:
+    """Return the name of a file for a message, unless it may be a secret instead.
+
+    Tokens of others, which a proxy may want, have no prefix to recognize them by.
+    """
+    return name if len(name) < LONG_CHARS else redact_path(name)
+
+
 def _text(name: str) -> str:
-    name = name.strip().strip(_QUOTES)
+    name = file_name(name)
     if name.startswith(_PREFIX):
         raise ValueError(
             f"{FILE_SETTING} holds a token, and not the name of a file: use"
             f" {TOKEN_SETTING} for it"
         )
-    with suppress(RuntimeError):  # There is no such home.
-        name = str(Path(name).expanduser())
     try:
         if name == _STDIN:
             return decode(_standard_input())
@@ -123,10 +137,8 @@ def _text(name: str) -> str:
     except ValueError as error:  # It has the position, and not the content.
         raise ValueError(f"{FILE_SETTING}: {name}: {error}") from None
     except OSError as error:
-        # Tokens of others, which a proxy may want, have no prefix to recognize them by.
-        shown = name if len(name) < LONG_CHARS else redact_path(name)
         raise ValueError(
-            f"{FILE_SETTING}: {shown} cannot be read: {error.strerror}"
+            f"{FILE_SETTING}: {shown_name(name)} cannot be read: {error.strerror}"
         ) from None
 
 

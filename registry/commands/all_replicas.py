@@ -17,13 +17,14 @@ from registry.addresses import host_port, is_loopback, split_host_port
 from registry.client.asking.addresses import DEFAULT_URL, MAX_REPLICAS, URL_SETTING
 from registry.client.asking.plain_http import CONNECT_TIMEOUT_S, FAILURES
 from registry.client.asking.reasons import (
+    NO_KEY_USAGE,
     NOT_LISTENING,
-    TRUST_SETTING,
     UNKNOWN_AUTHORITY,
     UNKNOWN_HOST,
     may_need_certificate,
     reason,
 )
+from registry.client.authorities import CA_SETTING
 from registry.client.credentials import FILE_SETTING, Authorization
 from registry.commands import own_replica
 from registry.commands.answer import LEADER_SILENT, TOKEN_CODES, Answer
@@ -346,6 +347,28 @@ def ask_members(
     return answers, {n: r for n, r in results.items() if isinstance(r, str)}
 
 
+def ask_answering(
+    state: ClusterState, named: Iterable[str], path: str
+) -> dict[str, Answer]:
+    """Ask the replicas that have told their state; return the answers by node id.
+
+    Replicas that refuse or do not know this path are left out.
+    """
+    token = authorization_for([*named, *(one.url for one in state.replicas)])
+    answering = [one for one in state.replicas if one.url and one.status is not None]
+
+    def ask_one(replica: Replica) -> Answer | None:
+        try:
+            status, content, _ = _get(replica.place, path, token, EACH_TIMEOUT_S)
+        except FAILURES:
+            return None
+        return Answer.of(status, content) if status == HTTPStatus.OK else None
+
+    with ThreadPoolExecutor(MAX_REPLICAS) as pool:
+        answers = zip(answering, pool.map(ask_one, answering), strict=True)
+        return {one.node_id: answer for one, answer in answers if answer is not None}
+
+
 def member_places(urls: list[str]) -> dict[str, Place]:
     """Return by node id where each member can be asked from here."""
     cluster = ask(urls, "GET", "/cluster", has="members")
@@ -415,8 +438,8 @@ def replica_at(place: Place, token: Authorization, *, timeout_s: float) -> Repli
             return _refused(url, Answer.of(status, content), token)
         found = _STATUS.decode(content)
     except SSLCertVerificationError as error:
-        missing = TRUST_SETTING if error.verify_code in UNKNOWN_AUTHORITY else ""
-        return Replica("", url, None, reason(error), missing)
+        is_ours = error.verify_code in (*UNKNOWN_AUTHORITY, NO_KEY_USAGE)
+        return Replica("", url, None, reason(error), CA_SETTING if is_ours else "")
     except FAILURES as error:
         if may_need_certificate(error, url):
             return Replica("", url, None, reason(error, url), CERTIFICATE_SETTING)

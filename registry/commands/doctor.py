@@ -34,7 +34,12 @@ from registry.commands.findings.reachability import (
     outdated_names,
     silent,
 )
-from registry.commands.findings.security import certificates, open_http, raft_security
+from registry.commands.findings.security import (
+    certificates,
+    exposed_secrets,
+    open_http,
+    raft_security,
+)
 from registry.commands.findings.services import Services, services_of
 from registry.commands.findings.versions import versions
 from registry.commands.findings.wording import in_words
@@ -58,6 +63,8 @@ NOTES = frozenset(
         "outdated_name",
         "raft_key_left",
         "raft_switch_pending",
+        "secrets_in_snapshots",
+        "secrets_without_tokens",
         "upgrade_pending",
     }
 )
@@ -93,7 +100,8 @@ def doctor(context: click.Context, url: str, output: str) -> None:
         if not error.message.startswith(failures.Silence.OTHER):
             raise
         raise error.with_hint(ALL_SILENT) from None
-    findings, services = findings_of(state), services_of(state, urls)
+    findings = [*findings_of(state), *exposed_secrets(state, urls)]
+    services = services_of(state, urls)
     is_well = _verdict(state, findings) == WELL
     if output == "json":
         print_json(

@@ -7,13 +7,16 @@ the authority beside its certificate.
 
 import os
 import ssl
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from urllib.parse import urlsplit
 
 from registry.addresses import is_loopback
 from registry.api.access.as_a_client import AUTHORITIES
+from registry.client import authorities
 from registry.client.asking.addresses import DEFAULT_URL
+from registry.commands.failures import WrongSetting
 from registry.config.load import read_unchecked
 from registry.config.settings import ADMIN_SOCKET, Config
 
@@ -42,16 +45,26 @@ def is_own(own: Config, url: str) -> bool:
     return url == DEFAULT_URL or (is_here and parts.port == own.bind_address.port)
 
 
-def tls_context(own: Config) -> ssl.SSLContext | None:
-    """Return how to reach the other replicas by https; None: there is nothing to add.
+def named_authorities(urls: Sequence[str]) -> ssl.SSLContext | None:
+    """As ``authorities.tls_context``, but raises WrongSetting."""
+    try:
+        return authorities.tls_context(urls)
+    except ValueError as error:
+        raise WrongSetting(str(error)) from None
 
-    The authority beside the replica's certificate is trusted in addition to the
-    system's, or to those of SSL_CERT_FILE, which a replica may need for something else.
-    So is the certificate itself, which may have no other authority.
+
+def tls_context(own: Config, urls: Sequence[str]) -> ssl.SSLContext | None:
+    """Return how to reach these replicas by https; None: as the system does.
+
+    The authority beside the replica's certificate is trusted in addition to those of
+    SERVICE_REGISTRY_CA_FILE, or else to the system's. So is the certificate itself,
+    which may have no other authority. Raises WrongSetting.
     """
+    context = named_authorities(urls)
     if not own.tls.cert_file:
-        return None
-    context = ssl.create_default_context()
+        return context
+    context = context or ssl.create_default_context()
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # See ``authorities.trusting``.
     certificate = Path(own.tls.cert_file)
     for file in (certificate, *map(certificate.with_name, AUTHORITIES)):
         with suppress(OSError):  # It is missing or empty: a public one signs.

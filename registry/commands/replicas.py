@@ -286,5 +286,5 @@ def request(
         read=read,
         unix_socket=socket,
         ip_address=ip_address,
-        tls=own_replica.tls_context(own) if is_https else None,
+        tls=own_replica.tls_context(own, [url]) if is_https else None,
     )

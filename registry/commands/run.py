@@ -21,6 +21,7 @@ from registry.addresses import is_wildcard
 from registry.commands.durations import Seconds
 from registry.commands.failures import CommandFailed
 from registry.commands.output import say, show_warnings
+from registry.commands.own_replica import named_authorities
 from registry.commands.registrations import parse_metadata
 from registry.commands.replicas import authorization_for, parse_urls, target_options
 
@@ -77,8 +78,9 @@ def run(
     gets SIGTERM. Signals and its exit code are passed through.
     """
     urls, fields = parse_urls(url), parse_metadata(metadata)
-    # A bad token must be noticed before the program is started.
+    # A bad token or authority must be noticed before the program is started.
     authorization_for(urls)
+    named_authorities(urls)
     show_warnings()
     code = asyncio.run(
         _supervise(

@@ -7,13 +7,18 @@ from pathlib import Path
 import click
 
 from registry.api.access import token_file
-from registry.api.access.grants import Right
-from registry.api.access.token_file import read_tokens
+from registry.api.access.grants import EVERY, PER_SERVICE, Grant, Right
+from registry.api.access.token_file import Tokens, read_tokens
 from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.output import print_table, say
 from registry.config.parsers import items
 
 TOKENS = click.argument("tokens_file", type=click.Path(path_type=Path, dir_okay=False))
+MOST_NAMED = 10
+FIRST_BACKUP = (
+    "Replicas before version 0.3.0 refuse a file with `backup`, and do not start with"
+    " it: upgrade all of them first. See docs/backups.md#the-token-for-backups"
+)
 
 
 @click.group()
@@ -34,6 +39,11 @@ def token() -> None:
     help="Services for which it may report calls; default: those of --discover.",
 )
 @click.option("--policy", multiple=True, help="Services for which it may set policies.")
+@click.option(
+    "--backup",
+    is_flag=True,
+    help="Snapshots. The first such entry takes them from tokens with --discover '*'.",
+)
 @click.option("--admin", is_flag=True, help="Everything, and the cluster itself.")
 @click.option(
     "--per-second",
@@ -44,6 +54,7 @@ def create(
     tokens_file: Path,
     name: str,
     *,
+    backup: bool,
     admin: bool,
     per_second: float | None,
     **rights: tuple[str, ...],
@@ -60,7 +71,7 @@ def create(
             f"{next(iter(strange))!r} is no service: write '*' with its quotes, and"
             " commas between services"
         )
-    if not admin and not any(rights.values()):
+    if not (admin or backup or any(rights.values())):
         raise WrongSetting("give it a right: --register, --discover, … or --admin")
     if sys.stdout is None:
         raise WrongSetting("stdout is closed, and the token would be lost")
@@ -70,9 +81,10 @@ def create(
             name,
             {Right(word): items(",".join(given)) for word, given in rights.items()},
             admin=admin,
+            backup=backup,
             per_second=per_second,
         )
-        _add(tokens_file, name, entry % digest)
+        former = _add(tokens_file, name, entry % digest)
     except ValueError as error:
         raise CommandFailed("; ".join(map(str, error.args))) from None
     except OSError as error:
@@ -84,13 +96,32 @@ def create(
             f"the token is lost, as stdout takes nothing: {error.strerror}. Its entry"
             f" is in {tokens_file}; remove it, and make another one"
         ) from None
+    if backup and not former.has_backup_entry:
+        if readers := _snapshot_readers(former):
+            say(
+                f"With this file, these get no snapshots any more: {readers}. If a"
+                " backup job uses one of them, it fails until it has the new token",
+                err=True,
+            )
+        say(FIRST_BACKUP, err=True)
 
 
-def _add(tokens_file: Path, name: str, entry: str) -> None:
-    """Add an entry to the file. Raises ValueError if its present content is wrong."""
+def _snapshot_readers(tokens: Tokens) -> str:
+    """Name the clients that get snapshots and are no administrators."""
+    grants = (g for g in tokens.grants if g.services[Right.BACKUP] and not g.is_admin)
+    names = list(dict.fromkeys(grant.name for grant in grants))
+    more = f" and {len(names) - MOST_NAMED} more" if len(names) > MOST_NAMED else ""
+    return ", ".join(names[:MOST_NAMED]) + more
+
+
+def _add(tokens_file: Path, name: str, entry: str) -> Tokens:
+    """Add an entry to the file, and return what it held before.
+
+    Raises ValueError if its present content is wrong.
+    """
     if not tokens_file.exists() or not tokens_file.stat().st_size:
         _append(tokens_file, entry)
-        return
+        return token_file.read("")
     text, known = token_file.read_file(tokens_file)
     if name in {grant.name for grant in known.grants}:
         say(f"{name} has several tokens now; `remove` removes all of them", err=True)
@@ -98,6 +129,7 @@ def _add(tokens_file: Path, name: str, entry: str) -> None:
         _replace(tokens_file, text + entry)
     else:
         _append(tokens_file, entry)
+    return known
 
 
 @token.command("list")
@@ -110,20 +142,26 @@ def listed(tokens_file: Path) -> None:
         raise CommandFailed(str(error)) from None
     known = [(g, "token") for g in found.by_digest.values()]
     known += [(g, name) for name, g in found.by_certificate.items()]
-    words = [right for right in Right if right is not Right.ADMIN]
     print_table(
-        ["name", "known by", *words, "admin", "per second"],
+        ["name", "known by", *PER_SERVICE, "admin", "per second", "backup"],
         [
             (
                 g.name,
                 by,
-                *(" ".join(g.services[word]) for word in words),
+                *(" ".join(g.services[word]) for word in PER_SERVICE),
                 g.is_admin,
                 g.rate_limit and g.rate_limit.per_second,
+                _backup_cell(g, found),
             )
             for g, by in known
         ],
     )
+
+
+def _backup_cell(grant: Grant, tokens: Tokens) -> bool | str:
+    if grant.services[Right.BACKUP] and not (tokens.has_backup_entry or grant.is_admin):
+        return "by discover"
+    return grant.allows(Right.BACKUP, EVERY)
 
 
 @token.command()
@@ -135,12 +173,21 @@ def remove(tokens_file: Path, name: str) -> None:
     Its token is refused as soon as every replica has the new file.
     """
     try:
-        text, _ = token_file.read_file(tokens_file)
-        _replace(tokens_file, token_file.without(text, name))
+        text, former = token_file.read_file(tokens_file)
+        text = token_file.without(text, name)
+        left = token_file.read(text)
+        _replace(tokens_file, text)
     except ValueError as error:
         raise CommandFailed(str(error)) from None
     except OSError as error:
         raise CommandFailed(f"{tokens_file}: {error.strerror}") from None
+    is_opened = former.has_backup_entry and not left.has_backup_entry
+    if is_opened and (readers := _snapshot_readers(left)):
+        say(
+            "No entry has `backup` now, so these get snapshots again, with the secrets"
+            f" of all checks: {readers}",
+            err=True,
+        )
 
 
 def _replace(file: Path, text: str) -> None:

@@ -49,7 +49,10 @@ def watch(name: str, command: str, url: str, output: str) -> None:
     # Imported here, as it brings aiohttp, which other commands do not need.
     from registry.client import Registry, RegistryError, Unavailable
 
-    tls = own_replica.tls_context(own_replica.settings())
+    own = own_replica.settings()
+    tls = own_replica.tls_context(own, urls)
+    if not own.tls.cert_file:  # The library reads the setting, and can give advice.
+        tls = None
     try:
         with Registry(urls, tls=tls) as registry, registry.watch(name) as view:
             if command:

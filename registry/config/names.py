@@ -20,7 +20,12 @@ from registry.texts.spelling import Names
 ENV_PREFIX = "SERVICE_REGISTRY_"
 # Settings of clients, which a replica ignores.
 OTHER_ENV: frozenset[str] = frozenset(
-    {"SERVICE_REGISTRY_URL", "SERVICE_REGISTRY_TOKEN", "SERVICE_REGISTRY_TOKEN_FILE"}
+    {
+        "SERVICE_REGISTRY_URL",
+        "SERVICE_REGISTRY_TOKEN",
+        "SERVICE_REGISTRY_TOKEN_FILE",
+        "SERVICE_REGISTRY_CA_FILE",
+    }
 )
 KNOWN: frozenset[str] = OTHER_ENV | {s.env for s in SETTINGS if s.env}
 _CLIENTS_FILE, _REPLICAS_FILE = (

@@ -195,6 +195,11 @@ ADVICE = {
     " there, start it, and add it with `registry member add`",
     "slow_answer": "ask again; if it stays slow, look at its load and its network",
     "open_http": "see docs/security.md, or let only your services reach it",
+    "secrets_in_snapshots": "give backups a token of their own, which takes snapshots"
+    " from the others: `registry token create tokens.toml --name backup --backup`."
+    " docs/backups.md#the-token-for-backups has the steps",
+    "secrets_without_tokens": "set up tokens, one of them with --backup"
+    " (docs/security.md), or keep secrets out of checks",
     # One replica: its own complaints.
     "disk_failed": "replace the disk. Start the replica with an empty one only while"
     " the others have a leader",

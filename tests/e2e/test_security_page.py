@@ -11,13 +11,16 @@ from pathlib import Path
 import pytest
 
 from registry.client import Refused, Registry, RegistryError
+from registry.client.authorities import CA_SETTING
 from registry.client.credentials import FILE_SETTING
 from registry.commands.all_replicas import cluster_state
 from registry.commands.doctor import findings_of
+from tests.e2e.strict_tls import strict_by_default
+from tests.integration.cli.own_replica import run
 from tests.integration.links.certificates import DAY, Authority
 from tests.support.machine import prometheus
 from tests.support.machine.systemd import Machines, addresses, by_machine
-from tests.support.pages import TOP, block_with, replaced, sections, steps
+from tests.support.pages import TOP, Shell, block_with, replaced, sections, steps
 from tests.support.processes.background import Background
 from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.http import metric
@@ -200,6 +203,45 @@ def test_certificates_and_their_authority_are_renewed(tmp_path: Path) -> None:
         assert all(cluster[one].logged(IN_FORCE) for one in "ab")
         assert degraded(cluster) == [[]] * 3
         assert (made.folder / "host3/etc/ca.pem").read_text() == newest
+        made.run("openssl verify -x509_strict -CAfile ca.pem a.pem")
+
+
+def test_authority_without_key_usage_works_and_is_signed_again(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The released manual made such an authority, and Python 3.13 refuses it."""
+    shell, ca_file = Shell(tmp_path), tmp_path / "ca.pem"
+    words = {
+        " -addext keyUsage=critical,keyCertSign,cRLSign": "",
+        " b=host2 c=host3": "",
+    }
+    certificates = block_with("bash", "--name ops", PAGE).partition("registry token")[0]
+    shell.run(replaced(certificates, words))
+    strict_by_default(monkeypatch)
+    settings = {
+        "SERVICE_REGISTRY_TLS_CERT_FILE": str(tmp_path / "a.pem"),
+        "SERVICE_REGISTRY_TLS_KEY_FILE": str(tmp_path / "a.key"),
+        CA_SETTING: str(ca_file),
+    }
+    with process_cluster(
+        tmp_path, size=1, settings=lambda _: settings, start=False
+    ) as cluster:
+        (replica,) = cluster
+        replica.start()
+        url = replica.url.replace("http://127.0.0.1", "https://localhost")
+        named = {CA_SETTING: str(ca_file)}
+        wait_until(lambda: run(url, "services", **named).exit_code == 0, "an answer")
+        with monkeypatch.context() as changed:
+            changed.setenv(CA_SETTING, str(ca_file))
+            with Registry(url) as registry:
+                registry.register("shop", "10.0.0.9", 9000)
+        refused = run(url, "services", SSL_CERT_FILE=str(ca_file))
+        assert f"name the authority in {CA_SETTING}, or sign it" in refused.output
+
+        shell.run(*steps("An authority without key usage", PAGE))
+
+        assert "shop" in run(url, "services", SSL_CERT_FILE=str(ca_file)).output
+        assert CA_SETTING not in replica.log.read_text()
 
 
 def test_every_section_with_commands_is_run() -> None:

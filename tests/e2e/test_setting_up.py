@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from registry.client import Refused, Registry
+from tests.e2e.strict_tls import strictly_trusting
 from tests.support.pages import Shell, block_with, replaced
 from tests.support.processes.http import try_ask
 from tests.support.processes.ports import LOOPBACK, ReservedPorts
@@ -69,7 +70,7 @@ def test_three_machines_found_a_cluster_with_a_key(
 def test_new_cluster_with_tokens_and_certificates(tmp_path: Path, shell: Shell) -> None:
     """Three replicas with tokens, https and certificates between them, as shown."""
     shell.run(block_with("bash", "--name ops", SECURITY))
-    trust = ssl.create_default_context(cafile=str(shell.folder / "ca.pem"))
+    trust = strictly_trusting(shell.folder / "ca.pem")
     ports = ReservedPorts()
     raft = {node_id: ports.take() for node_id in "abc"}
     http = {node_id: ports.take() for node_id in "abc"}
@@ -112,6 +113,12 @@ def test_new_cluster_with_tokens_and_certificates(tmp_path: Path, shell: Shell) 
         whole = shell.run(f"{with_token} || true", **beside)
         assert "3 of 3 replicas answer" in whole
         assert "not asked" not in whole
+        saved = shell.run(
+            f"registry snapshot save catalog --url {urls[2]} 2>&1",
+            SERVICE_REGISTRY_TOKEN_FILE="backup.token",
+            SERVICE_REGISTRY_CA_FILE="ca.pem",
+        )
+        assert saved.startswith("saved catalog")
         token = (shell.folder / "shop.token").read_text().strip()
         with Registry(urls, token=token, tls=trust) as registry:
             with registry.registered("shop", port=9001, drain_s=0):

@@ -7,6 +7,7 @@ import ipaddress
 import re
 from collections.abc import Iterator
 
+from registry.client.authorities import CA_SETTING
 from registry.client.credentials import TOKEN_SETTING
 from registry.config.settings import Config
 from registry.config.table import SETTINGS
@@ -178,7 +179,7 @@ def disks_are_larger_than_the_alert_for_full_ones(
 
 def settings_are_known(manifests: Manifests) -> Iterator[str]:
     """The registry only warns of an unknown name."""
-    known = {TOKEN_SETTING, *(setting.env for setting in SETTINGS)}
+    known = {TOKEN_SETTING, CA_SETTING, *(setting.env for setting in SETTINGS)}
     given: list[tuple[str, str]] = []
     for name, one in manifests.of("ConfigMap"):
         given += [(name, key) for key in one.get("data", {})]

@@ -37,7 +37,7 @@ spec:
               # A file gets its name once it is synced to disk and was read back. Then the
               # oldest files are deleted. What fails ends the job with an error.
               args: [snapshot, save, /backups, --keep, "48", --url, "http://service-registry:8100"]
-              # Only with components/tokens: a token that may discover all services.
+              # Only with components/tokens: a token from `registry token create --backup`.
               env:
                 - name: SERVICE_REGISTRY_TOKEN
                   valueFrom:

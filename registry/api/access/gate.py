@@ -117,6 +117,11 @@ def _missing(grant: Grant, right: Right, services: list[str]) -> str:
     """Return what the client's entry lacks, as the line that the entry needs."""
     if right is Right.ADMIN:
         return "needs admin = true in the tokens file"
+    if right is Right.BACKUP:
+        return (
+            "needs backup = true in the tokens file; `registry token create --backup`"
+            " makes a token for backups"
+        )
     missing, present = services[:MOST_ADVISED], grant.services.get(right, ())
     what = " and ".join(missing)
     if EVERY in services:

@@ -20,8 +20,14 @@ class Right(StrEnum):
     REPORT = "report"
     # Set policies.
     POLICY = "policy"
+    # Snapshots, which hold all services and the secrets of their checks.
+    BACKUP = "backup"
     # All of these, and changes to the cluster.
     ADMIN = "admin"
+
+
+# An entry has these for some services. The others are true or false.
+PER_SERVICE = (Right.REGISTER, Right.DISCOVER, Right.REPORT, Right.POLICY)
 
 
 class RateLimit:

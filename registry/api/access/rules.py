@@ -62,6 +62,7 @@ KNOWN = Rule(Right.DISCOVER)
 # They contain names of services. A setting can open them.
 METRICS = Rule(Right.DISCOVER, every)
 ALL = Rule(Right.DISCOVER, every)
+BACKUP = Rule(Right.BACKUP, every)
 READ = Rule(Right.DISCOVER, named)
 READ_ID = Rule(Right.DISCOVER, is_by_id=True)
 WRITE_ID = Rule(Right.REGISTER, is_by_id=True)
@@ -75,12 +76,13 @@ RULES: dict[str, Rule] = {
     "GET /ready": OPEN,
     "GET /metrics": METRICS,
     "GET /access": KNOWN,
+    "GET /access/snapshot": ALL,
     "GET /cluster": KNOWN,
     "GET /activity": KNOWN,
     "GET /upgrade": KNOWN,
     "POST /upgrade/finalize": ADMIN,
-    "GET /snapshot": ALL,
-    "POST /snapshot/saved": ALL,
+    "GET /snapshot": BACKUP,
+    "POST /snapshot/saved": BACKUP,
     "PUT /cluster/members/{node_id}": ADMIN,
     "DELETE /cluster/members/{node_id}": ADMIN,
     # The files of the page. They hold nothing of the catalog, and the page asks for the

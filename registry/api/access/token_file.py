@@ -14,6 +14,9 @@
 ``per_second = 100`` limits the requests that each replica takes from this client. A
 client that may discover a service may also report calls to it, unless there is a
 ``report``.
+
+``backup = true`` permits snapshots. While no entry has it, ``discover = ["*"]`` permits
+them, too: backup jobs that were set up with an earlier version have such a token.
 """
 
 import hashlib
@@ -25,7 +28,7 @@ from pathlib import Path
 
 import msgspec
 
-from registry.api.access.grants import EVERY, Grant, RateLimit, Right
+from registry.api.access.grants import EVERY, PER_SERVICE, Grant, RateLimit, Right
 from registry.catalog.limits import NAME_PATTERN
 from registry.texts.redaction import HIDDEN, redact
 from registry.texts.spelling import Names
@@ -56,6 +59,7 @@ _ONE_BRACKET = re.compile(r"^[ \t]*\[[ \t]*token[ \t]*\]", re.MULTILINE)
 _FIELD = re.compile(r"`\$\.(\w+)")
 _EXAMPLES = {
     "admin": "true",
+    "backup": "true",
     "per_second": "100",
     "name": '"billing"',
     "sha256": '"2cf24dba5fb0…"',
@@ -71,12 +75,12 @@ class _Entry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     discover: tuple[str, ...] = ()
     report: tuple[str, ...] | None = None
     policy: tuple[str, ...] = ()
+    backup: bool = False
     admin: bool = False
     per_second: float | None = None
 
 
 _FIELDS = Names(_Entry.__struct_fields__)
-_LISTS = ("register", "discover", "report", "policy")
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,6 +91,8 @@ class Tokens:
     by_digest: Mapping[bytes, Grant]
     # By a DNS name or URI in their certificates.
     by_certificate: Mapping[str, Grant]
+    # If False, every client that may discover all services gets snapshots.
+    has_backup_entry: bool
 
     def __len__(self) -> int:
         return len(self.by_digest) + len(self.by_certificate)
@@ -126,8 +132,8 @@ def read(text: str) -> Tokens:
     if len(listed) > MAX_HOLDERS:
         raise ValueError(f"there may be at most {MAX_HOLDERS} tokens")
     mistakes: list[tuple[int, str]] = []
-    by_digest: dict[bytes, Grant] = {}
-    by_certificate: dict[str, Grant] = {}
+    by_digest: dict[bytes, _Entry] = {}
+    by_certificate: dict[str, _Entry] = {}
     certificates: set[str] = set()
     for number, fields in enumerate(listed, 1):
         try:
@@ -144,15 +150,23 @@ def read(text: str) -> Tokens:
         if found:
             mistakes += [(number, each) for each in found]
         elif digest:
-            by_digest[digest] = _grant(entry)
+            by_digest[digest] = entry
         else:
             certificates.add(written)
             # Version 0.1.0 took several spellings of a name. The usual one had effect.
             if written == certificate or certificate not in by_certificate:
-                by_certificate[certificate] = _grant(entry)
+                by_certificate[certificate] = entry
     if mistakes:
         raise ValueError(*_shown(mistakes, listed, text))
-    return Tokens(by_digest, by_certificate)
+    has_backup = any(e.backup for e in (*by_digest.values(), *by_certificate.values()))
+    return Tokens(
+        {key: _grant(e, has_backup_entry=has_backup) for key, e in by_digest.items()},
+        {
+            key: _grant(e, has_backup_entry=has_backup)
+            for key, e in by_certificate.items()
+        },
+        has_backup,
+    )
 
 
 def _listed(text: str) -> list[dict[str, object]]:
@@ -181,7 +195,7 @@ def _entry(written: Mapping[str, object]) -> _Entry:
             raise ValueError(f"has an unknown field {name!r}{hint}")
         if meant in fields:
             raise ValueError(f"has {meant} twice")
-        if meant in _LISTS and isinstance(value, str):
+        if meant in PER_SERVICE and isinstance(value, str):
             value = [part for part in re.split(r"[,\s]+", value) if part]
         if meant == "sha256" and isinstance(value, str):
             digests = _DIGEST_SOMEWHERE.findall(value)
@@ -221,6 +235,7 @@ def entry(
     rights: Mapping[Right, Sequence[str]],
     *,
     admin: bool,
+    backup: bool = False,
     per_second: float | None = None,
 ) -> str:
     """Return a new entry for the file, with ``%s`` in place of the digest.
@@ -232,6 +247,8 @@ def entry(
         if patterns:
             quoted = ", ".join(f'"{pattern}"' for pattern in patterns)
             lines.append(f"{right} = [{quoted}]")
+    if backup:
+        lines.append("backup = true")
     if admin:
         lines.append("admin = true")
     if per_second is not None:
@@ -287,7 +304,7 @@ def _mistakes(of: _Entry) -> list[str]:
         found.append("has the sha256 of an empty text")
     if of.per_second is not None and not 0 < of.per_second <= MOST_PER_SECOND:
         found.append(f"needs a per_second above 0 and up to {MOST_PER_SECOND}, or none")
-    for right in (Right.REGISTER, Right.DISCOVER, Right.REPORT, Right.POLICY):
+    for right in PER_SERVICE:
         for pattern in getattr(of, right) or ():
             if _PATTERN.fullmatch(pattern) is None:
                 rule = f"use the name of a service, or the start of one and {EVERY}"
@@ -295,13 +312,15 @@ def _mistakes(of: _Entry) -> list[str]:
     return found
 
 
-def _grant(of: _Entry) -> Grant:
+def _grant(of: _Entry, *, has_backup_entry: bool) -> Grant:
+    may_back_up = of.backup if has_backup_entry else EVERY in of.discover
     report = of.discover if of.report is None else of.report
     services = {
         Right.REGISTER: of.register,
         Right.DISCOVER: of.discover,
         Right.REPORT: report,
         Right.POLICY: of.policy,
+        Right.BACKUP: (EVERY,) if may_back_up else (),
     }
     rate_limit = None if of.per_second is None else RateLimit(of.per_second)
     return Grant(of.name, services, is_admin=of.admin, rate_limit=rate_limit)

@@ -1,26 +1,39 @@
-"""`GET /access`: tells a client what it may do here."""
+"""`GET /access` tells a client what it may do here.
+
+`GET /access/snapshot` tells the doctor whether snapshots show secrets to more clients
+than those that make backups.
+"""
+
+import asyncio
 
 import orjson
 from aiohttp import web
 
 from registry.api.access.gate import Gate
-from registry.api.access.grants import EVERY, Right
+from registry.api.access.grants import EVERY, PER_SERVICE, Right
 from registry.api.access.guard import grant_of, page_obstacle
 from registry.api.messages.render import json_response
+from registry.model import Instance
+from registry.services import discovery
+from registry.services.discovery import PER_TURN, Discovery
 
+MOST_EXPOSED = 10
 _ANYONE = (Right.REGISTER, Right.DISCOVER, Right.REPORT)
-_LISTED = (*_ANYONE, Right.POLICY)
 
 
 class AccessApi:
-    """The handler of one replica."""
+    """The handlers of one replica."""
 
-    def __init__(self, gate: Gate) -> None:
+    def __init__(self, gate: Gate, catalog: Discovery) -> None:
         self._gate = gate
+        self._catalog = catalog
 
     def routes(self) -> list[web.RouteDef]:
         """Return the paths of these handlers."""
-        return [web.get("/access", self.access)]
+        return [
+            web.get("/access", self.access),
+            web.get("/access/snapshot", self.snapshot),
+        ]
 
     async def access(self, request: web.Request) -> web.Response:
         """``GET /access``."""
@@ -30,8 +43,9 @@ class AccessApi:
             "tokens": not gate.is_open,
             "client": "" if grant is None or gate.is_open else grant.name,
             "admin": grant is not None and grant.is_admin,
+            "backup": grant is None or grant.allows(Right.BACKUP, EVERY),
         }
-        for right in _LISTED:
+        for right in PER_SERVICE:
             if grant is None:
                 patterns: tuple[str, ...] = (EVERY,) if right in _ANYONE else ()
             elif grant.is_admin:
@@ -41,3 +55,38 @@ class AccessApi:
             document[right.value] = patterns
         document["page_writes"] = page_obstacle(request, gate)
         return json_response(orjson.dumps(document))
+
+    async def snapshot(self, request: web.Request) -> web.Response:
+        """``GET /access/snapshot``."""
+        tokens = self._gate.tokens
+        if tokens is not None and tokens.has_backup_entry:
+            readers, exposed = "backup", []
+        else:
+            readers = "anyone" if tokens is None else "discover"
+            exposed = await self._services_with_secrets()
+        return json_response(orjson.dumps({"readers": readers, "exposed": exposed}))
+
+    async def _services_with_secrets(self) -> list[str]:
+        """Return the first few of them. Other tasks get their turns meanwhile."""
+        found: list[str] = []
+        seen = 0
+        for name in self._catalog.names():
+            instances = self._catalog.candidates(name, discovery.EVERY).instances
+            if any(map(_has_secrets, instances)):
+                found.append(name)
+                if len(found) == MOST_EXPOSED:
+                    break
+            seen += len(instances)
+            if seen >= PER_TURN:
+                seen = 0
+                await asyncio.sleep(0)
+        return found
+
+
+def _has_secrets(instance: Instance) -> bool:
+    """True if a named check has a part that lists leave out.
+
+    A password in its URL has become a header.
+    """
+    checks = instance.registration.checks
+    return any(check.headers or check.body or "?" in check.path for check in checks)

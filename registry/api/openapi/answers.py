@@ -494,7 +494,20 @@ class Access(Struct):
     discover: list[str]
     report: list[str]
     policy: list[str]
+    backup: bool
     page_writes: str
+
+
+class SnapshotAccess(Struct):
+    """Who gets snapshots: tokens with `backup`, also those that may `discover` all
+    services, or `anyone`.
+
+    `exposed` names up to 10 services whose checks have headers, a body, a password or a
+    query. It is empty if the readers are `backup`.
+    """
+
+    readers: Literal["backup", "discover", "anyone"]
+    exposed: list[str]
 
 
 class Roster(Struct):

@@ -15,7 +15,7 @@ import msgspec
 import orjson
 
 from registry.api.access.guard import TOKEN_HEADER
-from registry.api.access.rules import KNOWN, METRICS, OPEN, Rule, rule_of
+from registry.api.access.rules import BACKUP, KNOWN, METRICS, OPEN, Rule, rule_of
 from registry.api.messages import report_rules
 from registry.api.openapi import parameters, problems
 from registry.api.openapi.answers import TEMPLATE, Problem, reference
@@ -138,6 +138,8 @@ def _needed(rule: Rule) -> str:
     is_any = rule in (KNOWN, METRICS) and not rule.is_by_id
     needed = "any token" if is_any else f"a token with `{rule.right}`"
     text = f"If the registry has tokens, this needs {needed}."
+    if rule is BACKUP:
+        text += ' While no token has that, `discover = ["*"]` is enough.'
     if rule.is_local:
         text += " Otherwise it is only taken from the replica's own machine."
     return text

@@ -290,6 +290,10 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             answers.Upgrade,
             problems.WRITE,
         ),
+        "GET /access/snapshot": Operation(
+            "Who gets snapshots, and whether these show them secrets of checks",
+            answers.SnapshotAccess,
+        ),
         "GET /snapshot": Operation(
             "The whole catalog as a file. `registry snapshot save` also verifies it",
             "application/octet-stream",

@@ -16,6 +16,7 @@ import logging
 import random as random_module
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
 
 import msgspec
 
@@ -73,7 +74,10 @@ class Asker:
         *,
         timeout_s: float,
         random: Callable[[], float] = random_module.random,
+        reads_ca_setting: bool = True,
     ) -> None:
+        """``reads_ca_setting``: False if the program has chosen the authorities."""
+        self._reason = partial(reason, reads_ca_setting=reads_ca_setting)
         self.replicas = Replicas(urls, random)
         self.writes = OwnWrites()
         self._transport = transport
@@ -155,7 +159,8 @@ class Asker:
                 never_sent = isinstance(error, NEVER_SENT)
                 if not left or not never_sent:
                     raise Unavailable(
-                        f"{url}: {reason(error, url)}", retry_safe=is_once or never_sent
+                        f"{url}: {self._reason(error, url)}",
+                        retry_safe=is_once or never_sent,
                     ) from error
             url = self.replicas.choose(now_s())[0]
         if answer.status in TRY_ANOTHER:
@@ -227,7 +232,7 @@ class Asker:
             # The last attempt may have had too little time to learn anything.
             says_nothing = is_cut_short and isinstance(error, TimeoutError)
             if not says_nothing or url not in self._reasons:
-                self._reasons[url] = reason(error, url)
+                self._reasons[url] = self._reason(error, url)
         else:
             if answer.status < 300 and method != "GET" and not _is_done(path, answer):
                 # For example the page of a proxy that wants a login.

@@ -8,20 +8,27 @@ from http.client import HTTPException, RemoteDisconnected
 from urllib.parse import urlsplit
 
 from registry.client.asking.addresses import DEFAULT_URL
+from registry.client.authorities import CA_SETTING, ca_file
 from registry.texts.pem_files import CERTIFICATE, require_pem
 
 NOT_LISTENING = "nothing listens there"
 UNKNOWN_HOST = "the host name cannot be resolved"
-# OpenSSL's own variable: the file of the authorities that are trusted.
-TRUST_SETTING = "SSL_CERT_FILE"
+# OpenSSL's own variable: the file of the authorities that the whole process trusts.
+OPENSSL_SETTING = "SSL_CERT_FILE"
 # OpenSSL's codes for an authority that is missing here. Others mean, for example, that
 # the certificate has expired or is for another name.
 UNKNOWN_AUTHORITY = (7, 18, 19, 20, 21, 30)
+# OpenSSL's code for an authority that only its strict checks refuse.
+NO_KEY_USAGE = 92
 _PORTS = {"http": 80, "https": 443}
 
 
-def reason(error: BaseException, url: str = "") -> str:
+def reason(
+    error: BaseException, url: str = "", *, reads_ca_setting: bool = True
+) -> str:
     """Describe the error of a request to ``url`` that got no answer.
+
+    ``reads_ca_setting``: False if our setting has no effect on this connection.
 
     >>> reason(TimeoutError())
     'no answer in time'
@@ -29,13 +36,13 @@ def reason(error: BaseException, url: str = "") -> str:
     'nothing listens at port 80; the own port of a registry is 8100'
     """
     # aiohttp wraps the error of the system in texts that repeat the address.
-    wrapper = error
     error = getattr(error, "os_error", getattr(error, "certificate_error", error))
     if isinstance(error, TimeoutError):
         return "no answer in time"
     if isinstance(error, ssl.SSLCertVerificationError):
-        # With aiohttp, the program may have chosen the authorities itself (``tls``).
-        return _untrusted(error, reads_setting=error is wrapper)
+        text = f"its certificate is not trusted here ({error.verify_message})"
+        advice = _trust_advice(error.verify_code) if reads_ca_setting else ""
+        return f"{text}; {advice}" if advice else text
     if isinstance(error, ssl.SSLError) and error.reason == "WRONG_VERSION_NUMBER":
         return "it does not speak https; perhaps it speaks http"
     if may_need_certificate(error, url):
@@ -85,16 +92,25 @@ def _not_listening(url: str) -> str:
     return f"nothing listens at port {port}; the own port of a registry is {own_port}"
 
 
-def _untrusted(error: ssl.SSLCertVerificationError, *, reads_setting: bool) -> str:
-    text = f"its certificate is not trusted here ({error.verify_message})"
-    if not reads_setting or error.verify_code not in UNKNOWN_AUTHORITY:
-        return text
-    if given := os.environ.get(TRUST_SETTING, ""):
+def _trust_advice(code: int) -> str:
+    if code == NO_KEY_USAGE:
+        return (
+            f"Python 3.13 and later want that: name the authority in {CA_SETTING}, or"
+            " sign it again (docs/security.md#an-authority-without-key-usage)"
+        )
+    if code not in UNKNOWN_AUTHORITY:
+        return ""
+    if given := ca_file():
+        return f"its authority is not in {given} ({CA_SETTING})"
+    if given := os.environ.get(OPENSSL_SETTING, ""):
         # OpenSSL says nothing of a file that it cannot read.
         try:
             require_pem(given, CERTIFICATE)
         except (OSError, ValueError) as trouble:
             why = trouble.strerror if isinstance(trouble, OSError) else trouble
-            return f"{text}; {given} ({TRUST_SETTING}): {why}"
-        return f"{text}; its authority is not in {given} ({TRUST_SETTING})"
-    return f"{text}; {TRUST_SETTING} names the file of its authority"
+            return f"{given} ({OPENSSL_SETTING}): {why}"
+        return (
+            f"its authority is not in {given} ({OPENSSL_SETTING}); {CA_SETTING} can"
+            " name another file"
+        )
+    return f"{CA_SETTING} names the file of its authority"

@@ -6,7 +6,8 @@ from urllib.parse import urlsplit
 from registry.addresses import is_loopback, split_host_port
 from registry.client.asking import reasons
 from registry.client.asking.addresses import URL_SETTING
-from registry.client.asking.reasons import NOT_LISTENING, TRUST_SETTING, UNKNOWN_HOST
+from registry.client.asking.reasons import NOT_LISTENING, UNKNOWN_HOST
+from registry.client.authorities import CA_SETTING
 from registry.client.credentials import FILE_SETTING
 from registry.commands.all_replicas import (
     CERTIFICATE_SETTING,
@@ -34,9 +35,9 @@ LACKING = {
         "no token that they know",
         f"{FILE_SETTING} names the file of one, which may be /dev/stdin",
     ),
-    TRUST_SETTING: (
+    CA_SETTING: (
         "no authority for its certificate",
-        f"{TRUST_SETTING} names the file of one",
+        f"{CA_SETTING} names the file of one",
     ),
     URL_SETTING: (
         "no https address for our token",

@@ -1,9 +1,9 @@
 """Who may connect, and how that is protected."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from registry.commands.all_replicas import ClusterState, Member
+from registry.commands.all_replicas import ClusterState, Member, ask_answering
 from registry.commands.findings.wording import finding, listed
 from registry.services.advice import Finding
 
@@ -116,3 +116,27 @@ def open_http(state: ClusterState) -> Iterator[Finding]:
     if open_to_all:
         text = f"{listed(open_to_all)}: every client that reaches the HTTP port may"
         yield finding("open_http", f"{text} register, and so divert traffic")
+
+
+def exposed_secrets(state: ClusterState, named: Sequence[str]) -> Iterator[Finding]:
+    """Secrets of checks that snapshots show to clients without the right ``backup``.
+
+    Unlike the checks above it asks the replicas, as each has its own file of tokens.
+    ``named`` are the user's addresses.
+    """
+    answers = ask_answering(state, named, "/access/snapshot")
+    exposing = {n: answer for n, answer in answers.items() if answer.field("exposed")}
+    if exposing:
+        first = next(iter(exposing.values()))
+        services = first.field("exposed")
+        names = listed([str(s) for s in services]) if isinstance(services, list) else ""
+        who = 'every token with discover = ["*"]'
+        code = "secrets_in_snapshots"
+        if first.field("readers") == "anyone":
+            who, code = "every client", "secrets_without_tokens"
+        yield finding(
+            code,
+            f"{listed(list(exposing))}: {who} can get a snapshot, which shows the"
+            " headers, bodies, passwords and queries of checks, such as those of"
+            f" {names}",
+        )

@@ -22,6 +22,7 @@ from registry.commands.importing.source import (
     parse_source,
 )
 from registry.commands.output import json_text, plain, say
+from registry.commands.own_replica import named_authorities
 from registry.commands.replicas import authorization_for, parse_urls, target_options
 
 if TYPE_CHECKING:
@@ -95,6 +96,7 @@ def import_(
     if both_ways and not follow:
         raise failures.WrongSetting("--both-ways needs --follow")
     tls, token = authorities(ca_file), authorization_for(urls)
+    own_tls = named_authorities(urls)
     # Imported here, as they bring aiohttp, which other commands do not need.
     from registry.client import RegistryError, Unavailable
     from registry.commands.importing import following
@@ -122,6 +124,7 @@ def import_(
             tls=tls,
             urls=urls,
             token=token,
+            own_tls=own_tls,
             is_followed=follow,
             is_both_ways=both_ways,
         )
@@ -138,6 +141,7 @@ def import_(
             report=report,
             warn=warn,
             tls=tls,
+            own_tls=own_tls,
         )
     try:
         refused = asyncio.run(work)

@@ -91,8 +91,10 @@ class Earlier:
     """The registry that services move away from."""
 
     def __init__(self, url: str, transport: Transport) -> None:
-        self._first_asker = Asker([url], transport, timeout_s=FIRST_ANSWER_S)
-        self._asker = Asker([url], transport, timeout_s=ANSWER_S)
+        self._first_asker, self._asker = (
+            Asker([url], transport, timeout_s=timeout_s, reads_ca_setting=False)
+            for timeout_s in (FIRST_ANSWER_S, ANSWER_S)
+        )
 
     async def read(self) -> dict[str, Found]:
         """Return all that it lists, by service id. Raises Refused or Unavailable."""

@@ -62,6 +62,8 @@ class Options:
     token: Authorization
     is_followed: bool
     is_both_ways: bool
+    # For this registry; ``tls`` is for the source.
+    own_tls: ssl.SSLContext | None = None
 
 
 async def recognise(source: Source, tls: ssl.SSLContext | None, silent: str) -> str:
@@ -159,7 +161,13 @@ async def connected(
             side = Side([url], credentials, tls=options.tls, secrets=secrets)
             return await sides.enter_async_context(aclosing(side))
 
-        here = Side(options.urls, options.token.header, retries_s=ANSWER_S)
+        here = Side(
+            options.urls,
+            options.token.header,
+            tls=options.own_tls,
+            retries_s=ANSWER_S,
+            is_ours=True,
+        )
         await sides.enter_async_context(aclosing(here))
         own = await here.ask("GET", "/cluster")
         own_id = own.decoded(_Cluster, "a service registry").cluster_id

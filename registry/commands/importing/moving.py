@@ -242,12 +242,13 @@ async def move(
     report: Report,
     warn: Warn,
     tls: ssl.SSLContext | None = None,
+    own_tls: ssl.SSLContext | None = None,
 ) -> int:
     """Copy everything, then follow changes if wanted; return how many are missing.
 
-    Raises RegistryError.
+    ``tls`` is for the earlier registry, ``own_tls`` for ours. Raises RegistryError.
     """
-    here = HttpTransport(AGENT, authorization=token)
+    here = HttpTransport(AGENT, authorization=token, tls=own_tls)
     # Without our token, which is for our registry only.
     there = HttpTransport(AGENT, tls=tls)
     try:

@@ -79,6 +79,7 @@ class Side:
         tls: ssl.SSLContext | None = None,
         retries_s: float = 0.0,
         secrets: Sequence[str] = (),
+        is_ours: bool = False,
     ) -> None:
         """``credentials`` gives the headers for an address. ``secrets`` stay hidden.
 
@@ -88,6 +89,7 @@ class Side:
         self._credentials = credentials
         self._retries_s = retries_s
         self._secrets = secrets
+        self._is_ours = is_ours
         self._session = aiohttp.ClientSession(
             connector=aiohttp.TCPConnector(
                 limit=2 * CONCURRENT_REQUESTS, keepalive_timeout=IDLE_S, ssl=tls or True
@@ -121,7 +123,8 @@ class Side:
                 try:
                     reply = await self._send(url, method, path, body, headers, within_s)
                 except FAILURES as error:
-                    reasons[url] = self._shown(reason(error, url))
+                    why = reason(error, url, reads_ca_setting=self._is_ours)
+                    reasons[url] = self._shown(why)
                     continue
                 is_busy = _is_busy(method, reply)
                 if reply.status in also and (reply.is_json or not is_busy):

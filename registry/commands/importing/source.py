@@ -12,10 +12,10 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
+from registry.client.authorities import trusting
 from registry.client.credentials import MAX_FILE_BYTES
 from registry.commands.failures import WrongSetting
 from registry.commands.replicas import parse_urls
-from registry.texts.pem_files import CERTIFICATE, require_pem
 from registry.texts.text_files import decode
 
 EARLIER, EUREKA, CONSUL = "earlier", "eureka", "consul"
@@ -155,8 +155,6 @@ def authorities(file: str) -> ssl.SSLContext | None:
     if not file:
         return None
     try:
-        require_pem(file, CERTIFICATE, is_bundle=True)
-        return ssl.create_default_context(cafile=file)
-    except (OSError, ValueError) as error:
-        why = error.strerror if isinstance(error, OSError) else error
-        raise WrongSetting(f"--ca-file {file}: {why}") from None
+        return trusting(file)
+    except ValueError as error:
+        raise WrongSetting(f"--ca-file {file}: {error}") from None

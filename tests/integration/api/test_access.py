@@ -67,7 +67,7 @@ ANYONE = {"tokens": False, "client": "", "page_writes": ""}
 async def test_a_client_can_ask_what_it_may_do(tmp_path: Path) -> None:
     at = tmp_path / "admin.sock"
     gate = gate_of("ops", "shop", "policy")
-    everything = {right: ["*"] for right in LISTS} | {"admin": True}
+    everything = {right: ["*"] for right in LISTS} | {"admin": True, "backup": True}
     known = {"tokens": True, "page_writes": ""}
     async with running(gate=gate, admin_socket=at) as harness:
         told = [
@@ -84,16 +84,21 @@ async def test_a_client_can_ask_what_it_may_do(tmp_path: Path) -> None:
         known | everything | {"client": "ops"},
         known
         | {"client": "shop", "admin": False, "register": ["shop", "shop-*"]}
-        | {"discover": ["*"], "report": ["*"], "policy": []},
+        | {"discover": ["*"], "report": ["*"], "policy": [], "backup": True},
         known
         | {"client": "policy", "admin": False, "register": []}
-        | {"discover": ["cafe"], "report": ["cafe"], "policy": ["shop"]},
+        | {
+            "discover": ["cafe"],
+            "report": ["cafe"],
+            "policy": ["shop"],
+            "backup": False,
+        },
     ]
     assert by_socket == known | everything | {"client": "this machine"}
 
 
 async def test_without_tokens_only_this_machine_may_do_everything() -> None:
-    everything = {right: ["*"] for right in LISTS} | {"admin": True}
+    everything = {right: ["*"] for right in LISTS} | {"admin": True, "backup": True}
     async with running() as harness:
         local = await harness.get("/access")
         remote = await harness.get("/access", {"X-Forwarded-For": "10.0.0.7"})

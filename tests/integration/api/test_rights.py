@@ -34,6 +34,7 @@ ROLES: dict[str, Entry | None] = {
     "discover all": {"discover": ["*"]},
     "report": {"report": [NAME]},
     "policy": {"policy": [NAME]},
+    "backup": {"backup": True},
     "admin": {"admin": True},
 }
 PERMITTED = {
@@ -44,6 +45,8 @@ PERMITTED = {
     '`discover = ["*"]`': {"discover all", "admin"},
     "`report` or `discover`": {"report", "discover", "discover all", "admin"},
     "`policy`": {"policy", "admin"},
+    # No entry has `backup` while the role is "discover all".
+    "`backup`": {"backup", "discover all", "admin"},
     "`admin`": {"admin"},
 }
 

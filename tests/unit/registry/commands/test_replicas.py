@@ -8,7 +8,7 @@ import pytest
 from click.testing import CliRunner
 
 from registry.client.asking.addresses import DEFAULT_URL
-from registry.client.asking.reasons import TRUST_SETTING, UNKNOWN_AUTHORITY, reason
+from registry.client.asking.reasons import OPENSSL_SETTING, UNKNOWN_AUTHORITY, reason
 from registry.client.credentials import FILE_SETTING
 from registry.commands.failures import WrongSetting
 from registry.commands.replicas import no_answer, parse_urls
@@ -90,10 +90,11 @@ def test_missing_address_in_a_container_means_that_nothing_listens() -> None:
 @pytest.mark.parametrize(
     ("code", "given", "advice"),
     [
-        (UNKNOWN_AUTHORITY[0], "", "SSL_CERT_FILE names the file of its authority"),
+        (UNKNOWN_AUTHORITY[0], "", "REGISTRY_CA_FILE names the file of its authority"),
         (UNKNOWN_AUTHORITY[0], "ca.pem", "its authority is not in ca.pem"),
         (UNKNOWN_AUTHORITY[0], "no.pem", "no.pem (SSL_CERT_FILE): No such file"),
         (UNKNOWN_AUTHORITY[0], "old.pem", "old.pem (SSL_CERT_FILE): is UTF-16"),
+        (92, "ca.pem", "name the authority in SERVICE_REGISTRY_CA_FILE, or sign it"),
         (10, "ca.pem", "(certificate has expired)"),
     ],
 )
@@ -104,7 +105,7 @@ def test_untrusted_certificate_comes_with_what_would_help(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setenv(TRUST_SETTING, given)
+    monkeypatch.setenv(OPENSSL_SETTING, given)
     monkeypatch.chdir(tmp_path)
     Path("ca.pem").write_text("-----BEGIN CERTIFICATE-----")
     Path("old.pem").write_text("-----BEGIN CERTIFICATE-----", "utf-16")
