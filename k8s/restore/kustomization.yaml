@@ -8,4 +8,4 @@ resources:
   - job.yaml
 images:
   - name: service-registry
-    newTag: 0.1.0
+    newTag: 0.3.0
