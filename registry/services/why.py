@@ -5,12 +5,14 @@ a service id, an address or a host; `findings` turns that into text. All of it i
 moment, except for the instances of a host and similar names, which take a search.
 """
 
+import re
 from collections.abc import Callable, Iterable, Iterator
 from itertools import chain, islice
 
 import msgspec
 
 from registry.addresses import canonical_host, host_port, split_host_port
+from registry.catalog import cause_texts
 from registry.catalog.commands import Key
 from registry.catalog.records import key_of
 from registry.catalog.tombstones import Gone
@@ -40,6 +42,9 @@ MAX_HISTORY = 10
 MAX_NEAREST = 5
 MAX_UNRESOLVED = 10
 
+# What ``cause_texts.replaced`` returns. A long one is cut, perhaps within the name.
+_REPLACED = re.compile(r"replaced: (\S+) belongs to (\S+)( now)?")
+
 # How the query matched, the instances, and without any, the ended registrations.
 Matched = tuple[str, list[Instance], list[Gone]]
 
@@ -49,6 +54,19 @@ Sees = Callable[[str], bool]
 
 def _sees_all(_name: str) -> bool:
     return True
+
+
+def cause_for(cause: str, sees: Sees) -> str:
+    """Return a cause without the name of a service that the client may not know of."""
+    found = _REPLACED.match(cause)
+    if found is None or sees(found[2] if found[3] else ""):
+        return cause
+    return cause_texts.replaced(found[1], "another service")
+
+
+def line_for(line: Transition, sees: Sees) -> Transition:
+    """Return a line of the history with its cause as ``cause_for`` shows it."""
+    return msgspec.structs.replace(line, cause=cause_for(line.cause, sees))
 
 
 class Why:
@@ -76,23 +94,20 @@ class Why:
         """
         of_host: list[Key] | None = None
         nearest: tuple[str, ...] = ()
-        if self._match(query)[0] == "nothing":
+        if self._match(query, sees)[0] == "nothing":
             of_host = await keys_of_host(query, self.catalog.keys())
-            if self._match(query, of_host)[0] == "nothing":
+            if self._match(query, sees, of_host)[0] == "nothing":
                 known = chain(self.catalog.names(), self.catalog.historic_names())
                 nearest = await nearest_names(query, filter(sees, known), MAX_NEAREST)
         # Again after the search, so that the whole answer is of one moment.
-        matched, found, left = self._match(query, of_host)
-        found = [each for each in found if sees(each.registration.name)]
-        left = [each for each in left if sees(each.registration.name)]
-        if not (found or left or (matched == "service" and sees(query))):
-            matched = "nothing"
+        matched, found, left = self._match(query, sees, of_host)
         claims = [each.registration for each in found or left]
         names = (query,) if matched == "service" else _names(claims)
         lines = self._lines(query, matched, names, claims)
         # Instances with problems come first, so that they are not cut off the answer.
         listed = tuple(sorted(found, key=is_well)[:MAX_INSTANCES])
         ids = {claim.service_id for claim in claims}
+        ends = tuple(map(_end_of, left[:MAX_INSTANCES])) or self._gone(lines)
 
         def may_show(sent: Sent) -> bool:
             # Heartbeats have only an id. Without a name, "" stands for any service.
@@ -109,8 +124,8 @@ class Why:
             instances=listed,
             drains=self._drains(listed),
             sharing=self._sharing(listed),
-            gone=tuple(map(_end_of, left[:MAX_INSTANCES])) or self._gone(lines),
-            history=tuple(lines[:MAX_HISTORY]),
+            gone=tuple(line_for(end, sees) for end in ends),
+            history=tuple(line_for(line, sees) for line in lines[:MAX_HISTORY]),
             shared=self._shared(listed, sees),
             refusals=tuple(r if sees("") else _without_rights(r) for r in refusals),
             nearest=nearest,
@@ -137,33 +152,35 @@ class Why:
         view = self.catalog.service(name)
         return view is not None and view.is_panic
 
-    def _match(self, query: str, of_host: list[Key] | None = None) -> Matched:
+    def _match(
+        self, query: str, sees: Sees, of_host: list[Key] | None = None
+    ) -> Matched:
         """``of_host``: the instances at this host; None before the search for them."""
         catalog = self.catalog
         service = catalog.service(query)
-        if service is not None or catalog.history(query):
+        if (service is not None or catalog.history(query)) and sees(query):
             return "service", list(service.instances if service else ()), []
         instance = catalog.instance(query)
-        if instance is not None:
+        if instance is not None and sees(instance.registration.name):
             return "registration", [instance], []
         gone = catalog.gone(ServiceId(query))
-        if gone is not None:
+        if gone is not None and sees(gone.registration.name):
             return "registration", [], [gone]
         place = _place(query)
         if place is not None:
-            if found := self._shown(catalog.keys_at(*place)):
+            if found := self._shown(catalog.keys_at(*place), sees):
                 return "address", found, []
-            if left := catalog.gone_from(*place):
+            if left := _seen(catalog.gone_from(*place), sees):
                 return "address", [], left
         if of_host is not None:
-            found = self._shown(of_host)
-            left = [] if found else catalog.gone_from(query)
+            found = self._shown(of_host, sees)
+            left = [] if found else _seen(catalog.gone_from(query), sees)
             if found or left:
                 return "host", found, left
         return "nothing", [], []
 
-    def _shown(self, keys: Iterable[Key]) -> list[Instance]:
-        shown = map(self.catalog.shown, keys)
+    def _shown(self, keys: Iterable[Key], sees: Sees) -> list[Instance]:
+        shown = (self.catalog.shown(key) for key in keys if sees(key[0]))
         return [instance for instance in shown if instance is not None]
 
     def _lines(
@@ -242,6 +259,10 @@ class Why:
             if p  # Services without a port share only their host.
         )
         return tuple((address, names) for address, names in used if len(names) > 1)
+
+
+def _seen(left: Iterable[Gone], sees: Sees) -> list[Gone]:
+    return [gone for gone in left if sees(gone.registration.name)]
 
 
 def _without_rights(refusal: Refusal) -> Refusal:

@@ -20,7 +20,7 @@ from registry.addresses import is_loopback
 from registry.api.access import pages
 from registry.api.access.audit import Audit
 from registry.api.access.certificates import names_of
-from registry.api.access.gate import Caller, Gate, demand
+from registry.api.access.gate import Caller, Gate, demand, demand_for_found
 from registry.api.access.grants import Grant, Right
 from registry.api.access.rules import METRICS, OPEN, RULES, Rule, rule_of
 from registry.errors import RegistryError, SentByPage, TooManyRequests, UnknownServiceId
@@ -146,12 +146,13 @@ class Guard:
         assert rule.right is not None
         if grant is None:  # Without tokens, from another machine.
             demand(None, rule.right, is_local=rule.is_local)
-        services, name = tuple(rule.services(request)), ""
         if rule.is_by_id:
             name = await self._name_of(request.match_info["service_id"])
-            services = (name,)
-        request[_JUDGED] = Judged(grant, name)
-        demand(grant, rule.right, *services)
+            request[_JUDGED] = Judged(grant, name)
+            demand_for_found(grant, rule.right, name)
+        else:
+            request[_JUDGED] = Judged(grant)
+            demand(grant, rule.right, *rule.services(request))
 
     async def _name_of(self, service_id: str) -> str:
         """Return the service of a registration.
@@ -195,13 +196,15 @@ def permit(request: web.Request, right: Right, *services: str) -> None:
         demand(request[_JUDGED].grant, right, *services)
 
 
+def permit_found(request: web.Request, right: Right, *services: str) -> None:
+    """As ``permit``, for services from the catalog, which a refusal must not reveal."""
+    demand_for_found(judged_grant(request), right, *services)
+
+
 def may(request: web.Request, right: Right, service: str) -> bool:
     """Return True if the client may do this, for answers that depend on it."""
-    try:
-        permit(request, right, service)
-    except RegistryError:
-        return False
-    return True
+    grant = judged_grant(request)
+    return grant is None or grant.allows(right, service)
 
 
 def judged_grant(request: web.Request) -> Grant | None:

@@ -11,7 +11,7 @@ from aiohttp import web
 from msgspec.structs import replace
 
 from registry.api.access.grants import EVERY, Right
-from registry.api.access.guard import may, permit
+from registry.api.access.guard import may, permit, permit_found
 from registry.api.messages import options, parse
 from registry.api.messages.fields import NAME
 from registry.api.messages.problems import problem_response
@@ -31,7 +31,7 @@ from registry.replication.readiness import degraded
 from registry.services.discovery import Discovery
 from registry.services.findings import Explanation
 from registry.services.refusals import Refusal
-from registry.services.why import Why
+from registry.services.why import Sees, Why, cause_for, line_for
 
 MAX_HISTORY = 50
 # What begins like an IP address, which could also be the name of a service.
@@ -63,7 +63,11 @@ class ExplainApi:
         names, limit = options.history_options(request.rel_url)
         headers = await self._reach(request)
         lines = self._why.catalog.latest(limit, names)
-        shown = [{"service_name": name, **_line(line)} for name, line in lines]
+        sees = _sees(request)
+        shown = [
+            {"service_name": name, **_line(line_for(line, sees))}
+            for name, line in lines
+        ]
         return json_response(orjson.dumps({"history": shown}), headers)
 
     async def history(self, request: web.Request) -> web.Response:
@@ -71,7 +75,8 @@ class ExplainApi:
         name = parse.service_name(request.match_info["service_name"])
         headers = await self._reach(request)
         lines = self._why.catalog.history(name)[::-1][:MAX_HISTORY]
-        document = {"service_name": name, "history": [_line(t) for t in lines]}
+        shown = [_line(line_for(line, _sees(request))) for line in lines]
+        document = {"service_name": name, "history": shown}
         return json_response(orjson.dumps(document), headers)
 
     async def instance(self, request: web.Request) -> web.Response:
@@ -80,7 +85,7 @@ class ExplainApi:
         headers = await self._reach(request)
         if (name := self._discovery.name_of(service_id)) is not None:
             # The id may have moved to another service during the wait.
-            permit(request, Right.DISCOVER, name)
+            permit_found(request, Right.DISCOVER, name)
         catalog = self._why.catalog
         instance, lease = catalog.instance(service_id), catalog.lease(service_id)
         if instance is not None and lease is not None:
@@ -108,7 +113,7 @@ class ExplainApi:
             "host": r.host,
             "port": r.port,
             "status": "gone",
-            "cause": gone.cause,
+            "cause": cause_for(gone.cause, _sees(request)),
             "at": timestamp(gone.at_ms),
             "last_heartbeat": timestamp(gone.heartbeat_ms),
             "registered_at": timestamp(r.registered_at_ms),
@@ -119,20 +124,12 @@ class ExplainApi:
         """``GET /why?q=NAME|ID|HOST|HOST:PORT``."""
         asked = options.question(request.rel_url)
         headers = await self._reach(request)
-        sees = partial(may, request, Right.DISCOVER)
+        sees = _sees(request)
         explanation = await self._why.explain(asked, sees)
         if explanation.matched == "nothing":
             # There may be something that the client must not know of.
-            permit(request, Right.DISCOVER, self._service_of(asked))
+            permit(request, Right.DISCOVER, _service_of(asked))
         return json_response(orjson.dumps(_document(explanation)), headers)
-
-    def _service_of(self, query: str) -> str:
-        """Return the service that a query is about; EVERY: it is about an address."""
-        name = self._discovery.name_of(query)
-        if name is not None:
-            return name
-        is_name = NAME.fullmatch(query) is not None
-        return query if is_name and _IP.match(query) is None else EVERY
 
     async def _reach(self, request: web.Request) -> dict[str, str]:
         """Wait for the wanted consistency; return the index and the age as headers."""
@@ -142,6 +139,16 @@ class ExplainApi:
         headers = {INDEX_HEADER: str(self._discovery.index)}
         add_age(provenance, headers)
         return headers
+
+
+def _sees(request: web.Request) -> Sees:
+    return partial(may, request, Right.DISCOVER)
+
+
+def _service_of(query: str) -> str:
+    """Return the service that a query may name; EVERY: it is about an address."""
+    is_name = NAME.fullmatch(query) is not None
+    return query if is_name and _IP.match(query) is None else EVERY
 
 
 def _seen_from(

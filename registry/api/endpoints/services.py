@@ -13,7 +13,7 @@ from typing import cast
 from aiohttp import web
 
 from registry.api.access.grants import EVERY, Right
-from registry.api.access.guard import judged_service, may, permit
+from registry.api.access.guard import judged_service, may, permit, permit_found
 from registry.api.connections.connection import ApiProtocol
 from registry.api.messages import (
     heartbeat,
@@ -76,7 +76,8 @@ class NativeApi:
         """``POST /register``."""
         body = await parse.read_body(request, within_s=self._body_within_s)
         wanted = registration.parse(body, partial(warn, request), request.remote or "")
-        permit(request, Right.REGISTER, wanted.name, *self._former(wanted.service_id))
+        permit(request, Right.REGISTER, wanted.name)
+        permit_found(request, Right.REGISTER, *self._former(wanted.service_id))
         connection = cast(ApiProtocol, request.protocol)
         service_id, index = await self._registrar.register(
             wanted,

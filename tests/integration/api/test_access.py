@@ -348,7 +348,7 @@ async def test_why_answers_about_permitted_services_only() -> None:
             assert b"secret" not in answer.body
         for query, needed in (
             ("secret", '["cafe", "secret"]'),
-            ("s", '["cafe", "secret"]'),  # An id: like GET /instances/s.
+            ("s", '["cafe", "s"]'),  # The id of a hidden service is like any unknown.
             ("unknown", '["cafe", "unknown"]'),
             ("10.0.0.9", '["*"]'),
             ("fd00::9", '["*"]'),

@@ -136,6 +136,13 @@ async def test_a_refusal_names_the_line_that_permits_the_request(name: str) -> N
             while refused := await shop.send(route, name):
                 found = re.search("needs (.*) in the tokens file", refused)
                 assert found is not None, refused
+                if found[1].startswith(
+                    "that service in "
+                ):  # It is hidden, behind an id.
+                    entry["discover"] = ["other", name]
+                    shop.entry(entry)
+                    assert await shop.send(route, name) != refused
+                    continue
                 line = tomllib.loads(found[1])
                 assert not line.items() <= entry.items(), (route, refused)
                 entry |= line
