@@ -1,6 +1,6 @@
 """Maps of the state that also keep an order or a count. Pure.
 
-``SortedNames`` and ``Addresses`` are derived from the instances (I8). Snapshots hold
+``SortedNames``, ``Addresses`` and ``Substitutes`` are derived (I8). Snapshots hold
 ``BreakerRecords``. Their ``discard`` frees about ``count`` entries of a state that is
 no longer used, and leaves the rest inconsistent.
 """
@@ -16,9 +16,15 @@ from registry.model import (
     Breaker,
     BreakerState,
     Instance,
+    Registration,
+    ServiceId,
     ServiceName,
     Status,
 )
+
+# An annotation: the id that a registration did not get, because a service of another
+# token had it. The key is stored in the log, so it never changes.
+STANDS_FOR = "stands_for"
 
 
 class SortedNames:
@@ -140,6 +146,50 @@ def _value_of(host: str) -> str:
     zones, too.
     """
     return canonical_host(host).lower()
+
+
+class Substitutes:
+    """The registrations with the annotation ``STANDS_FOR``, by its value.
+
+    No command reads it, so it needs no schema.
+    """
+
+    __slots__ = ("_ids",)
+
+    def __init__(self) -> None:
+        self._ids: dict[str, dict[ServiceId, None]] = {}
+
+    def of(self, wanted: str) -> Iterable[ServiceId]:
+        """Return the registrations that stand for an id; no copy."""
+        return self._ids.get(wanted, ())
+
+    def add(self, registration: Registration) -> None:
+        """Add a registration, if it is a substitute."""
+        if wanted := stands_for(registration):
+            self._ids.setdefault(wanted, {})[registration.service_id] = None
+
+    def remove(self, registration: Registration) -> None:
+        """Remove a registration that was added."""
+        if wanted := stands_for(registration):
+            del self._ids[wanted][registration.service_id]
+            if not self._ids[wanted]:
+                del self._ids[wanted]
+
+    def discard(self, count: int) -> None:
+        """Free about ``count`` entries; see the module."""
+        for _ in range(min(count, len(self._ids))):
+            self._ids.popitem()
+
+    def __len__(self) -> int:
+        return len(self._ids)
+
+
+def stands_for(registration: Registration) -> str:
+    """Return the annotation ``STANDS_FOR``; empty if there is none."""
+    for key, value in registration.annotations:
+        if key == STANDS_FOR:
+            return value
+    return ""
 
 
 class BreakerRecords:

@@ -376,6 +376,7 @@ class Reader:
             raise ValueError("a snapshot holds a check without its result")
         self._state.leases[lease.registration.service_id] = lease
         self._state.bytes += lease.size_bytes
+        self._state.substitutes.add(registration)
 
     def _take_slot(self, slot: Slot) -> None:
         state = self._state

@@ -42,7 +42,13 @@ from registry.catalog.cause_texts import (
 from registry.catalog.commands import Key
 from registry.catalog.event_log import DEREGISTERED, STATUS, EventLog
 from registry.catalog.history import History
-from registry.catalog.indexes import Addresses, BreakerRecords, SortedNames, recount
+from registry.catalog.indexes import (
+    Addresses,
+    BreakerRecords,
+    SortedNames,
+    Substitutes,
+    recount,
+)
 from registry.catalog.limits import Limits
 from registry.catalog.named_checks import (
     CheckResults,
@@ -99,6 +105,7 @@ class State:
         "results",
         "services",
         "slots",
+        "substitutes",
     )
 
     def __init__(self, limits: Limits) -> None:
@@ -125,6 +132,7 @@ class State:
         )
         self.events = EventLog(most=limits.events)
         self.addresses = Addresses()
+        self.substitutes = Substitutes()
         self.healthy = 0
         # Sum of ``size_bytes`` of all leases.
         self.bytes = 0
@@ -187,6 +195,9 @@ class State:
                 since_ms = slot.since_ms
         self.leases[service_id] = lease
         self.bytes += lease.size_bytes
+        if former is not None:
+            self.substitutes.remove(former.registration)
+        self.substitutes.add(lease.registration)
         if lease.registration.checks or former is not None:
             self._begin_results(lease.registration, former, status, when)
         # First, so that the service does not disappear when a registration moves.
@@ -214,6 +225,7 @@ class State:
     def _pop_lease(self, service_id: ServiceId) -> Lease:
         lease = self.leases.pop(service_id)
         self.bytes -= lease.size_bytes
+        self.substitutes.remove(lease.registration)
         self.results.drop(service_id)
         self.maintenance.pop(service_id, None)
         return lease
@@ -416,7 +428,7 @@ class State:
                     entries.popitem()
         indexes = (
             self.addresses, self.breakers, self.history, self.names, self.events,
-            self.results,
+            self.results, self.substitutes,
         )  # fmt: skip
         for index in indexes:
             index.discard(count)

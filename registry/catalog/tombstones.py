@@ -10,6 +10,7 @@ from collections import OrderedDict
 
 import msgspec
 
+from registry.catalog.indexes import Substitutes
 from registry.catalog.records import Lease, When
 from registry.model import Registration, ServiceId, Status
 
@@ -48,10 +49,10 @@ def gone_of(lease: Lease, status: Status, cause: str, when: When) -> Gone:
 class GoneList:
     """Tombstones, in the order in which the registrations ended.
 
-    Invariant: ``size_bytes`` is the sum of all ``entries``.
+    Invariant: ``size_bytes`` and ``substitutes`` are derived from ``entries``.
     """
 
-    __slots__ = ("entries", "most", "most_bytes", "size_bytes")
+    __slots__ = ("entries", "most", "most_bytes", "size_bytes", "substitutes")
 
     def __init__(self, *, most: int, most_bytes: int) -> None:
         self.most = most
@@ -60,6 +61,7 @@ class GoneList:
         # removed.
         self.entries: OrderedDict[ServiceId, Gone] = OrderedDict()
         self.size_bytes = 0
+        self.substitutes = Substitutes()
 
     def __len__(self) -> int:
         return len(self.entries)
@@ -78,6 +80,7 @@ class GoneList:
         """Add one as the newest, regardless of the limits, as a snapshot needs it."""
         self.entries[gone.registration.service_id] = gone
         self.size_bytes += gone.size_bytes
+        self.substitutes.add(gone.registration)
 
     def remember(self, gone: Gone) -> None:
         """Add one as the newest, and remove the oldest ones that are too many."""
@@ -92,6 +95,7 @@ class GoneList:
         if gone is None:
             return False
         self.size_bytes -= gone.size_bytes
+        self.substitutes.remove(gone.registration)
         return True
 
     def forget_before(self, position: int, most: int) -> int:

@@ -280,6 +280,17 @@ class Catalog:
         gone = self._state.gone.get(ServiceId(service_id))
         return self.registration(service_id) if gone is None else gone.registration
 
+    def last_holder(self, service_id: str) -> Registration | None:
+        """Return the registration that has this id, or that had it until recently."""
+        gone = self.gone(service_id)
+        return self.registration(service_id) if gone is None else gone.registration
+
+    def substitutes(self, wanted: str) -> list[ServiceId]:
+        """Return the present and ended registrations that stand for this id."""
+        state = self._state
+        indexes = (state.substitutes, state.gone.substitutes, state.ended.substitutes)
+        return [service_id for index in indexes for service_id in index.of(wanted)]
+
     def oldest_gone(self) -> int:
         """Return the position of the oldest entry that Forget can remove; 0: none."""
         state = self._state

@@ -6,12 +6,11 @@ from typing import Any
 
 from aiohttp import web
 
-from registry.api.access.gate import demand_for_found
 from registry.api.access.grants import EVERY, Right
 from registry.api.access.guard import judged_grant, may, permit
 from registry.api.messages import registration
 from registry.api.messages.warnings import Warn, ignore
-from registry.errors import RegistrationChanged, ServiceIdTaken
+from registry.errors import NotPermitted, RegistrationChanged, ServiceIdTaken
 
 BODY_WITHIN_S = 10.0
 # One of several writers wins each round, and a service may add all its checks at once.
@@ -30,13 +29,22 @@ class Rights:
         """Raise NotPermitted unless it may register the services that it has named."""
         permit(self._request, Right.REGISTER, *names)
 
-    def permit_found(self, *names: str) -> None:
-        """The same for names from the catalog, which a refusal must not give away."""
-        demand_for_found(judged_grant(self._request), Right.REGISTER, *names)
+    def permit_any(self) -> None:
+        """Raise NotPermitted if it may register no service at all."""
+        grant = judged_grant(self._request)
+        if grant and not grant.is_admin and not grant.services.get(Right.REGISTER):
+            raise NotPermitted(
+                f"the client {grant.name!r} may register no service: it needs the"
+                f" service in {Right.REGISTER} in the tokens file"
+            )
+
+    def covers(self, name: str) -> bool:
+        """True if it may register this service."""
+        return may(self._request, Right.REGISTER, name)
 
     def covers_all(self) -> bool:
         """True if it may register every service."""
-        return may(self._request, Right.REGISTER, EVERY)
+        return self.covers(EVERY)
 
 
 def by_our_rule(

@@ -10,6 +10,7 @@ from registry.addresses import canonical_host
 from registry.catalog.cause_texts import in_maintenance
 from registry.catalog.commands import Key
 from registry.catalog.event_log import NEVER_SHIPPED
+from registry.catalog.indexes import stands_for
 from registry.catalog.named_checks import shown_status
 from registry.catalog.records import POSITION_BITS, Service, key_of
 from registry.catalog.state import State
@@ -38,6 +39,7 @@ def check(state: State) -> None:
     _check_counters(state)
     _check_breakers(state)
     _check_gone(state)
+    _check_substitutes(state)
     _check_history(state)
     _check_addresses(state)
     _check_events(state)
@@ -214,6 +216,21 @@ def _check_gone(state: State) -> None:
     for key, drain in state.drains.items():
         is_there = key in state.slots
         _demand(not (is_there and drain.left_at), "left, and is there", key, drain)
+
+
+def _check_substitutes(state: State) -> None:
+    for index, entries in (
+        (state.substitutes, state.leases),
+        (state.gone.substitutes, state.gone.entries),
+        (state.ended.substitutes, state.ended.entries),
+    ):
+        expected: dict[str, set[ServiceId]] = {}
+        for service_id, entry in entries.items():
+            if wanted := stands_for(entry.registration):
+                expected.setdefault(wanted, set()).add(service_id)
+        _demand(len(index) == len(expected), "substitutes miscounted")
+        for wanted, ids in expected.items():
+            _demand(set(index.of(wanted)) == ids, "other substitutes", wanted)
 
 
 def _check_history(state: State) -> None:

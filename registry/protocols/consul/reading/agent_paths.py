@@ -1,7 +1,8 @@
 """`GET /v1/agent/…` about services and checks: all registrations of the cluster, by id.
 
 In Consul an id is unique only on its machine. Where two registrations have the same
-one, a client sees its own.
+one, a client sees its own: first by the services that its token may register, then by
+its machine.
 """
 
 import asyncio
@@ -35,12 +36,15 @@ from registry.protocols.consul.reading.live_query import PIECE
 from registry.protocols.consul.reading.query_cache import ANSWER_WITHIN_S, SLICE_S
 from registry.protocols.consul.writing.ids import (
     Client,
+    Found,
     find_service,
+    has_ended,
     own_registrations,
 )
 from registry.protocols.consul.writing.origin import origin_of
 from registry.protocols.frontend import UseCases
 from registry.protocols.plain_errors import shown
+from registry.protocols.scope import Scope
 from registry.services.discovery import PLAIN
 
 # Answers about many registrations that are rendered at the same time.
@@ -91,22 +95,33 @@ class AgentPaths:
     ) -> web.Response:
         wanted = options.filter_of(request, fields)
         client = Client(origin_of(request, self._uses.config))
+        seen = self._scope(request, Right.DISCOVER)
         texts: dict[str, bytes] = {}
+        ranks: dict[str, tuple[bool, bool]] = {}
+
+        def rank_of(one: Registration) -> tuple[bool, bool]:
+            return may(request, Right.REGISTER, one.name), client.owns(one)
+
         async with self._place():
             names = self._catalog.names()
             async for registration in self._registrations(request, names):
-                is_own = client.owns(registration)
+                rank = rank_of(registration)
+                is_own = rank[1]
                 consul_id = annotations.consul_id(registration)
-                if not is_own and own_registrations(self._catalog, consul_id, client):
+                if any(
+                    rank_of(own) > rank
+                    for own in own_registrations(seen, consul_id, client)
+                ):
                     continue
                 for document in found(registration):
                     key = document[id_field]
-                    if key in texts and not is_own:
+                    best = ranks.get(key)
+                    if best and (rank < best or (rank == best and not is_own)):
                         continue
                     if wanted is None or wanted.matches(document):
-                        texts[key] = _member(request, key, document)
+                        texts[key], ranks[key] = _member(request, key, document), rank
                     elif is_own:
-                        texts[key] = b""
+                        texts[key], ranks[key] = b"", rank
             pieces = await _joined(filter(None, texts.values()), b"{", b"}")
         return pieces_response(pieces, {})
 
@@ -176,10 +191,21 @@ class AgentPaths:
         await self._reach()
         consul_id = request.match_info["id"]
         client = Client(origin_of(request, self._uses.config))
-        found = find_service(self._catalog, consul_id, client).registration
-        if found is None or not may(request, Right.DISCOVER, found.name):
+        own = self._scope(request, Right.DISCOVER, Right.REGISTER)
+        found = find_service(own, consul_id, client)
+        if found == Found() and not has_ended(own, consul_id, client):
+            found = find_service(
+                self._scope(request, Right.DISCOVER), consul_id, client
+            )
+        if found.registration is None:
             raise UnknownServiceId(f"unknown service ID: {shown(consul_id)}")
-        return found
+        return found.registration
+
+    def _scope(self, request: web.Request, *rights: Right) -> Scope:
+        """Return the services for which the client has all these rights."""
+        return Scope(
+            self._catalog, lambda name: all(may(request, r, name) for r in rights)
+        )
 
     async def _registrations(
         self, request: web.Request, names: Iterable[str]

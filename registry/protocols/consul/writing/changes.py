@@ -20,14 +20,14 @@ from registry.model import (
     NamedCheck,
     Registration,
     RegistrationRequest,
-    ServiceId,
     Status,
     description_of,
 )
 from registry.protocols.consul import annotations
 from registry.protocols.consul.writing.checks import is_made_up
-from registry.protocols.consul.writing.ids import Client
+from registry.protocols.consul.writing.ids import Chosen, Client
 from registry.protocols.consul.writing.services import Service
+from registry.protocols.scope import annotations_for
 
 # Enough for the machines of a rolling move that have not stopped yet.
 MOST_FORMER_ORIGINS = 8
@@ -45,7 +45,7 @@ class Former(msgspec.Struct, frozen=True):
 
 def registered(
     service: Service,
-    service_id: ServiceId,
+    chosen: Chosen,
     client: Client,
     former: Former | None,
     *,
@@ -57,8 +57,8 @@ def registered(
     ``last_holder`` had the id last. Unlike ``former``, it may have ended or be of
     another service.
     """
-    request = service.request
-    pairs = dict(request.annotations)
+    request, service_id = service.request, chosen.service_id
+    pairs = dict(request.annotations + annotations_for(chosen.wanted, service_id))
     if service_id != service.consul_id:
         pairs[annotations.ID] = service.consul_id
     if client.origin:

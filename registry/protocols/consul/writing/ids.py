@@ -10,6 +10,8 @@ A client looks for its own registration first. One that has none may be an opera
 come through another proxy: it gets another client's registration if only one can be
 meant. A client whose registration was replaced by another's is no operator: when it
 stops, it must not take its successor along.
+
+All of this happens within the `Scope` of the client's token.
 """
 
 import hashlib
@@ -27,6 +29,7 @@ from registry.model import Registration, ServiceId
 from registry.protocols.consul import annotations
 from registry.protocols.consul.writing.checks import ID_PREFIX
 from registry.protocols.consul.writing.services import Service
+from registry.protocols.scope import Scope, wanted_id
 
 # Clients find their registrations by derived ids, so none of this can ever change.
 _READABLE_CHARS = 100
@@ -64,6 +67,14 @@ class Found:
     is_ambiguous: bool = False
 
 
+@dataclass(frozen=True, slots=True)
+class Chosen:
+    """The id for a registration. It is the wanted one, or a substitute for it."""
+
+    service_id: ServiceId
+    wanted: ServiceId
+
+
 def plain_id(consul_id: str) -> ServiceId:
     """Return our id for the first client that registers this one."""
     if SERVICE_ID.fullmatch(consul_id):
@@ -83,22 +94,24 @@ def _derived(consul_id: str, scope: str) -> ServiceId:
     return ServiceId(f"{readable}~{digest}")
 
 
-def id_to_register(catalog: Catalog, service: Service, client: Client) -> ServiceId:
+def id_to_register(scope: Scope, service: Service, client: Client) -> Chosen:
     """Return the id that a registration gets; it replaces what has this id."""
     consul_id = service.consul_id
-    if own := own_registrations(catalog, consul_id, client):
-        return own[0].service_id
-    if client.node and (known := _at_its_address(catalog, service, client)):
-        return known.service_id
-    plain = plain_id(consul_id)
-    holder = catalog.holder(plain)
-    gone = catalog.gone(plain)
+    known = next(iter(own_registrations(scope, consul_id, client)), None)
+    if known is None and client.node:
+        known = _at_its_address(scope.catalog, service, client)
+    if known is not None:
+        return Chosen(known.service_id, wanted_id(known))
+    plain, private = plain_id(consul_id), private_id(consul_id, client)
+    holder = scope.last_holder(plain)
+    gone = None if holder is None else scope.catalog.gone(holder.service_id)
     # A client that did not deregister may be back, and must find that it has ended.
-    if gone is not None and gone.cause != DEREGISTERED:
-        holder = None if client.owns(gone.registration) else gone.registration
+    if gone and (gone.cause == DEREGISTERED or client.owns(gone.registration)):
+        holder = None
     if holder is None or _gives_way(holder, service, client):
-        return plain
-    return private_id(consul_id, client)
+        # Replicas of 0.2.0 know no substitutes, but find one that is the private id.
+        return Chosen(scope.id_for(plain, private), plain)
+    return Chosen(scope.id_for(private), private)
 
 
 def _at_its_address(
@@ -127,43 +140,41 @@ def _gives_way(holder: Registration, service: Service, client: Client) -> bool:
 
 
 def own_registrations(
-    catalog: Catalog, consul_id: str, client: Client
+    scope: Scope, consul_id: str, client: Client
 ) -> list[Registration]:
     """Return what a client has registered under an id, newest first.
 
-    There are two only if a replica that was behind has chosen the id of one.
+    There are several only if a replica that was behind has chosen the id of one, or if
+    they were registered with narrower tokens.
     """
-    private = catalog.registration(private_id(consul_id, client))
-    plain = catalog.registration(plain_id(consul_id))
-    own = [] if private is None else [private]
-    if plain is not None and client.owns(plain):
-        own.append(plain)
+    own = scope.registrations(private_id(consul_id, client))
+    own += filter(client.owns, scope.registrations(plain_id(consul_id)))
     return sorted(own, key=lambda found: found.generation, reverse=True)
 
 
-def find_service(catalog: Catalog, consul_id: str, client: Client) -> Found:
+def find_service(scope: Scope, consul_id: str, client: Client) -> Found:
     """Return the registration that a client means by the id of a service."""
-    if own := own_registrations(catalog, consul_id, client):
+    if own := own_registrations(scope, consul_id, client):
         return Found(own[0], is_certain=True)
-    plain = catalog.registration(plain_id(consul_id))
+    plain = scope.exact(plain_id(consul_id))
     if client.node:
-        return _only([r for r in _namesakes(catalog, consul_id) if client.owns(r)])
-    if _has_ended(catalog, consul_id, client):
+        return _only([r for r in _namesakes(scope, consul_id) if client.owns(r)])
+    if has_ended(scope, consul_id, client):
         return Found()
     if plain is not None and annotations.consul_id(plain) != consul_id:
         return Found(plain, is_certain=True)  # It was asked for by a derived id.
-    return _of_others(list(_namesakes(catalog, consul_id)), client)
+    return _of_others(list(_namesakes(scope, consul_id)), client)
 
 
-def find_check(catalog: Catalog, check_id: str, client: Client) -> Found:
+def find_check(scope: Scope, check_id: str, client: Client) -> Found:
     """Return the registration that has the check which a client means."""
     for consul_id in _services_named_in(check_id):
-        for own in own_registrations(catalog, consul_id, client):
+        for own in own_registrations(scope, consul_id, client):
             if any(check.id == check_id for check in own.checks):
                 return Found(own, is_certain=True)
     owners = [
         owner
-        for owner in map(catalog.registration, catalog.check_owners(check_id))
+        for owner in map(scope.exact, scope.catalog.check_owners(check_id))
         if owner is not None
     ]
     if owned := [owner for owner in owners if client.owns(owner)]:
@@ -172,29 +183,21 @@ def find_check(catalog: Catalog, check_id: str, client: Client) -> Found:
     found = Found() if client.node else _of_others(owners, client)
     if found.registration is not None:
         consul_id = annotations.consul_id(found.registration)
-        has_own = own_registrations(catalog, consul_id, client)
-        if has_own or _has_ended(catalog, consul_id, client):
+        has_own = own_registrations(scope, consul_id, client)
+        if has_own or has_ended(scope, consul_id, client):
             return Found()
     return found
 
 
-def last_holder(catalog: Catalog, service_id: ServiceId) -> Registration | None:
-    """Return the registration that has an id, or that had it until recently."""
-    if (present := catalog.registration(service_id)) is not None:
-        return present
-    gone = catalog.gone(service_id)
-    return None if gone is None else gone.registration
-
-
-def was_replaced(catalog: Catalog, consul_id: str, client: Client) -> bool:
+def was_replaced(scope: Scope, consul_id: str, client: Client) -> bool:
     """True if another client has taken an id, and this one has not registered since."""
-    holder = last_holder(catalog, plain_id(consul_id))
+    holder = scope.last_holder(plain_id(consul_id))
     former = (
         "" if holder is None else annotations.text(holder, annotations.FORMER_ORIGINS)
     )
     if client.origin not in former.split():
         return False
-    return not own_registrations(catalog, consul_id, client)
+    return not own_registrations(scope, consul_id, client)
 
 
 def _services_named_in(check_id: str) -> Iterator[str]:
@@ -207,17 +210,17 @@ def _services_named_in(check_id: str) -> Iterator[str]:
             yield consul_id
 
 
-def _has_ended(catalog: Catalog, consul_id: str, client: Client) -> bool:
+def has_ended(scope: Scope, consul_id: str, client: Client) -> bool:
     """True if the client had this id. It must register again, not use another's."""
-    if catalog.gone(private_id(consul_id, client)) is not None:
+    if scope.tombstones(private_id(consul_id, client)):
         return True
-    gone = catalog.gone(plain_id(consul_id))
-    return gone is not None and client.owns(gone.registration)
+    ended = scope.tombstones(plain_id(consul_id))
+    return any(client.owns(gone.registration) for gone in ended)
 
 
-def _namesakes(catalog: Catalog, consul_id: str) -> Iterator[Registration]:
+def _namesakes(scope: Scope, consul_id: str) -> Iterator[Registration]:
     """Yield all registrations with this id in the service that has the plain one."""
-    first = last_holder(catalog, plain_id(consul_id))
+    catalog, first = scope.catalog, scope.last_holder(plain_id(consul_id))
     view = None if first is None else catalog.service(first.name)
     for instance in () if view is None else view.instances:
         for found in registrations_at(catalog, key_of(instance.registration)):

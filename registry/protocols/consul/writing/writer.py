@@ -3,6 +3,8 @@
 Most writes read the catalog of this replica first, which may be behind. So a look-up
 that is not certain is repeated behind a barrier, and a registration is written only if
 what it replaces is still there (compare-and-set).
+
+A look-up finds only what the client's token may register.
 """
 
 import asyncio
@@ -34,6 +36,7 @@ from registry.protocols.consul.writing.ids import Client, Found
 from registry.protocols.consul.writing.services import CatalogEntry, Service
 from registry.protocols.frontend import UseCases
 from registry.protocols.plain_errors import shown
+from registry.protocols.scope import Scope
 from registry.protocols.writes import Rights, repeated
 from registry.services.discovery import Consistency
 
@@ -47,6 +50,7 @@ _AMBIGUOUS = (
     " Several machines have registered it: send the request from the one that is meant."
 )
 _REPLACED = " Another client has registered the service's ID since this one did."
+_NARROW = " Only services that the token may register were searched."
 
 # Returns the checks that a registration is to have.
 ChangeChecks = Callable[[Registration], Sequence[NamedCheck]]
@@ -60,6 +64,7 @@ class Writer:
     ) -> None:
         self._uses = uses
         self._catalog = uses.catalog
+        self._scope = Scope(uses.catalog, rights.covers)
         self._registrar = uses.registrar
         self._client = client
         self._rights = rights
@@ -73,26 +78,24 @@ class Writer:
         self._rights.permit(service.request.name)
         await repeated(lambda: self._try_to_register(service, keeps_checks))
         # This replica has caught up by now, and may see one that it did not know of.
-        own = ids.own_registrations(self._catalog, service.consul_id, self._client)
+        own = ids.own_registrations(self._scope, service.consul_id, self._client)
         for older in own[1:]:
-            self._rights.permit_found(older.name)
             await self._end_if_there(older)
 
     async def _try_to_register(self, service: Service, keeps_checks: bool) -> None:
-        service_id = ids.id_to_register(self._catalog, service, self._client)
-        before = self._catalog.registration(service_id)
+        chosen = ids.id_to_register(self._scope, service, self._client)
+        before = self._catalog.registration(chosen.service_id)
         is_renamed = before is not None and before.name != service.request.name
         former = None if before is None or is_renamed else self._former(before)
         request = changes.registered(
             service,
-            service_id,
+            chosen,
             self._client,
             former,
             keeps_checks=keeps_checks,
-            last_holder=ids.last_holder(self._catalog, service_id),
+            last_holder=self._scope.last_holder(chosen.wanted),
         )
         if before is not None and is_renamed:  # The log gives no id to another name.
-            self._rights.permit_found(before.name)
             await self._end_if_there(before)
         elif before and self._client.node and changes.is_same(request, before):
             return  # Registrators repeat everything at intervals.
@@ -193,10 +196,10 @@ class Writer:
             await self._report(owner, finding)
 
     async def deregister_node(self) -> None:
-        """End all registrations of the client's node."""
+        """End all registrations of the client's node that it may end."""
+        self._rights.permit_any()
         await self._catch_up()
         found = await self._on_node()
-        self._rights.permit_found(*{registration.name for registration in found})
         ends = [self._end_if_there(one) for one in found[:MOST_OF_A_NODE]]
         for result in await asyncio.gather(*ends, return_exceptions=True):
             if result is not None:
@@ -212,7 +215,8 @@ class Writer:
         catalog = self._catalog
         found: list[Registration] = []
         for count, key in enumerate(catalog.keys(), 1):
-            found += filter(self._client.owns, ids.registrations_at(catalog, key))
+            if self._scope.covers(key[0]):
+                found += filter(self._client.owns, ids.registrations_at(catalog, key))
             if len(found) > MOST_OF_A_NODE:
                 break
             if count % SEARCHED_AT_ONCE == 0:
@@ -231,12 +235,12 @@ class Writer:
     ) -> Registration:
         """``must_be_recent``: a replica that is behind may not know of a successor."""
         found = await self._look_up(
-            lambda: ids.find_service(self._catalog, consul_id, self._client),
+            lambda: ids.find_service(self._scope, consul_id, self._client),
             must_be_recent=must_be_recent,
         )
         if found.registration is None:
-            raise _unknown_service(consul_id, _AMBIGUOUS if found.is_ambiguous else "")
-        if ids.was_replaced(self._catalog, consul_id, self._client):
+            raise _unknown_service(consul_id, self._why_not(found))
+        if ids.was_replaced(self._scope, consul_id, self._client):
             raise _unknown_service(consul_id, _REPLACED)
         return found.registration
 
@@ -244,13 +248,13 @@ class Writer:
         self, check_id: str, *, allows_replaced: bool = False
     ) -> Registration:
         found = await self._look_up(
-            lambda: ids.find_check(self._catalog, check_id, self._client)
+            lambda: ids.find_check(self._scope, check_id, self._client)
         )
         if found.registration is None:
-            raise _unknown_check(check_id, _AMBIGUOUS if found.is_ambiguous else "")
+            raise _unknown_check(check_id, self._why_not(found))
         consul_id = annotations.consul_id(found.registration)
         if not allows_replaced and ids.was_replaced(
-            self._catalog, consul_id, self._client
+            self._scope, consul_id, self._client
         ):
             raise _unknown_check(check_id, _REPLACED)
         return found.registration
@@ -259,13 +263,17 @@ class Writer:
         self, find: Callable[[], Found], *, must_be_recent: bool = False
     ) -> Found:
         """Find a registration that the client may change."""
+        self._rights.permit_any()
         found = find()
         if must_be_recent or not found.is_certain:
             await self._catch_up()
             found = find()
-        if found.registration is not None:
-            self._rights.permit_found(found.registration.name)
         return found
+
+    def _why_not(self, found: Found) -> str:
+        if found.is_ambiguous:
+            return _AMBIGUOUS
+        return "" if self._rights.covers_all() else _NARROW
 
     async def _catch_up(self) -> None:
         await self._uses.discovery.reach(_CERTAIN, deadline_s=self._deadline_s)

@@ -11,6 +11,7 @@ from itertools import chain
 from operator import attrgetter
 from typing import TypeVar
 
+from registry.catalog.indexes import stands_for
 from registry.protocols.eureka.reading.entries import Entry, Identity
 from registry.protocols.eureka.reading.mirror import State
 
@@ -124,9 +125,13 @@ def parts(items: Sequence[T]) -> Iterator[Sequence[T]]:
     return (items[start : start + STEP] for start in range(0, len(items), STEP))
 
 
-def generation_of(entry: Entry) -> int:
-    """Of two instances with one identity, clients get the one where this is higher."""
-    return entry.sighting.instance.registration.generation
+def rank_of(entry: Entry) -> tuple[bool, int]:
+    """Of two instances with one identity, clients get the one where this is higher.
+
+    That is the newer one, unless it came second to a service of another token.
+    """
+    registration = entry.sighting.instance.registration
+    return not stands_for(registration), registration.generation
 
 
 def _shown(
@@ -143,9 +148,9 @@ def _shown(
             if may_read(entry.names.service):
                 other = shown.setdefault(entry.names.identity, entry)
                 if other is not entry:
-                    older, newer = sorted((entry, other), key=generation_of)
-                    shown[entry.names.identity] = newer
-                    hidden.append(older)
+                    lower, higher = sorted((entry, other), key=rank_of)
+                    shown[entry.names.identity] = higher
+                    hidden.append(lower)
         yield
     return list(shown.values()), hidden
 

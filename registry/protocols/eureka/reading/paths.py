@@ -122,8 +122,9 @@ class Reads:
         ]
         if not found:
             raise _not_found(By.ID, wanted)
-        exact = [entry for entry in found if entry.names.identity[1] == wanted]
-        entry = max(exact or found, key=lists.generation_of)
+        found = [entry for entry in found if entry.names.identity[1] == wanted] or found
+        own = [e for e in found if may(request, Right.REGISTER, e.names.service)]
+        entry = max(own or found, key=lists.rank_of)
         now = self._uses.catalog.shown(key_of(entry.sighting.instance.registration))
         assert now is not None
         body = documents.instance_document(_form(request), entry, now.last_heartbeat_ms)

@@ -2,6 +2,7 @@
 
 This replica may be behind. So it catches up before it answers 404 or ends anything, and
 a registration is written only if what it replaces is still there (compare-and-set).
+A look-up finds only what the client's token may register.
 
 A client stamps each change with its own clock (``lastDirtyTimestamp``). Eureka ignores
 an older stamp for good, which freezes an instance whose clock has jumped back. Here an
@@ -33,6 +34,7 @@ from registry.protocols.eureka.writing.instances import SentInstance
 from registry.protocols.eureka.writing.translation import request_of, status_checks
 from registry.protocols.frontend import UseCases
 from registry.protocols.plain_errors import shown
+from registry.protocols.scope import Scope, annotations_for
 from registry.protocols.writes import Rights, repeated
 from registry.services.discovery import Consistency, as_text
 
@@ -52,7 +54,10 @@ class Writer:
         self._catalog = uses.catalog
         self._registrar = uses.registrar
         self._identity = app.upper(), instance_id
-        self._service_id = stored.service_id_of(app, instance_id)
+        self._scope = Scope(uses.catalog, rights.covers)
+        self._wanted = stored.service_id_of(app, instance_id)
+        # Chosen again whenever this replica has caught up, and for each attempt.
+        self._service_id = self._our_id()
         self._rights = rights
         self._warn = warn
         self._deadline_s = uses.clock.now_s() + uses.config.request_deadline_seconds
@@ -68,12 +73,11 @@ class Writer:
     async def _try_to_register(
         self, sent: SentInstance, request: RegistrationRequest
     ) -> None:
-        holder = self._catalog.holder(self._service_id)
+        holder = self._catalog.holder(self._wanted)
         if holder is not None and holder.name != request.name:
             await self._catch_up()
-            holder = self._catalog.holder(self._service_id)
-        if holder is not None:
-            self._rights.permit_found(holder.name)
+        self._service_id = self._our_id()
+        holder = self._catalog.holder(self._service_id)
         living = self._living()
         if living is not None and self._is_late(sent.original.last_dirty_ms, living):
             await self._acknowledge_late()
@@ -113,9 +117,9 @@ class Writer:
         """Renew the lease. Raises UnknownServiceId if the client must register."""
         if self._living() is None:
             await self._catch_up()
-        if (living := self._living()) is None:
+        if self._living() is None:
+            self._refuse_if_foreign()
             raise self._unknown()
-        self._rights.permit_found(living.name)
         try:
             await self._renew()
         except UnknownServiceId as error:
@@ -201,6 +205,7 @@ class Writer:
     ) -> None:
         async def attempt() -> None:
             before = self._found()
+            self._service_id = before.service_id
             original = stored.original_of(before)
             if original is None:
                 rule = "cannot be set here: another API has registered this instance"
@@ -220,16 +225,38 @@ class Writer:
         self, look_up: Callable[[str], Registration | None] | None = None
     ) -> Registration:
         """Return the registration that reads show under this application and id."""
-        for service_id in (self._service_id, self._identity[1]):
+        for service_id in (self._our_id(), self._identity[1]):
             found = (look_up or self._catalog.registration)(service_id)
-            if found is not None and stored.identity_of(found) == self._identity:
-                self._rights.permit_found(found.name)
+            if found and self._is_meant(found) and self._scope.covers(found.name):
                 return found
+        self._refuse_if_foreign()
         raise self._unknown()
+
+    def _our_id(self) -> ServiceId:
+        """Return the id that the instance has in the catalog, or would get."""
+        holders = self._scope.holders(self._wanted)
+        if len(holders) > 1 and (meant := next(filter(self._is_meant, holders), None)):
+            return meant.service_id
+        return holders[0].service_id if holders else self._scope.id_for(self._wanted)
+
+    def _is_meant(self, registration: Registration) -> bool:
+        return stored.identity_of(registration) == self._identity
+
+    def _refuse_if_foreign(self) -> None:
+        """Raise NotPermitted for an instance that exists, in a foreign application.
+
+        A client with the right for the application must get 404, and register again.
+        """
+        app, instance_id = self._identity
+        holders = map(self._catalog.holder, (self._wanted, instance_id))
+        if any(map(self._is_meant, filter(None, holders))):
+            self._rights.permit(stored.service_name_of(app))
 
     def _living(self) -> Registration | None:
         lease = self._catalog.lease(self._service_id)
-        return None if lease is None or lease.expired else lease.registration
+        if lease is None or lease.expired:
+            return None
+        return self._scope.exact(self._service_id)
 
     def _generation(self) -> int:
         before = self._catalog.registration(self._service_id)
@@ -253,14 +280,19 @@ class Writer:
 
     async def _catch_up(self) -> None:
         await self._uses.discovery.reach(_CERTAIN, deadline_s=self._deadline_s)
+        self._service_id = self._our_id()
 
     # Commands
 
     async def _write(
         self, request: RegistrationRequest, status: EurekaStatus, expected: int
     ) -> None:
+        service_id = self._service_id
+        pairs = request.annotations + annotations_for(self._wanted, service_id)
         await self._registrar.register(
-            structs.replace(request, expected=expected),
+            structs.replace(
+                request, service_id=service_id, annotations=pairs, expected=expected
+            ),
             deadline_s=self._deadline_s,
             # Services without a port share no address.
             may_replace=request.port != 0 and self._rights.covers_all(),

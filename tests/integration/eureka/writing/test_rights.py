@@ -5,7 +5,7 @@ from base64 import b64encode
 from structlog.testing import capture_logs
 
 from registry.services.registration import Settings
-from tests.integration.eureka.writing.client import eureka_api
+from tests.integration.eureka.writing.client import APP, eureka_api
 from tests.support.api.eureka import instance_body
 from tests.support.api.tokens import TOKENS, by, gate_of
 
@@ -65,9 +65,12 @@ async def test_a_token_ends_no_other_service_by_id_or_address() -> None:
     async with eureka_api(gate=gate, settings=exclusive) as eureka:
         await eureka.register(OPS, vipAddress="billing")
 
-        assert (await eureka.post(SHOP)).status == 403
-        await eureka.register(SHOP, instanceId="shop-2")
+        assert await eureka.put("", SHOP) == 404
+        await eureka.register(SHOP)
         assert eureka.catalog.names() == ("billing", "shop")
+        # Callers can tell only one instance by this id: they keep the first.
+        listed = await eureka.api.request("GET", APP, headers=SHOP)
+        assert b"<vipAddress>billing<" in listed.body
 
 
 async def test_changes_are_audited_and_heartbeats_are_not() -> None:

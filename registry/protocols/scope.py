@@ -1,0 +1,101 @@
+"""The ids of the catalog as one token sees them: as if no other service were there.
+
+Consul's and Eureka's clients find a registration by an id that we derive from theirs,
+the *wanted* id. A service of another token may have it already. Then the registration
+gets a *substitute*: a free id, with an annotation that names the wanted one. Look-ups
+of the wanted id find it by that annotation, also after the other service has left.
+"""
+
+import hashlib
+import os
+from collections.abc import Callable
+
+from registry.catalog.indexes import STANDS_FOR, stands_for
+from registry.catalog.tombstones import Gone
+from registry.catalog.views import Catalog
+from registry.model import Registration, ServiceId
+
+_READABLE_CHARS = 100
+_DIGEST_BYTES = 8
+
+
+class Scope:
+    """Look-ups among the services for which ``covers`` is true."""
+
+    def __init__(self, catalog: Catalog, covers: Callable[[str], bool]) -> None:
+        self.catalog = catalog
+        self.covers = covers
+
+    def exact(self, service_id: str) -> Registration | None:
+        """Return the registration that our own API shows under this id."""
+        found = self.catalog.registration(service_id)
+        return found if found is not None and self.covers(found.name) else None
+
+    def holders(self, wanted: str) -> list[Registration]:
+        """Return the present, then the ended registrations that stand for an id.
+
+        There are several if the scope covers services of several tokens, or if a
+        replica that was behind has chosen the id of one. Substitutes come last.
+        """
+        catalog = self.catalog
+        found = [
+            holder
+            for holder in map(
+                catalog.last_holder, (wanted, *catalog.substitutes(wanted))
+            )
+            if holder is not None
+            and wanted_id(holder) == wanted
+            and self.covers(holder.name)
+        ]
+        return sorted(found, key=lambda r: catalog.registration(r.service_id) is None)
+
+    def last_holder(self, wanted: str) -> Registration | None:
+        """Return the first of ``holders``."""
+        return next(iter(self.holders(wanted)), None)
+
+    def registrations(self, wanted: str) -> list[Registration]:
+        """Return the present ones of ``holders``."""
+        return [r for r in self.holders(wanted) if self.exact(r.service_id)]
+
+    def tombstones(self, wanted: str) -> list[Gone]:
+        """Return the ended ones of ``holders``."""
+        found = (self.catalog.gone(r.service_id) for r in self.holders(wanted))
+        return [gone for gone in found if gone is not None]
+
+    def id_for(self, wanted: ServiceId, *preferred: ServiceId) -> ServiceId:
+        """Return the id under which to register: that of its holder, or a free one.
+
+        Replicas choose the same substitute, so the log takes only one of two requests.
+        But any id that can be foreseen can be taken, so the last resort is random.
+        """
+        if (holder := self.last_holder(wanted)) is not None:
+            return holder.service_id
+        for service_id in (wanted, *preferred):
+            if self._is_free(service_id):
+                return service_id
+        usual = _substitute(wanted, hashlib.sha256(wanted.encode()).digest())
+        if self._is_free(usual):
+            return usual
+        return _substitute(wanted, os.urandom(_DIGEST_BYTES))
+
+    def _is_free(self, service_id: ServiceId) -> bool:
+        """Another token's tombstone stays: it tells a client to register again."""
+        last = self.catalog.last_holder(service_id)
+        if last is None:
+            return True
+        is_own = self.covers(last.name) and not stands_for(last)
+        return is_own and self.catalog.holder(service_id) is None
+
+
+def wanted_id(registration: Registration) -> ServiceId:
+    """Return the id that a registration would have without other tokens' services."""
+    return ServiceId(stands_for(registration) or registration.service_id)
+
+
+def annotations_for(wanted: str, service_id: str) -> tuple[tuple[str, str], ...]:
+    """Return what a registration needs to be found by the wanted id."""
+    return () if service_id == wanted else ((STANDS_FOR, wanted),)
+
+
+def _substitute(wanted: str, digest: bytes) -> ServiceId:
+    return ServiceId(f"{wanted[:_READABLE_CHARS]}~{digest[:_DIGEST_BYTES].hex()}")
