@@ -71,7 +71,7 @@ class Compaction:
         *,
         identity: Callable[[], Identity],
         installed: Callable[[int], None],
-        needed: Callable[[], list[tuple[int, str]]],
+        needed: Callable[[], set[tuple[int, str]]],
     ) -> None:
         self.newest = recovery.newest
         self.made = 0

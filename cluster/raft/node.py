@@ -399,19 +399,19 @@ class RaftNode:
         if (newest := self.compaction.newest) is not None:
             self.sender.offer(peer, newest, self.core.term)
 
-    def _needed_by_followers(self) -> list[tuple[int, str]]:
+    def _needed_by_followers(self) -> set[tuple[int, str]]:
         """As leader, return the entries behind which living followers will continue.
 
         That is where a follower's log ends, or a snapshot beyond that.
         """
         core, now_s = self.core, library.now_s()
-        needed = []
+        needed: set[tuple[int, str]] = set()
         for node in core.quorum.followers if core.is_leader else ():
             peer = str(node)
             end = self.transport.follower_ends.get(peer)
             if end is not None and now_s - core.answered_s[node] <= FOLLOWER_GONE_S:
                 indexes = (end, *self.sender.indexes(peer))
-                needed += [(index, peer) for index in indexes if index >= end]
+                needed |= {(index, peer) for index in indexes if index >= end}
         return needed
 
     def _installed(self, index: int) -> None:

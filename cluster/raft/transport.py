@@ -255,6 +255,9 @@ class RaftTransport(Transport):  # type: ignore[misc]
         node, core = self.nodes[peer], self.core
         if node in core.match_index:
             core.match_index[node] = 0
+            # Let it say what it lacks. A window of entries that it cannot use would
+            # block a slow link.
+            core.next_index[node] = self._journal.last_index + 1
 
     def on_vote(self, peer: str, vote: Vote) -> None:
         """Count a vote once (the library would count messages)."""

@@ -16,6 +16,7 @@ from itertools import count
 
 from cluster.raft.divergence import Divergence
 from cluster.raft.leader_contact import LeaderContact
+from cluster.raft.nearness import Nearness
 from cluster.replica import Replica
 from cluster.state_machine import Applied
 from cluster.storage import files
@@ -67,7 +68,8 @@ def _acknowledge_before_commit() -> None:
 
 def _serve_before_catch_up() -> None:
     """What the disk held counts as the truth from the first moment on."""
-    setattr(LeaderContact, "_is_caught_up", lambda _: True)  # noqa: B010
+    setattr(LeaderContact, "_has_leaders_log", lambda _: True)  # noqa: B010
+    setattr(Nearness, "check", lambda _: True)  # noqa: B010
 
 
 def _evict_on_own_clock() -> None:
