@@ -49,6 +49,8 @@ class Way:
         self.delay_s = 0.0
         self.jitter_s = 0.0
         self.loss = 0.0
+        # Of each connection; 0: no limit.
+        self.bytes_per_s = 0.0
         self._random = Random(seed)
 
     def trip_s(self) -> float:
@@ -118,12 +120,20 @@ class Relays:
 
         self._set(slow)
 
+    def narrow(self, sender: str, receiver: str, *, bytes_per_s: float) -> None:
+        """Limit the bandwidth from one to the other."""
+
+        def narrow() -> None:
+            self._ways[sender, receiver].bytes_per_s = bytes_per_s
+
+        self._set(narrow)
+
     def heal(self) -> None:
         """Make all ways whole and fast again."""
 
         def heal() -> None:
             for way in self._ways.values():
-                way.delay_s = way.jitter_s = way.loss = 0.0
+                way.delay_s = way.jitter_s = way.loss = way.bytes_per_s = 0.0
                 way.whole.set()
 
         self._set(heal)
@@ -241,5 +251,7 @@ async def _forward(
                 return
             writer.write(data)
             await writer.drain()
+            if way.bytes_per_s:
+                await asyncio.sleep(len(data) / way.bytes_per_s)
 
     await _until_one_ends(read(), write())

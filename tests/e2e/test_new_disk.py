@@ -1,0 +1,156 @@
+"""A replica with a new disk behind a slow link, while the cluster takes writes."""
+
+import os
+import shutil
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import closing
+from pathlib import Path
+
+import dns.message
+import dns.query
+import dns.rcode
+import pytest
+
+from cluster.config import KIB
+from tests.programs.chaos.beds.relay import Relays
+from tests.support.processes.cluster import ProcessCluster, process_cluster
+from tests.support.processes.http import ask
+from tests.support.processes.ports import LOOPBACK, ReservedPorts
+from tests.support.processes.replica import ReplicaProcess
+from tests.support.processes.waiting import PATIENCE_S, wait_until
+
+pytestmark = pytest.mark.e2e
+
+COMMAND = (sys.executable, "-m", "tests.e2e.short_log", "serve")
+# With 6 KB each, the snapshot has three pieces.
+INSTANCES = 110
+READS = (
+    "/services/shop",
+    "/route/shop",
+    "/v1/health/service/shop",
+    "/eureka/apps",
+    "/eureka/apps/SHOP",
+)
+# The promise is 2 s. The rest is for a busy machine.
+NEAR_S = 3.0
+
+
+class Site:
+    """Three replicas with relays between them, and a client that writes."""
+
+    def __init__(
+        self, cluster: ProcessCluster, relays: Relays, dns_ports: dict[str, int]
+    ) -> None:
+        self.leader = cluster.leader()
+        self.follower = cluster.others(self.leader)[0]
+        # When each write was acknowledged, and its index.
+        self.written: list[tuple[float, int]] = []
+        self._cluster = cluster
+        self._relays = relays
+        self._dns_port = dns_ports[self.follower.node_id]
+
+    def narrow(self, bytes_per_s: float) -> None:
+        for other in self._cluster.others(self.follower):
+            self._relays.narrow(
+                other.node_id, self.follower.node_id, bytes_per_s=bytes_per_s
+            )
+
+    def write(self) -> None:
+        number = 1 + len(self.written) % INSTANCES
+        body = {
+            "service_id": f"shop-{number}",
+            "name": "shop",
+            "host": LOOPBACK,
+            "port": number,
+            "ttl_seconds": 0,
+            "metadata": {str(key): os.urandom(500).hex() for key in range(6)},
+        }
+        reply = ask(self.leader.url, "/register", method="POST", body=body)
+        assert reply.status == 200, reply.body
+        self.written.append((time.monotonic(), reply.index))
+
+    def write_until_snapshot(self) -> None:
+        before = len(self.leader.logged("Made a snapshot"))
+        for _ in range(INSTANCES + 10):
+            self.write()
+        wait_until(
+            lambda: len(self.leader.logged("Made a snapshot")) > before, "a snapshot"
+        )
+
+    def write_until(self, condition: Callable[[], bool], what: str) -> None:
+        """Write between two looks, which makes at most 300 KB/s."""
+
+        def has_come() -> bool:
+            self.write()
+            return condition()
+
+        wait_until(has_come, what)
+
+    def answers(self) -> set[int | str]:
+        """Return the follower's status codes, in all protocols."""
+        url = self.follower.url
+        query = dns.message.make_query("shop.service.consul", "A")
+        answer = dns.query.udp(query, LOOPBACK, PATIENCE_S, self._dns_port)
+        return {
+            *(ask(url, path).status for path in ("/ready", *READS)),
+            ask(url, "/v3/discovery:clusters", method="POST", body={}).status,
+            dns.rcode.to_text(answer.rcode()),
+        }
+
+
+@pytest.fixture
+def site(tmp_path: Path) -> Iterator[Site]:
+    with closing(ReservedPorts()) as ports:
+        raft = {name: ports.take() for name in "abc"}
+        dns_ports = {name: ports.take() for name in raft}
+        nowhere = ports.take()  # Its own address would lead its peers past the relays.
+
+        def settings(me: str) -> dict[str, str]:
+            peers = {p: nowhere if p == me else relays.port(me, p) for p in raft}
+            return {
+                "SERVICE_REGISTRY_PEERS": ",".join(
+                    f"{peer}={LOOPBACK}:{port}" for peer, port in peers.items()
+                ),
+                "SERVICE_REGISTRY_RAFT_BIND": f"{LOOPBACK}:{raft[me]}",
+                "SERVICE_REGISTRY_DNS_BIND": f"{LOOPBACK}:{dns_ports[me]}",
+            }
+
+        with (
+            Relays(raft) as relays,
+            process_cluster(
+                tmp_path, with_key=True, settings=settings, start=False
+            ) as cluster,
+        ):
+            for replica in cluster:
+                replica.command = COMMAND
+            cluster.start()
+            yield Site(cluster, relays, dns_ports)
+
+
+def _installs(replica: ReplicaProcess) -> int:
+    return len(replica.logged("Installed a snapshot"))
+
+
+def test_i10_it_refuses_reads_while_behind_and_needs_one_snapshot(
+    site: Site, tmp_path: Path
+) -> None:
+    follower, disk = site.follower, tmp_path / site.follower.node_id
+    follower.kill()
+    shutil.rmtree(disk)
+    site.write_until_snapshot()
+    site.narrow(128 * KIB)
+    follower.start()
+    wait_until(lambda: any(disk.glob("incoming-*")), "the first piece of a snapshot")
+    site.write_until_snapshot()
+    site.write_until(lambda: _installs(follower) > 0, "the snapshot's install")
+    assert site.answers() == {503, "SERVFAIL"}
+
+    site.narrow(800 * KIB)
+    site.write_until(lambda: follower.is_ready, "readiness")
+    long_ago_s = time.monotonic() - NEAR_S
+    due = max(index for at_s, index in site.written if at_s < long_ago_s)
+    assert ask(follower.url, "/services?limit=1").index >= due
+    assert _installs(follower) == 1
+    wait_until(lambda: site.answers() == {200, "NOERROR"}, "answers in all protocols")
