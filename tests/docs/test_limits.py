@@ -6,7 +6,7 @@ from itertools import chain
 import pytest
 
 from cluster.config import Limits
-from cluster.raft import disk_room
+from cluster.raft import compaction, disk_room, node
 from registry import errors
 from registry.api import server
 from registry.api.access import audit
@@ -91,6 +91,10 @@ BOUNDS = {
     "writes that wait": f"{Limits().waiting_commands:,}; {heartbeats.MOST_WAITING:,}; "
     f"{registration_queue.MOST_WAITING:,}",
     "free disk": _size(Limits().disk_low_bytes),
+    "older log": f"{compaction.CATCH_UP_RATIO} times the snapshot, from "
+    f"{_size(compaction.CATCH_UP_RATIO * Limits().snapshot_log_min_bytes)} to "
+    f"{_size(Limits().catch_up_max_bytes)}; "
+    f"{node.FOLLOWER_GONE_S:g} s without an answer",
     "free inodes": str(disk_room.LEAST_INODES),
     "clients that watch": {0.75: "three quarters of the connections"}[
         watchers.WATCHERS_SHARE
