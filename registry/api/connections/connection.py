@@ -34,6 +34,7 @@ from registry.errors import HeadTooLarge, RegistryError
 
 MAX_LINE_BYTES = 8 * 1024
 MAX_HEADERS = 64
+READS = ("GET", "HEAD")
 # aiohttp's message: it has no exception of its own for this.
 TOO_MANY_HEADERS = "Too many headers received"
 # How long to read on after a refusal or the last answer, so that the client can still
@@ -157,7 +158,6 @@ class ApiProtocol(web.RequestHandler):
         "__weakref__",
         "_acked_bytes",
         "_first_request_timer",
-        "_has_input_ended",
         "_is_ending",
         "_is_watching",
         "_left_without_leader_s",
@@ -165,6 +165,7 @@ class ApiProtocol(web.RequestHandler):
         "_settings",
         "_stuck_checks",
         "_unsent_bytes",
+        "has_input_ended",
         "listener",
     )
 
@@ -200,7 +201,7 @@ class ApiProtocol(web.RequestHandler):
         self.listener: ConnectionListener | None = None
         # Whether the present request is a stream or a blocking query.
         self._is_watching = False
-        self._has_input_ended = False
+        self.has_input_ended = False
         # When the input ended, if the cluster had no leader then.
         self._left_without_leader_s = -inf
 
@@ -219,8 +220,7 @@ class ApiProtocol(web.RequestHandler):
 
     def connection_lost(self, exc: BaseException | None) -> None:
         """Finish the requests that arrived, then tell all that hold on to it."""
-        is_read_or_answered = self.listener is not None or self._paused
-        if self._has_work() and not is_read_or_answered:
+        if self._has_work() and not self._is_answering():
             lost = cast(asyncio.Transport, self.transport)
             self.transport = self._open_transport = DiscardingTransport(lost, self)
             self.end_input()
@@ -310,9 +310,9 @@ class ApiProtocol(web.RequestHandler):
 
     def end_input(self) -> None:
         """Close the connection as soon as its requests are answered."""
-        if self._has_input_ended:
+        if self.has_input_ended:
             return
-        self._has_input_ended = True
+        self.has_input_ended = True
         if not self._settings.has_leader():
             self._left_without_leader_s = self._settings.now_s()
         self._close_when_done(FIRST_LOOK_S)
@@ -339,6 +339,11 @@ class ApiProtocol(web.RequestHandler):
         if self._current_request is not None:
             return self._current_request.content.is_eof() or self._holds_input()
         return self._waiter is None or self._waiter.done() or self._holds_input()
+
+    def _is_answering(self) -> bool:
+        """True during a read or a long answer. What waits behind it ends with it."""
+        request = self._current_request
+        return self._paused or (request is not None and request.method in READS)
 
     def _holds_input(self) -> bool:
         """True if bytes have arrived that aiohttp has not got, or will not get."""

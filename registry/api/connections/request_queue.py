@@ -14,7 +14,7 @@ from typing import Protocol, cast
 
 from aiohttp import web
 
-from registry.api.connections.connection import ApiProtocol, CancelWhenLost
+from registry.api.connections.connection import READS, ApiProtocol, CancelWhenLost
 from registry.api.connections.turn_queue import Share, TurnQueue
 from registry.ports import Clock
 
@@ -120,7 +120,7 @@ class RequestQueues:
         queue = self._of[priority_of(request.method, path, self._priorities)]
         if queue.enter():
             return None
-        if request.method not in ("GET", "HEAD"):
+        if request.method not in READS:
             return queue.wait()  # A write is carried out even if its client has gone.
         return wait_for_turn(queue, cast(ApiProtocol, request.protocol))
 

@@ -12,10 +12,12 @@ metric says when that was.
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
+from typing import cast
 
 import structlog
 from aiohttp import web
 
+from registry.api.connections.connection import ApiProtocol
 from registry.api.connections.middleware import NODE_HEADER
 from registry.api.messages import options
 from registry.api.messages.render import INDEX_HEADER, add_age, json_response
@@ -136,7 +138,9 @@ class SnapshotApi:
                 await response.prepare(request)
                 async with asyncio.timeout(WHOLE_WITHIN_S):
                     await _send(response, pieces)
-                if not will_confirm and not self._is_refused_by(request):
+                # A client that has stopped sending may have gone.
+                is_read = not cast(ApiProtocol, request.protocol).has_input_ended
+                if is_read and not will_confirm and not self._is_refused_by(request):
                     self._unconfirmed = _Moment.now(deps.clock)
             except (
                 Exception

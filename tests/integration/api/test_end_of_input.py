@@ -66,6 +66,16 @@ async def test_writes_are_carried_out_after_a_reset(plain):
         await _listed(harness, 3)
 
 
+async def test_a_snapshot_for_a_client_that_may_have_gone_is_no_backup():
+    async with running() as harness:
+        await harness.register()
+        await _half_closed(harness.port, get("/snapshot?consistent=true"))
+        metrics = (await harness.get("/metrics")).body
+
+    assert b'route="/snapshot"' in metrics
+    assert b"\nregistry_snapshot_saved_timestamp_seconds 0" in metrics
+
+
 @pytest.mark.parametrize("target", ["/events", "/services/web?index={}&wait=60s"])
 async def test_the_end_of_the_input_ends_a_watch(target):
     async with running() as harness:

@@ -23,7 +23,7 @@ from registry.api.endpoints.snapshot import (
 )
 from registry.commands.root import root
 from registry.replication.backups import name_at
-from tests.support.api.harness import LOOPBACK, Harness, running
+from tests.support.api.harness import LOOPBACK, Harness, reset, running
 from tests.support.fakes.clock import START_WALL_MS, FakeClock
 
 SAVED = "registry_snapshot_saved_timestamp_seconds"
@@ -141,7 +141,7 @@ async def test_a_disconnect_before_the_snapshot_is_no_defect() -> None:
             async with asyncio.timeout(10.0):
                 while not harness.consensus.barriers:
                     await asyncio.sleep(0.01)
-                writer.transport.abort()
+                reset(writer)
                 while harness.server._connections._open:
                     await asyncio.sleep(0.01)
                 await harness.consensus.elect()
