@@ -13,6 +13,8 @@ HTTPS_PORT = 443
 # What may stand in a URL as it is, as the % of a character that is quoted already.
 _URL_SIGNS = "/?#%:@!$&'()*+,;=[]~"
 _BARE_PERCENT = re.compile("%(?![0-9A-Fa-f]{2})")
+# What a caller fills in later, by ``format`` or ``%``.
+_PLACEHOLDER = re.compile(r"(\{\w*\}|(?<![^/=])%(?:\(\w+\))?[sd](?![^/?&]))")
 _TRUE, _FALSE = ("true", "yes", "1"), ("false", "no", "0")
 
 
@@ -88,11 +90,15 @@ class Instance(msgspec.Struct, frozen=True, kw_only=True):
     def url(self, path: str = "/", *, scheme: str = "") -> str:
         """Return the URL of a path on this instance; a query may follow the path.
 
-        ``scheme`` replaces that of the instance, for example by ``ws``.
+        ``scheme`` replaces that of the instance, for example by ``ws``. Placeholders
+        such as ``{id}`` and ``%s`` are not quoted.
         """
-        target = _BARE_PERCENT.sub("%25", path.removeprefix("/"))
-        target = quote(target, safe=_URL_SIGNS)
-        return f"{scheme or self.scheme}://{self.netloc}/{target}"
+        parts = _PLACEHOLDER.split(path.removeprefix("/"))
+        parts[::2] = [
+            quote(_BARE_PERCENT.sub("%25", text), safe=_URL_SIGNS)
+            for text in parts[::2]
+        ]
+        return f"{scheme or self.scheme}://{self.netloc}/{''.join(parts)}"
 
 
 class Pick(msgspec.Struct, frozen=True, kw_only=True):

@@ -100,3 +100,11 @@ def test_instance_without_a_port_is_called_at_the_usual_one() -> None:
     one = Instance(service_id="x", host="fd00::7", port=0)
 
     assert (one.address, one.url("/up")) == ("[fd00::7]:0", "http://[fd00::7]/up")
+
+
+def test_a_url_can_be_a_template() -> None:
+    shop = instance("shop")
+
+    assert shop.url("/a b/{id}").format(id=7) == "http://shop:9000/a%20b/7"
+    assert shop.url("/users/%s?page=%d") % ("x", 2) == "http://shop:9000/users/x?page=2"
+    assert shop.url('?q={"a":"5%s"}') == "http://shop:9000/?q=%7B%22a%22:%225%25s%22%7D"
