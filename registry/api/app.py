@@ -277,6 +277,7 @@ def _events(deps: ApiDependencies, watchers: Watchers) -> EventsApi:
             clock=deps.clock,
             random=Random().random,
             request_deadline_s=deps.request_deadline_s,
+            sees=lambda _name: deps.gate.is_open,
         )
     )
 

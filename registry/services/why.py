@@ -52,7 +52,8 @@ Matched = tuple[str, list[Instance], list[Gone]]
 Sees = Callable[[str], bool]
 
 
-def _sees_all(_name: str) -> bool:
+def sees_all(_name: str) -> bool:
+    """Stands for a client without limits."""
     return True
 
 
@@ -86,7 +87,7 @@ class Why:
         self._view = view
         self._settings = settings
 
-    async def explain(self, query: str, sees: Sees = _sees_all) -> Explanation:
+    async def explain(self, query: str, sees: Sees = sees_all) -> Explanation:
         """Explain a service name, a service id, ``host:port`` or a host.
 
         ``sees(name)`` tells whether the client may know of a service. The answer is as

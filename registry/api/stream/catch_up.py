@@ -32,6 +32,7 @@ from registry.errors import IndexUnknownHistory
 from registry.ports import Clock
 from registry.services.discovery import Discovery
 from registry.services.watch import Change, Watch
+from registry.services.why import Sees, sees_all
 
 START = "start"
 TOO_OLD = "too_old"
@@ -45,10 +46,12 @@ SENT_AT_ONCE_BYTES = 32 * 1024
 class Feed:
     """All streams of one replica."""
 
-    def __init__(self, watch: Watch, discovery: Discovery, clock: Clock) -> None:
+    def __init__(
+        self, watch: Watch, discovery: Discovery, clock: Clock, sees: Sees = sees_all
+    ) -> None:
         self._watch = watch
         self._discovery = discovery
-        self._source = EventSource(discovery)
+        self._source = EventSource(discovery, sees)
         self._broadcast = Broadcast(watch, discovery, clock, self._source)
         self._streams: dict[Stream, None] = {}
         self._is_stopping = False

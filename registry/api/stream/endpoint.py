@@ -23,6 +23,7 @@ from registry.api.stream.watchers import Watchers
 from registry.ports import Clock
 from registry.services.discovery import Discovery
 from registry.services.watch import Watch
+from registry.services.why import Sees
 
 LIFETIME_S = 600.0
 # Of the lifetime, up and down, so that clients do not all reconnect together.
@@ -43,6 +44,8 @@ class EventsDependencies:
     # Uniform in [0, 1).
     random: Callable[[], float]
     request_deadline_s: float
+    # Whether every client may know of a service: all streams get the same events.
+    sees: Sees
     lifetime_s: float = LIFETIME_S
 
 
@@ -87,7 +90,7 @@ class EventsApi:
 
     def __init__(self, deps: EventsDependencies) -> None:
         self._deps = deps
-        self._feed = Feed(deps.watch, deps.discovery, deps.clock)
+        self._feed = Feed(deps.watch, deps.discovery, deps.clock, deps.sees)
 
     def routes(self) -> list[web.RouteDef]:
         """Return the paths of these handlers."""

@@ -16,6 +16,7 @@ from registry.catalog.views import is_listed
 from registry.model import Instance
 from registry.services.discovery import EVERY, Discovery
 from registry.services.watch import Change
+from registry.services.why import Sees, cause_for, sees_all
 
 KEPT_BYTES = 64 * 1024 * 1024
 # What a cached service costs in addition to its text, about.
@@ -40,7 +41,11 @@ class _Seen(NamedTuple):
 class EventSource:
     """Renders events. Invariant: ``_bytes`` is the size of all cached services."""
 
-    def __init__(self, discovery: Discovery, most_bytes: int = KEPT_BYTES) -> None:
+    def __init__(
+        self, discovery: Discovery, sees: Sees = sees_all, most_bytes: int = KEPT_BYTES
+    ) -> None:
+        """``sees`` tells whether every client may know of a service."""
+        self._sees = sees
         self._discovery = discovery
         self._most_bytes = most_bytes
         self._kept: OrderedDict[str, tuple[int, Sequence[bytes], int]] = OrderedDict()
@@ -94,7 +99,7 @@ class EventSource:
         events: list[bytes] = []
         for key, instance in seen.instances:
             if instance is None:
-                cause = discovery.departure(key)
+                cause = cause_for(discovery.departure(key), self._sees)
                 events.append(gone_event(key, index=index, cause=cause))
             else:
                 event = instance_event(

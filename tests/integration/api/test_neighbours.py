@@ -4,6 +4,7 @@ The services ``a`` and ``b`` have a token each. Whatever ``a`` sends, ``b`` must
 answers that it gets when it is alone.
 """
 
+import asyncio
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from random import Random
@@ -23,7 +24,8 @@ from registry.protocols.frontend import Frontend
 from registry.protocols.scope import Scope
 from registry.services.registration import Settings
 from tests.support.api.eureka import instance_body
-from tests.support.api.harness import Answer, Harness, running
+from tests.support.api.harness import LOOPBACK, Answer, Harness, running
+from tests.support.api.http_bytes import get
 from tests.support.api.protocols import uses_of
 from tests.support.api.use_cases import UseCases
 from tests.support.examples import examples
@@ -299,6 +301,23 @@ async def test_no_answer_names_a_service_that_the_token_may_not_discover() -> No
             assert (step, narrow.status) == (step, status)
             assert b"hidden" not in narrow.body, step
             assert b"hidden" in (await send(api, step._replace(token="a"))).body, step
+
+
+async def test_no_event_names_a_hidden_service() -> None:
+    async with replica() as api:
+        await send(api, own_api("x"))
+        reader, writer = await asyncio.open_connection(LOOPBACK, api.port)
+        writer.write(
+            get("/events?service=a", f"Authorization: Bearer {TOKENS['narrow'][0]}")
+        )
+        async with asyncio.timeout(5.0):
+            await reader.readuntil(b'"service_id":"x"')
+            await send(api, own_api("h", "hidden", token="ops"))
+            await reader.readuntil(b" belongs to ")
+            rest = await reader.readline()
+        writer.close()
+
+    assert rest.startswith(b"another service")
 
 
 async def test_an_id_of_a_hidden_service_does_not_block_why() -> None:
