@@ -65,6 +65,8 @@ def flaws_of(
 
 def _usual(cert_file: Path) -> ssl.SSLContext:
     context = ssl.create_default_context()
+    # As our clients: Python 3.13 would refuse an authority without `keyUsage`.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     context.check_hostname = False
     for file in map(cert_file.with_name, AUTHORITIES):
         with suppress(OSError):  # It is missing or empty: a public one signs.
