@@ -29,6 +29,14 @@ class Status(StrEnum):
     DRAINING = "draining"
 
 
+class OtherProbe(msgspec.Struct, frozen=True, gc=False):
+    """A probe of another port of the registered host; the fields are a check's."""
+
+    kind: str
+    port: int
+    path: str
+
+
 class Check(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     """How an instance is probed. What is 0 or empty follows the registry's settings.
 
@@ -43,6 +51,11 @@ class Check(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     failures: int = 0
     successes: int = 0
     expected_status: int = 0
+    # Schema 8. It stands in for a check that the registry cannot make, so it may always
+    # fail: a pass proves life, but a failure does not count against heartbeats.
+    is_lenient: bool = False
+    # Schema 8, if it is lenient: a pass there counts, too.
+    other: OtherProbe | None = None
 
 
 class CheckState(StrEnum):
@@ -55,6 +68,13 @@ class CheckState(StrEnum):
 
 # The kind of a named check that nobody probes: the service reports its result.
 REPORTED_KIND = "reported"
+
+# Every HTTP probe has this header, so that no replica takes it for a local client. A
+# check can only change its value.
+PROBE_HEADER = "X-Registry-Probe"
+# Among the headers of a check: its client was not on a replica's machine. It is stored
+# there, and not in a field, to protect a cluster before an upgrade is finalized.
+FROM_ELSEWHERE = (PROBE_HEADER, "registered from another machine")
 
 
 class NamedCheck(Check, frozen=True, gc=False, kw_only=True, omit_defaults=True):
@@ -95,6 +115,11 @@ class NamedCheck(Check, frozen=True, gc=False, kw_only=True, omit_defaults=True)
     def is_reported(self) -> bool:
         """True if the service reports its result; else it is probed."""
         return self.kind == REPORTED_KIND
+
+    @property
+    def only_reads(self) -> bool:
+        """True if its probe is a GET or HEAD without a body, or no HTTP at all."""
+        return self.method.upper() in ("", "GET", "HEAD") and not self.body
 
 
 class Finding(msgspec.Struct, frozen=True, gc=False, array_like=True):
@@ -142,6 +167,11 @@ class InstanceDescription(msgspec.Struct, frozen=True, gc=False):
     # Schema 7. Pairs of key and value that a protocol must give back to its clients,
     # and that mean nothing to the catalog. Unlike metadata, other clients see none.
     annotations: tuple[tuple[str, str], ...] = ()
+
+    @property
+    def has_lenient_check(self) -> bool:
+        """See ``Check.is_lenient``."""
+        return self.check is not None and self.check.is_lenient
 
 
 # Returns the fields of an InstanceDescription in order: what makes another of them.

@@ -141,6 +141,8 @@ class Target:
     check: NamedCheck | None = None
     # More probes of the same instance, to be made at the same time. All must pass.
     others: tuple["Target", ...] = ()
+    # Another probe at the same time. It is enough if one of the two passes.
+    alternative: "Target | None" = None
 
 
 @dataclass(frozen=True, slots=True)

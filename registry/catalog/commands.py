@@ -28,10 +28,12 @@ BRINGS = {
     5: "deregistering with tokens that are limited to some services",
     6: "one instance for all spellings of an address, such as fd00::a and [FD00::A]",
     7: "several checks for an instance, warnings, maintenance: Consul's API needs them",
+    8: "checks of another port, or that cannot be made, keep an instance alive",
 }
 # From this schema on, the catalog compares addresses by value.
 ADDRESSES_BY_VALUE = 6
 NAMED_CHECKS = 7
+LENIENT_CHECKS = 8
 # The newest schema that this version writes and understands.
 SCHEMA = max(BRINGS)
 
@@ -420,6 +422,8 @@ def needing(command: AnyCommand) -> int:
     """Return the schema that a command needs, by the fields that it uses."""
     match command:
         case Register():
+            if command.check is not None and command.check.is_lenient:
+                return LENIENT_CHECKS
             if command.checks or command.annotations or command.expected >= 0:
                 return NAMED_CHECKS
             is_plain = command.initial_status is Status.HEALTHY

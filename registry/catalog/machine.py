@@ -86,6 +86,10 @@ class Listener(Protocol):
         """
         return
 
+    def renewed(self, command: Renew) -> None:
+        """Heartbeats or passed checks have arrived; some ids may be unknown."""
+        return
+
     def suspected(self, position: int, command: Suspect) -> None:
         """The leader asks for an opinion."""
         return
@@ -152,6 +156,9 @@ class CatalogMachine:
         handle = _HANDLERS.get(type(decoded))
         if handle is not None:
             outcome = handle(self._state, position, decoded)
+            if isinstance(decoded, Renew):
+                for listener in self.listeners:
+                    listener.renewed(decoded)
         elif isinstance(decoded, Register):
             outcome = handlers.register(self._state, position, decoded, len(command))
         else:  # Suspect, Opinion or Outcomes

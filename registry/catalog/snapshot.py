@@ -22,7 +22,7 @@ from typing import Any
 
 import msgspec
 
-from registry.catalog.commands import NAMED_CHECKS, Key
+from registry.catalog.commands import LENIENT_CHECKS, NAMED_CHECKS, Key
 from registry.catalog.event_log import NEVER_SHIPPED, CatalogEvent
 from registry.catalog.interning import share, share_lease, share_transition
 from registry.catalog.limits import Limits
@@ -33,6 +33,7 @@ from registry.model import (
     Breaker,
     CheckResult,
     Drain,
+    Registration,
     ServiceId,
     ServiceName,
     Transition,
@@ -40,7 +41,7 @@ from registry.model import (
 
 FORMAT = "registry-catalog"
 # The newest snapshot schema that this version writes and understands.
-SCHEMA = NAMED_CHECKS
+SCHEMA = LENIENT_CHECKS
 # The schema of a state without breakers, policies and a shipped log.
 PLAIN_SCHEMA = 2
 
@@ -216,6 +217,13 @@ def _schema(state: State) -> int:
     return 3 if state.breakers or state.policies else PLAIN_SCHEMA
 
 
+def _schema_of(registration: Registration) -> int:
+    if registration.has_lenient_check:
+        return LENIENT_CHECKS
+    is_plain = not registration.annotations and not registration.checks
+    return PLAIN_SCHEMA if is_plain else NAMED_CHECKS
+
+
 def _chunks(
     header: Header,
     names: list[ServiceName],
@@ -223,13 +231,13 @@ def _chunks(
     sections: list[tuple[type[Any], list[Any]]],
 ) -> Iterator[bytes]:
     # Here, as it looks at every registration: too long for the event loop.
-    if any(
-        item.registration.annotations or item.registration.checks
+    needed = {
+        _schema_of(item.registration)
         for kind, items in sections
         if kind in (Leases, Gones, Ended)
         for item in items
-    ):
-        header = msgspec.structs.replace(header, schema=NAMED_CHECKS)
+    }
+    header = msgspec.structs.replace(header, schema=max({header.schema, *needed}))
     yield _encoder.encode(header)
     yield from _section(Services, sorted(zip(names, indices, strict=True)))
     for kind, items in sections:

@@ -43,6 +43,10 @@ class GuardedProber:
 
     async def probe(self, target: Target) -> ProbeResult:
         """Probe a target and its others, each once."""
+        if target.alternative is not None:
+            both = map(self._probe_one, (target, target.alternative))
+            results = await asyncio.gather(*both)
+            return max(results, key=lambda one: (one.passed, one.is_inconclusive))
         if target.check is None and not target.others:
             return await self._probe_one(target)
         targets = (target, *target.others)

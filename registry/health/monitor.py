@@ -12,7 +12,8 @@ it. Each leadership begins with nothing but the catalog: counts are at zero, no 
 is reset, and the first probes are spread over one interval.
 
 What a service reports of itself outranks its check: after a heartbeat that says
-unhealthy it stays so until it reports otherwise or registers again.
+unhealthy it stays so until it reports otherwise or registers again. Heartbeats
+outrank a lenient check: see ``lenient_checks``.
 """
 
 import asyncio
@@ -24,13 +25,14 @@ from itertools import islice
 import structlog
 
 from registry.addresses import host_port
-from registry.catalog.cause_texts import CHECK_PASSED
-from registry.catalog.commands import Key, Opinion, Suspect
+from registry.catalog.cause_texts import CHECK_FAILED, CHECK_PASSED
+from registry.catalog.commands import Key, Opinion, Renew, Suspect
 from registry.catalog.machine import Listener
 from registry.catalog.named_checks import is_news
 from registry.catalog.records import Slot
 from registry.catalog.views import Catalog
 from registry.health.checked_instance import CheckedInstance
+from registry.health.lenient_checks import SENDS_HEARTBEATS, LenientChecks
 from registry.health.plan import CheckSettings, plan_of
 from registry.health.renewals import CheckRenewals
 from registry.health.scheduler import MOST_AT_ONCE, Scheduler
@@ -97,6 +99,10 @@ class HealthMonitor(Listener):
     def changed(self, keys: list[Key]) -> None:
         if self._leadership is not None:
             self._leadership.changed(keys)
+
+    def renewed(self, command: Renew) -> None:
+        if self._leadership is not None and not command.by_check:
+            self._leadership.lenient.heard(command.service_ids)
 
     def suspected(self, position: int, command: Suspect) -> None:
         if self._leadership is not None:
@@ -171,6 +177,7 @@ class Leadership:
         # their status may be wrong. A single one is soon repeated, and not reported.
         self.unseen: set[Key] = set()
         self._missed: set[Key] = set()
+        self.lenient = LenientChecks(of.clock)
         self.scheduler = Scheduler(
             owner=self,
             prober=of.prober,
@@ -256,6 +263,7 @@ class Leadership:
         expired, now_s = lease.expired, self._clock.now_s()
         judgement = Judgement(plan, slot.status, is_expired=expired, begun_s=now_s)
         self._checked[key] = CheckedInstance(key, lease, plan, judgement)
+        self.lenient.follow(self._checked[key])
         self._enter(key, share * plan.interval_s)
 
     def _reconcile(self, key: Key) -> None:
@@ -276,6 +284,7 @@ class Leadership:
         if checked is not None:  # What is in progress concerns the former registration.
             self.opinions.withdraw(key)
             self._status_changes.withdraw(key)
+            self.lenient.forget(checked)
         if lease is None or slot is None or plan is None:
             if checked is not None:
                 del self._checked[key]
@@ -288,6 +297,7 @@ class Leadership:
         judgement = Judgement.of_new(plan, slot.status, now_s=now_s, former=former)
         judgement.is_expired = lease.expired
         self._checked[key] = CheckedInstance(key, lease, plan, judgement)
+        self.lenient.follow(self._checked[key])
         self._enter(key, 0.0)
 
     def target(self, key: Key) -> Target | None:
@@ -306,6 +316,11 @@ class Leadership:
             passed=result.passed,
             latency_s=now_s - started_s,
         )
+        if result.passed:
+            self.lenient.passed(checked)
+        elif self.lenient.has_heartbeats(checked):
+            self._overlook_failure(checked, slot, started_s)
+            return
         if result.is_inconclusive:
             self._not_seen(key, result.cause)
         else:
@@ -335,6 +350,17 @@ class Leadership:
             checked.fails_here = not result.is_inconclusive
             self.opinions.ask(checked)
         self._store_findings(checked, slot, Status.UNHEALTHY)
+
+    def _overlook_failure(
+        self, checked: CheckedInstance, slot: Slot, started_s: float
+    ) -> None:
+        """Let a failed probe count for nothing, and take back what earlier ones did."""
+        self._seen(checked.key)
+        self._enter(
+            checked.key, started_s + checked.plan.interval_s - self._clock.now_s()
+        )
+        if slot.cause.startswith((CHECK_FAILED, FLAPPING)):
+            self._status_changes.put(checked, Status.HEALTHY, SENDS_HEARTBEATS)
 
     def _store_findings(
         self, checked: CheckedInstance, slot: Slot, found: Status
@@ -403,10 +429,13 @@ class Leadership:
             return
         if dead:
             self.partly.pop(checked.key, None)
-            self._status_changes.put(checked, Status.UNHEALTHY, checked.unhealthy_cause)
+            if self.lenient.may_delist(checked, slot):
+                cause = checked.unhealthy_cause
+                self._status_changes.put(checked, Status.UNHEALTHY, cause)
             return
         checked.judgement.others_disagreed(self._clock.now_s())
         self._renewals.passed(checked)  # The probes of the others are a proof of life.
+        self.lenient.passed(checked)
         if not checked.fails_here:
             return  # Then there is no cause to show for the replicas that failed.
         only = " only" if len(failed) == 1 else ""

@@ -64,6 +64,12 @@ class NetworkRules:
         return "" if address is None else self._refusal_of(address)
 
 
+def reaches_loopback(address: str) -> bool:
+    """Tell if a connection to an address may arrive at this machine's loopback."""
+    parsed = _parse_address(address)
+    return parsed is None or any(each.is_loopback for each in _meant_by(parsed))
+
+
 def parse_network(text: str) -> Network:
     """Parse a network, or a single address as a network of one.
 

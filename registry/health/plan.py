@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 
 import msgspec
 
-from registry.model import Check, NamedCheck, Registration
+from registry.model import Check, NamedCheck, OtherProbe, Registration
 from registry.ports import Target
 
 # For the question to the other replicas and their answers, beside the time-out of their
@@ -16,6 +16,8 @@ OPINIONS_S = 3.0
 # The HTTP API refuses shorter ones. This is a second guard: they would keep the loop
 # busy.
 MIN_INTERVAL_S = 0.1
+# A lenient check runs at least so often within a TTL, to renew the lease in time.
+LENIENT_PROBES_PER_TTL = 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,12 +52,15 @@ class Plan(msgspec.Struct, frozen=True, gc=False):
     lease_s: float
     # With named checks: the probes of all checks. The fields above describe the first.
     targets: tuple[Target, ...] = ()
+    # See ``Check``.
+    is_lenient: bool = False
+    other: OtherProbe | None = None
 
     @property
     def target(self) -> Target:
         if self.targets:
             return replace(self.targets[0], others=self.targets[1:])
-        return Target(
+        own = Target(
             kind=self.kind,
             host=self.host,
             port=self.port,
@@ -63,6 +68,10 @@ class Plan(msgspec.Struct, frozen=True, gc=False):
             timeout_s=self.timeout_s,
             expected_status=self.expected_status,
         )
+        if (other := self.other) is None:
+            return own
+        there = replace(own, kind=other.kind, port=other.port, path=other.path)
+        return replace(own, alternative=there)
 
 
 def plan_of(registration: Registration, settings: CheckSettings) -> Plan | None:
@@ -73,6 +82,10 @@ def plan_of(registration: Registration, settings: CheckSettings) -> Plan | None:
     targets = tuple([_target(registration, check, settings) for check in checks])
     first = targets[0]
     interval_s, timeout_s = _pace_s(checks, settings)
+    is_lenient = checks[0].is_lenient
+    if is_lenient and registration.ttl_seconds:
+        interval_s = min(interval_s, registration.ttl_seconds / LENIENT_PROBES_PER_TTL)
+        timeout_s = min(timeout_s, interval_s)
     return Plan(
         kind=first.kind,
         host=first.host,
@@ -84,7 +97,9 @@ def plan_of(registration: Registration, settings: CheckSettings) -> Plan | None:
         successes=max(1, *[c.successes or settings.successes for c in checks]),
         expected_status=first.expected_status,
         lease_s=lease_s(registration, settings),
-        targets=targets if registration.checks else (),
+        targets=targets if registration.checks and not is_lenient else (),
+        is_lenient=is_lenient,
+        other=checks[0].other,
     )
 
 
@@ -93,11 +108,11 @@ def lease_s(registration: Registration, settings: CheckSettings) -> float:
 
     With a check it is at least the time of a whole verdict: all failures, then the
     opinions of the other replicas. Their answer may be the only proof of life of an
-    instance that the leader cannot reach.
+    instance that the leader cannot reach. A lenient check never lengthens it.
     """
     ttl_s = registration.ttl_seconds
     checks = _probed_checks(registration)
-    if not checks or ttl_s == 0:
+    if not checks or ttl_s == 0 or checks[0].is_lenient:
         return ttl_s
     interval_s, timeout_s = _pace_s(checks, settings)
     failures = max(2, _failures(checks, settings))
@@ -109,7 +124,9 @@ def _probed_checks(registration: Registration) -> list[Check]:
     if first is None:
         return []
     named = (c for c in registration.checks if not c.is_reported and c is not first)
-    return [first, *named]
+    checks = [first, *named]
+    # Consul's API can add full checks, and then those alone count.
+    return (checks[1:] or checks) if first.is_lenient else checks
 
 
 def _target(

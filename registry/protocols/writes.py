@@ -5,12 +5,14 @@ from contextlib import suppress
 from typing import Any
 
 from aiohttp import web
+from msgspec.structs import replace
 
 from registry.api.access.grants import EVERY, Right
-from registry.api.access.guard import judged_grant, may, permit
+from registry.api.access.guard import caller_of, judged_grant, may, permit
 from registry.api.messages import registration
 from registry.api.messages.warnings import Warn, ignore
 from registry.errors import NotPermitted, RegistrationChanged, ServiceIdTaken
+from registry.model import FROM_ELSEWHERE, NamedCheck, RegistrationRequest
 
 BODY_WITHIN_S = 10.0
 # One of several writers wins each round, and a service may add all its checks at once.
@@ -45,6 +47,22 @@ class Rights:
     def covers_all(self) -> bool:
         """True if it may register every service."""
         return self.covers(EVERY)
+
+    def confined(self, request: RegistrationRequest) -> RegistrationRequest:
+        """Return a registration whose probes can do no more than this client.
+
+        That includes the checks that it keeps, since it may have changed their host.
+        """
+        caller = caller_of(self._request)
+        if caller.is_local or caller.is_by_socket:
+            return request
+        return replace(request, checks=tuple(map(_from_elsewhere, request.checks)))
+
+
+def _from_elsewhere(check: NamedCheck) -> NamedCheck:
+    if check.only_reads or FROM_ELSEWHERE in check.headers:
+        return check
+    return replace(check, headers=(*check.headers, FROM_ELSEWHERE))
 
 
 def by_our_rule(

@@ -9,7 +9,7 @@ from typing import Protocol, TypeVar
 
 import msgspec
 
-from registry.catalog.commands import AnyCommand, needing
+from registry.catalog.commands import SCHEMA, AnyCommand, needing
 from registry.catalog.outcomes import Code, Outcome, decode
 from registry.errors import RegistryError
 from registry.ports import LEFT_OUT, Applied, Clock, Consensus, Withdrawn
@@ -53,6 +53,11 @@ class Proposals:
     def has_leader(self) -> bool:
         """True if this replica hears a leader."""
         return not is_leader_silent(self._consensus.view())
+
+    def agreed_schema(self) -> int:
+        """Return the newest schema that commands may have, as far as is known here."""
+        view = self._consensus.view()
+        return view.written_schema if view.caught_up else SCHEMA
 
     async def propose(
         self, command: AnyCommand, *, deadline_s: float, alone: bool = True

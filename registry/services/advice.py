@@ -302,6 +302,8 @@ ADVICE = {
     "lease_expired": "send POST /heartbeat/{id} every {beat_s:.3g} s (a third of its"
     " TTL); one heartbeat brings it back",
     "check_denied": "health_check.allow and health_check.deny forbid that address",
+    "check_at_loopback": "{host} is the registry's own machine: register the service"
+    " with an address that others can reach, or check it by GET without a body",
     "check_refused": "is it listening on {address}{beyond_loopback}, and can the"
     " registry's machines reach it there?",
     "check_unreachable": _NETWORK,

@@ -36,6 +36,7 @@ CAUSES = (
     ("or passing check", "checked_lease_expired"),
     ("lease_expired", "lease_expired"),
     ("denied", "check_denied"),
+    ("to loopback", "check_at_loopback"),
     ("refused", "check_refused"),
     ("no route", "check_unreachable"),
     ("no answer to connect", "check_unreachable"),

@@ -19,6 +19,8 @@ from registry.addresses import canonical_host
 from registry.catalog import limits
 from registry.catalog.cause_texts import REPORTED
 from registry.catalog.commands import (
+    ADDRESSES_BY_VALUE,
+    LENIENT_CHECKS,
     AnyCommand,
     Deregister,
     Register,
@@ -46,6 +48,7 @@ from registry.errors import (
     UnknownServiceId,
 )
 from registry.model import (
+    Check,
     Finding,
     RegistrationRequest,
     ServiceId,
@@ -306,7 +309,10 @@ class Registrar:
             if not check.is_reported:
                 self._checks.judge(check.kind, check.host or request.host)
         settings, status = self._settings, Status.HEALTHY
-        if request.check is not None or request.health_endpoint:
+        if request.check is not None and request.check.is_lenient:
+            lenient = self._usable(request.check, request.host)
+            request = msgspec.structs.replace(request, check=lenient)
+        elif request.check is not None or request.health_endpoint:
             kind = DEFAULT_KIND if request.check is None else request.check.kind
             self._checks.judge(kind, request.host)
             status = settings.initial_status
@@ -322,6 +328,23 @@ class Registrar:
             expected=request.expected,
         )
         return Prepared(with_schema(command), request.service_id is not None)
+
+    def _usable(self, lenient: Check, host: str) -> Check | None:
+        """Return what can be stored of a lenient check. It is never refused.
+
+        Until its schema is agreed, the cluster does what its former version did: the
+        one of schema 5 made an ordinary check of it, the next one none.
+        """
+        try:
+            self._checks.judge(lenient.kind, host)
+        except (AddressDenied, InvalidField):
+            return None
+        schema = self._proposals.agreed_schema()
+        if schema >= LENIENT_CHECKS:
+            return lenient
+        if schema >= ADDRESSES_BY_VALUE:
+            return None
+        return msgspec.structs.replace(lenient, is_lenient=False, other=None)
 
     async def register_all(
         self, group: Sequence[Prepared], withdrawn: Withdrawn, *, deadline_s: float

@@ -82,7 +82,11 @@ def test_upgrade_from_a_released_version_loses_nothing(
             with a, b, c, Load(urls, per_s=150, writers=6, leave_each=5) as load:
                 upgrade(cluster, old, write_at)
                 assert agreed_schema(cluster) == old_schema
+                # Until then it is read as the release did.
+                as_released = {"kind": "tcp"} if old_schema < NAMED_CHECKS else None
+                assert stored_check_of_another_port(urls[0]) == as_released
                 finalize(cluster)
+                assert stored_check_of_another_port(urls[0])["lenient"]
                 assert agreed_schema(cluster) == SCHEMA
                 others.register(urls[0])
                 load.wait_acknowledged(WRITES)
@@ -100,6 +104,19 @@ def test_upgrade_from_a_released_version_loses_nothing(
     refused = [reply for one in (a, b, c, others) for reply in one.refused]
     assert [reply for reply in refused if reply.status not in TRY_AGAIN] == []
     tell(f"upgrade from {release}: {len(load.acknowledged_s)} writes, none lost")
+
+
+def stored_check_of_another_port(url: str) -> Any:
+    """Register with such a check, and leave again; return what was stored of it."""
+    body = {"name": "odd", "host": "127.0.0.1", "port": 1, "service_id": "odd"}
+    body["check"] = {"kind": "tcp", "port": 2}
+    wait_until(
+        lambda: ask(url, "/register", method="POST", body=body).status == 200,
+        "the registration",
+    )
+    [instance] = instances(url, "odd", query="?status=all")
+    ask(url, "/deregister/odd", method="DELETE")
+    return instance.get("check")
 
 
 def upgrade(

@@ -24,6 +24,7 @@ from registry.api.access.gate import Caller, Gate, demand, demand_for_found
 from registry.api.access.grants import Grant, Right
 from registry.api.access.rules import METRICS, OPEN, RULES, Rule, rule_of
 from registry.errors import RegistryError, SentByPage, TooManyRequests, UnknownServiceId
+from registry.model import PROBE_HEADER
 from registry.ports import Clock
 from registry.services.discovery import Consistency, Discovery
 
@@ -41,8 +42,16 @@ _JUDGED = web.RequestKey("judged", Judged)
 _DENIED = frozenset((401, 403, 429))
 # For clients behind a proxy that wants a login of its own in Authorization.
 TOKEN_HEADER = "X-Registry-Token"
-# A proxy adds these. It may run on this machine while its clients do not.
-_FORWARDED = ("Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Proto", "X-Real-IP")
+# A proxy or a health check adds these. It may run on this machine while its clients do
+# not.
+_FORWARDED = (
+    "Forwarded",
+    "Via",
+    "X-Forwarded-For",
+    "X-Forwarded-Proto",
+    "X-Real-IP",
+    PROBE_HEADER,
+)
 _CERTAIN = Consistency(consistent=True)
 
 

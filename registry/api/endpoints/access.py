@@ -13,7 +13,7 @@ from registry.api.access.gate import Gate
 from registry.api.access.grants import EVERY, PER_SERVICE, Right
 from registry.api.access.guard import grant_of, page_obstacle
 from registry.api.messages.render import json_response
-from registry.model import Instance
+from registry.model import FROM_ELSEWHERE, Instance
 from registry.services import discovery
 from registry.services.discovery import PER_TURN, Discovery
 
@@ -89,4 +89,7 @@ def _has_secrets(instance: Instance) -> bool:
     A password in its URL has become a header.
     """
     checks = instance.registration.checks
-    return any(check.headers or check.body or "?" in check.path for check in checks)
+    return any(
+        {*check.headers} - {FROM_ELSEWHERE} or check.body or "?" in check.path
+        for check in checks
+    )

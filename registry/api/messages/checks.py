@@ -1,8 +1,9 @@
 """The field ``check`` of a registration: how its instance is checked.
 
 People also send what other software calls a check. Where that can mean only one thing
-it is translated, and a warning shows the translation. Otherwise the instance has no
-check: one that nobody asked for would take a living service off the list.
+it is translated, and a warning shows the translation. Otherwise the instance gets a
+lenient check. Some of these services send heartbeats and would fail any probe; others
+send none, and rely on a probe of their own port.
 """
 
 from functools import partial
@@ -16,9 +17,10 @@ from registry.api.messages.fields import integer, invalid, seconds, text
 from registry.api.messages.hosts import ENDPOINT_RULE, is_endpoint
 from registry.api.messages.json_body import Fields, kind_of
 from registry.api.messages.known_fields import KnownFields, parse_leniently
-from registry.api.messages.warnings import Warn
+from registry.api.messages.warnings import Warn, ignore
 from registry.catalog import limits
-from registry.model import Check
+from registry.errors import InvalidField
+from registry.model import Check, OtherProbe
 from registry.services.registration import DEFAULT_KIND
 from registry.texts.spelling import Names
 
@@ -34,7 +36,11 @@ DEFAULT_PATH = "/health"
 MAX_NAMED = 8
 EXAMPLE = '{"kind": "http", "path": "/health", "interval_seconds": 10}'
 
-FIELDS = Check.__struct_fields__
+FIELDS = tuple(
+    name for name in Check.__struct_fields__ if name not in ("is_lenient", "other")
+)
+# Answers mark a lenient check with this field, and `registry import` sends it back.
+LENIENT = "lenient"
 _DOCUMENTED = frozenset(FIELDS)
 _KNOWN = KnownFields(FIELDS)
 _OWN_NAMES = Names(FIELDS)
@@ -68,6 +74,7 @@ _WORDS = Names(
         "health_endpoint": "path",
         "health_check_url": "path",
         "grpc_service": "path",
+        LENIENT: LENIENT,
         "port": "port",
         "host": "host",
         "address": "host",
@@ -168,16 +175,20 @@ def _translated(sent: Fields, checked: Checked, warn: Warn) -> Check | None:
             given.setdefault(meant, (name, value))
         else:
             left_out.append(name[:MAX_KIND_LENGTH])
+    lenient = partial(_lenient, sent, dict(given), checked)
+    if sent.get(LENIENT) is True:
+        return lenient()
     impossible = _aim(given, checked)
     if impossible.lower() == "ttl":
         warn("check.ttl is no check: send heartbeats, and ttl_seconds beside the check")
-        return None
+        return lenient()
     if impossible:
         warn(
             f"check.{impossible[:MAX_KIND_LENGTH]} is not possible, so send heartbeats:"
-            f" the registry only checks the instance's own host and port, as {EXAMPLE}"
+            " this check can only prove life. A full check is of the instance's own"
+            f" host and port, as {EXAMPLE}"
         )
-        return None
+        return lenient()
     known = {meant: given[meant] for meant in FIELDS if meant in given}
     fields = {meant: value for meant, (_, value) in known.items()}
     translated = {meant: name for meant, (name, _) in known.items() if name != meant}
@@ -186,6 +197,52 @@ def _translated(sent: Fields, checked: Checked, warn: Warn) -> Check | None:
     without = f", without {', '.join(left_out[:MAX_NAMED])}" if left_out else ""
     warn(f"check was read as {_shown(check)}{without}")
     return check
+
+
+def _lenient(sent: Fields, given: _Given, checked: Checked) -> Check | None:
+    """Return what stands in for a check that cannot be made. It raises nothing.
+
+    At the instance's own port only the documented fields count, as in version 0.1.0.
+    """
+    if checked.health_endpoint:
+        return None  # That is a full check.
+    fields = {name: given[name][1] for name in FIELDS if name in given}
+    fields |= {"kind": sent.get("kind"), "path": sent.get("path")}
+    if fields["kind"] not in ("tcp", "grpc"):
+        fields["kind"] = DEFAULT_KIND
+    optional = {name: name for name in fields}
+    check = parse_leniently(
+        fields, optional, partial(_parse, checked), ignore, "check."
+    )
+    other = _other_probe(given, checked.host)
+    if other is not None and other.port == checked.port:
+        other = None
+    return msgspec.structs.replace(check, is_lenient=True, other=other)
+
+
+def _other_probe(given: _Given, host: str) -> OtherProbe | None:
+    """Return the probe that was asked for, if it is of some port of this host."""
+    places = (given[word][1] for word in ("port", *_TARGETS, "path") if word in given)
+    port = next(filter(None, map(_port_in, places)), 0)
+    there = Checked(host, port, "")
+    if not port or _aim(given, there):
+        return None
+    try:
+        check = _parse(there, {n: given[n][1] for n in ("kind", "path") if n in given})
+    except InvalidField:
+        return None
+    return OtherProbe(check.kind, port, check.path)
+
+
+def _port_in(place: object) -> int:
+    """Return the port of an address as ``here`` takes it; 0 if it names none."""
+    address = str(place.get("port") if isinstance(place, dict) else place)
+    address = f":{address}" if address.isdigit() else address
+    try:
+        url = urlsplit(address if "://" in address else f"//{address}")
+        return url.port or _DEFAULT_PORTS.get(url.scheme, 0)
+    except ValueError:
+        return 0
 
 
 def _aim(given: _Given, checked: Checked) -> str:
@@ -217,12 +274,24 @@ def _aim(given: _Given, checked: Checked) -> str:
     return ""
 
 
+def fields_of(check: Check) -> Fields:
+    """Return a check as answers show it: without what follows the settings."""
+    fields = {name: value for name in FIELDS if (value := getattr(check, name))}
+    if check.is_lenient:
+        fields[LENIENT] = True
+    if (other := check.other) is not None:
+        # In Consul's words, which are read as the same probe again.
+        url = f"{other.kind}://localhost:{other.port}/{other.path.removeprefix('/')}"
+        is_url = other.kind == "http" and not other.path.startswith("/")
+        fields[other.kind] = other.path if is_url else url
+    return fields
+
+
 def _shown(check: Check) -> str:
     """Return a check as a person would write it."""
     fields = {
         name: int(value) if isinstance(value, float) and value.is_integer() else value
-        for name, value in msgspec.structs.asdict(check).items()
-        if value
+        for name, value in fields_of(check).items()
     }
     return orjson.dumps(fields).decode()
 

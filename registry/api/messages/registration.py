@@ -193,15 +193,13 @@ def _host_in(text: str, field: str, port: object) -> str:
 
 
 def _check_reach(host: str, field: str, reading: Reading) -> None:
-    """Refuse or doubt a host that means another machine to each client."""
+    """Doubt a host that means another machine to each client."""
     peer = canonical_host(reading.peer)
     is_here = not peer or is_loopback(peer)
     if is_wildcard(host):
         rule = f"{host} means all addresses of one machine; others cannot call it"
-        if not is_here:
-            advice = f"send the address of this instance, such as {peer}"
-            raise invalid(field, f"{rule}: {advice}")
-        reading.warn(f"{field} {rule}")
+        advice = f": send the address of this instance, such as {peer}"
+        reading.warn(f"{field} {rule}{'' if is_here else advice}")
     elif not is_here and is_loopback(host):
         reading.warn(f"{field} {host} can only be reached from its own machine")
 
@@ -317,7 +315,7 @@ def _initial_status(value: object, field: str, reading: Reading) -> Status | Non
     if status is None:
         raise invalid(field, 'must be "healthy" or "starting"')
     if status is Status.STARTING and _is_unintended(field, reading):
-        reading.warn(f"{field} starting does not count, as no check could end it")
+        reading.warn(f"{field} starting does not count, as no full check could end it")
         return None
     return status
 
@@ -329,7 +327,8 @@ def _is_unintended(field: str, reading: Reading) -> bool:
     both, the service may want to end the status with a heartbeat.
     """
     parsed = reading.parsed
-    if parsed.get("check") or parsed.get("health_endpoint"):
+    check = parsed.get("check")
+    if (check and not check.is_lenient) or parsed.get("health_endpoint"):
         return False
     return _was_ignored(field, reading) or "check" in parsed
 

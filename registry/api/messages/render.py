@@ -8,6 +8,7 @@ import msgspec
 import orjson
 from aiohttp import web
 
+from registry.api.messages.checks import fields_of
 from registry.model import BreakerState, CheckResult, Drain, Instance, NamedCheck
 from registry.ports import ClusterView, Condition, MemberView, Vitals
 from registry.services.cluster_findings import cluster_findings
@@ -62,9 +63,7 @@ def instance_fields(instance: Instance) -> dict[str, object]:
     if registration.health_endpoint:
         fields["health_endpoint"] = registration.health_endpoint
     if registration.check is not None:
-        # Fields that follow the registry's settings are left out.
-        check = msgspec.structs.asdict(registration.check)
-        fields["check"] = {name: value for name, value in check.items() if value}
+        fields["check"] = fields_of(registration.check)
     if registration.checks:
         fields["checks"] = list(
             map(_check_fields, registration.checks, instance.results)

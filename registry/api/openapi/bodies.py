@@ -67,6 +67,12 @@ class Check(Struct, kw_only=True):
     expected_status: (
         Annotated[int, _from(*checks.HTTP_STATUS, "Default: any 2xx")] | None
     ) = None
+    lenient: (
+        Annotated[
+            bool, Meta(description="A pass proves life; heartbeats outrank a failure")
+        ]
+        | None
+    ) = None
 
 
 def _registration_field(

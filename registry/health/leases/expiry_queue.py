@@ -109,7 +109,11 @@ class ExpiryQueue:
         registration = lease.registration
         has_check = lease.expired or registration.probed is not None
         lasts_s = self.lasts_s(lease) if has_check else registration.ttl_seconds
-        own = Term(lease.renewed_at, lasts_s, not has_check) if lasts_s else None
+        # Heartbeats may be all that an instance with a lenient check has.
+        may_be_held = not lease.expired and (
+            not has_check or registration.has_lenient_check
+        )
+        own = Term(lease.renewed_at, lasts_s, may_be_held) if lasts_s else None
         if not registration.checks:
             return own
         terms = filter(None, (own, *self._terms_of_checks(lease)))

@@ -20,6 +20,7 @@ NAME_SERVER_SILENT = "name server does not answer"
 NO_DESCRIPTOR = "no descriptor left in the registry"
 NO_MEMORY = "no memory left in the registry"
 NOT_HERE = "this kind cannot be checked here"
+ONLY_READS_AT_LOOPBACK = "a check from elsewhere sends only GET or HEAD to loopback"
 MAX_CAUSE_CHARS = 120
 
 _BY_ERRNO = {

@@ -17,10 +17,14 @@ one counts:
 Two kinds of checks always get a new connection. A request that may change something
 must not be sent twice. And a connection that was verified in another way, or not at
 all, must not serve other checks.
+
+Programs trust what arrives at loopback. So a check that was registered from another
+machine sends nothing there but a GET or HEAD without a body.
 """
 
 import asyncio
 import functools
+import socket
 import time
 from collections import OrderedDict
 from contextlib import suppress
@@ -33,8 +37,14 @@ from aiohttp.http_exceptions import HttpProcessingError
 from aiohttp.http_parser import RawResponseMessage
 from aiohttp.streams import StreamReader
 
+from registry.health.networks import reaches_loopback
 from registry.health.probes import tls
-from registry.health.probes.causes import connect_failed, failed
+from registry.health.probes.causes import (
+    ONLY_READS_AT_LOOPBACK,
+    NotReached,
+    connect_failed,
+    failed,
+)
 from registry.health.probes.http_request import (
     MAX_REDIRECTS,
     MAX_REDIRECTS_OF_NAMED,
@@ -45,6 +55,7 @@ from registry.health.probes.http_request import (
     redirected,
 )
 from registry.health.probes.kind import Tools
+from registry.model import FROM_ELSEWHERE
 from registry.ports import ProbeResult, Target
 
 MAX_BODY_BYTES = 64 * 1024
@@ -61,7 +72,7 @@ SLICE_BYTES = 16 * 1024
 
 
 class HttpProbe:
-    """Has three sessions, and one of them keeps connections. Needs a running loop."""
+    """Has four sessions, and one of them keeps connections. Needs a running loop."""
 
     def __init__(self, tools: Tools) -> None:
         self._resolver = tools.resolver
@@ -79,15 +90,18 @@ class HttpProbe:
         )
         self._closing = _closing_session(tools)
         self._once = _closing_session(tools)
+        self._once_elsewhere = _closing_session(tools, _socket_to_elsewhere)
         # aiohttp would repeat a PUT or DELETE whose connection breaks. The attribute is
         # private; a test fails if it no longer works.
-        self._once._retry_connection = False
+        self._once._retry_connection = self._once_elsewhere._retry_connection = False
 
     async def probe(self, target: Target) -> ProbeResult:
         """Pass if the status is the expected one and the body is not too long."""
         try:
             now_s = time.monotonic()
             request, ends_s = first_request(target), now_s + target.timeout_s
+            if target.check is not None and FROM_ELSEWHERE in target.check.headers:
+                return await self._ask(target, request, ends_s, self._once_elsewhere)
             if not request.may_be_repeated or _has_own_tls(target):
                 return await self._ask(target, request, ends_s, self._once)
             if self._kept.may_keep(target.host, target.port, now_s=now_s):
@@ -117,6 +131,7 @@ class HttpProbe:
         await self._keeping.close()
         await self._closing.close()
         await self._once.close()
+        await self._once_elsewhere.close()
         # TLS connections are closed in the next turn of the loop.
         await asyncio.sleep(0)
 
@@ -238,7 +253,17 @@ def _reporting_new_connections() -> aiohttp.TraceConfig:
     return trace
 
 
-def _closing_session(tools: Tools) -> aiohttp.ClientSession:
+def _socket_to_elsewhere(address: aiohttp.AddrInfoType) -> socket.socket:
+    """Judge the address of each connection, since a name can change its address."""
+    family, kind, protocol, _, where = address
+    if reaches_loopback(str(where[0])):
+        raise NotReached(ONLY_READS_AT_LOOPBACK)
+    return socket.socket(family, kind, protocol)
+
+
+def _closing_session(
+    tools: Tools, sockets: aiohttp.SocketFactoryType | None = None
+) -> aiohttp.ClientSession:
     return _session(
         aiohttp.TCPConnector(
             resolver=tools.resolver,
@@ -246,6 +271,7 @@ def _closing_session(tools: Tools) -> aiohttp.ClientSession:
             ssl=tools.tls,
             force_close=True,
             limit=0,
+            socket_factory=sockets,
         )
     )
 

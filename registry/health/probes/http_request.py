@@ -13,6 +13,7 @@ from functools import lru_cache
 from yarl import URL
 
 from registry.health.probes.resolver import NUMBER_MARK
+from registry.model import PROBE_HEADER
 from registry.ports import Target
 
 USER_AGENT = "service-registry-health-check"
@@ -21,7 +22,7 @@ MAX_REDIRECTS_OF_NAMED = 10
 REDIRECTS = frozenset({301, 302, 303, 307, 308})
 # The others are followed with a GET.
 _KEEP_THE_METHOD = frozenset({307, 308})
-_HEADERS = (("User-Agent", USER_AGENT), ("Accept", "*/*"))
+_HEADERS = (("User-Agent", USER_AGENT), ("Accept", "*/*"), (PROBE_HEADER, "1"))
 # They describe the message, so only the library can get them right.
 _FRAMING = frozenset({"content-length", "transfer-encoding"})
 _ELSEWHERE = "redirect to another host"

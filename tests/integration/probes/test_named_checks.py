@@ -5,14 +5,16 @@ import re
 import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import grpc
 import pytest
 
+from registry.health.probes.causes import ONLY_READS_AT_LOOPBACK
 from registry.health.probes.grpc import CANNOT_SKIP
-from registry.model import NamedCheck
+from registry.model import FROM_ELSEWHERE, NamedCheck
 from registry.ports import ProbeResult, Target
 from tests.integration.links.certificates import Authority
 from tests.integration.probes import servers
@@ -243,3 +245,13 @@ async def test_tls_check_of_a_server_without_tls_fails(kind: str) -> None:
 
     assert refused.cause == "TLS handshake failed"
     assert late.cause == "timed out after 0.2 s"
+
+
+@pytest.mark.parametrize("host", ["127.0.0.1", "localhost", "0.0.0.0", "::ffff:7f00:1"])
+async def test_a_check_from_elsewhere_does_not_write_to_loopback(host: str) -> None:
+    async with recording(OK) as server:
+        target = named(server.port, method="POST", headers=(FROM_ELSEWHERE,))
+        result = await probed(replace(target, host=host))
+
+    assert (result.passed, result.cause) == (False, ONLY_READS_AT_LOOPBACK)
+    assert server.requests == []

@@ -297,7 +297,9 @@ class Writer:
         # Services without a port share no address.
         may_replace = may_replace and request.port != 0 and self._rights.covers_all()
         await self._registrar.register(
-            request, deadline_s=self._deadline_s, may_replace=may_replace
+            self._rights.confined(request),
+            deadline_s=self._deadline_s,
+            may_replace=may_replace,
         )
 
     async def _report(self, owner: Registration, finding: Finding) -> None:

@@ -14,6 +14,7 @@ from registry.catalog.commands import (
     Suspicion,
     Verdict,
 )
+from registry.catalog.machine import Listener
 from registry.catalog.outcomes import Code
 from registry.catalog.policy import Policy
 from registry.model import BreakerState, ServiceId, ServiceName, Status
@@ -22,7 +23,7 @@ from tests.support.catalog_driver import CHECK, KEY, T0_MS, CatalogDriver
 ELSEWHERE = (ServiceName("web"), "web-2", 8500)
 
 
-class Recorder:
+class Recorder(Listener):
     """A ``Listener`` that records all calls."""
 
     def __init__(self, log: CatalogDriver) -> None:

@@ -179,11 +179,13 @@ async def test_the_deadline_of_a_registration_begins_after_the_queue():
     assert [(await client.told())[0] for client in (first, second)] == [200, 200]
 
 
-async def test_an_address_without_a_machine_is_refused_from_other_machines():
+async def test_an_address_without_a_machine_gets_a_warning():
     writes = _writes(UseCases(clock=FakeClock()))
     far, near = (
         Client(writes, peer=p, host="0.0.0.0") for p in ("10.0.0.7", "127.0.0.1")
     )
 
-    assert b"instance, such as 10.0.0.7" in await far.answer
+    status, _, body = await far.told()
+    assert status == 200
+    assert body["warnings"][0].endswith("instance, such as 10.0.0.7")
     assert b'"warnings":["host 0.0.0.0 means' in await near.answer

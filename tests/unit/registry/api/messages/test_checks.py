@@ -4,8 +4,9 @@ import orjson
 import pytest
 
 from registry.api.messages import registration
+from registry.api.messages.checks import fields_of
 from registry.errors import InvalidField
-from registry.model import Check, RegistrationRequest, Status
+from registry.model import Check, OtherProbe, RegistrationRequest, Status
 
 MINIMAL = {"name": "web", "host": "10.0.0.1", "port": 80}
 
@@ -128,32 +129,64 @@ def test_checks_of_other_software_are_translated(given: object, meant: Check) ->
     assert noted[-1].startswith(f'check was read as {{"kind":"{meant.kind}"')
 
 
+def _lenient(kind="http", path="/health", other=None, **more):
+    other = other and OtherProbe(*other)
+    return Check(kind, path, is_lenient=True, other=other, **more)
+
+
 @pytest.mark.parametrize(
-    "given",
+    ("given", "meant"),
     [
-        {"http": "http://10.0.0.2:80/ping"},
-        {"http": "http://localhost:9000/ping", "interval": "10s"},
-        {"httpGet": {"path": "/healthz", "port": 8081}},
-        {"kind": "tcp", "port": 8081},
-        {"kind": "http", "host": "10.0.0.2"},
-        {"args": ["/check.sh"], "interval": "10s"},
-        {"test": ["CMD", "curl", "-f", "http://localhost"], "interval": "1m30s"},
-        {"type": "script"},
+        (
+            {"kind": "http", "path": "/up", "port": 9090},
+            _lenient(path="/up", other=("http", 9090, "/up")),
+        ),
+        ({"port": "9090"}, _lenient(other=("http", 9090, "/health"))),
+        ({"port": 99_999, "failures": 2}, _lenient(failures=2)),
+        (
+            {"http": "http://localhost:9000/ping?a=b", "interval": "10s"},
+            _lenient(other=("http", 9000, "/ping?a=b"), interval_seconds=10),
+        ),
+        (
+            {"url": "https://10.0.0.1:8443/ping"},
+            _lenient(other=("http", 8443, "https://10.0.0.1:8443/ping")),
+        ),
+        (
+            {"httpGet": {"path": "/healthz", "port": 8081}},
+            _lenient(other=("http", 8081, "/healthz")),
+        ),
+        ({"kind": "tcp", "port": 8081}, _lenient("tcp", "", ("tcp", 8081, ""))),
+        ({"grpc": "localhost:81/shop"}, _lenient(other=("grpc", 81, "shop"))),
+        (
+            {"kind": "grpc", "path": "shop", "port": 81},
+            _lenient("grpc", "shop", ("grpc", 81, "shop")),
+        ),
+        ({"http": "http://10.0.0.2:81/ping"}, _lenient()),
+        ({"kind": "http", "host": "10.0.0.2", "path": "no path"}, _lenient()),
+        ({"args": ["/check.sh"], "interval": "never"}, _lenient()),
+        ({"test": ["CMD", "true"], "interval": "1m30s"}, _lenient(interval_seconds=90)),
+        ({"type": "script"}, _lenient()),
     ],
 )
-def test_no_check_is_made_that_nobody_asked_for(given: object) -> None:
+def test_a_check_that_cannot_be_made_is_lenient(given: object, meant: Check) -> None:
     noted: list[str] = []
     body = orjson.dumps({**MINIMAL, "check": given})
 
-    assert registration.parse(body, noted.append).check is None
+    assert registration.parse(body, noted.append).check == meant
     assert "is not possible, so send heartbeats" in noted[0]
+    # `registry import` sends what an answer shows.
+    assert _parse(check=fields_of(meant)).check == meant
+
+
+def test_a_health_endpoint_outranks_a_check_that_cannot_be_made() -> None:
+    assert _parse(check={"port": 9090}, health_endpoint="/up").check is None
 
 
 def test_a_ttl_is_no_check() -> None:
     noted: list[str] = []
     body = orjson.dumps({**MINIMAL, "check": {"TTL": "30s"}})
 
-    assert registration.parse(body, noted.append).check is None
+    assert registration.parse(body, noted.append).check == _lenient()
     assert "send heartbeats, and ttl_seconds beside the check" in noted[0]
 
 

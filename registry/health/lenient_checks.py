@@ -1,0 +1,78 @@
+"""Decides whether the failure of a lenient check counts. Belongs to one leadership.
+
+Such a check stands in for one that the registry cannot make, so it may fail although
+its service is well. A failure takes the instance off the list only if the service lives
+by this check: the check has passed before, and no heartbeat came for a whole TTL.
+Otherwise the end of the lease does. A new leader must learn both facts again.
+"""
+
+from dataclasses import dataclass
+from math import inf
+
+from registry.catalog.records import Slot
+from registry.health.checked_instance import CheckedInstance
+from registry.model import ServiceId
+from registry.ports import Clock
+
+# The cause of an instance that is listed again although its check still fails.
+SENDS_HEARTBEATS = "it sends heartbeats, which outrank its check"
+
+
+@dataclass(slots=True)
+class _Known:
+    checked: CheckedInstance
+    # Heartbeats before this time are not known.
+    since_s: float
+    heartbeat_s: float | None = None
+    has_passed: bool = False
+
+
+class LenientChecks:
+    """Knows the instances with a lenient check. Any other failure counts."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._known: dict[ServiceId, _Known] = {}
+
+    def follow(self, checked: CheckedInstance) -> None:
+        """Begin with a registration."""
+        if checked.plan.is_lenient:
+            self._known[checked.service_id] = _Known(checked, self._clock.now_s())
+
+    def forget(self, checked: CheckedInstance) -> None:
+        """End with it. Its id may have moved to another address meanwhile."""
+        if self._of(checked) is not None:
+            del self._known[checked.service_id]
+
+    def heard(self, service_ids: tuple[ServiceId, ...]) -> None:
+        """Note heartbeats of any registrations."""
+        if self._known:
+            for service_id in self._known.keys() & service_ids:
+                self._known[service_id].heartbeat_s = self._clock.now_s()
+
+    def passed(self, checked: CheckedInstance) -> None:
+        """Note that a check has passed."""
+        if (known := self._of(checked)) is not None:
+            known.has_passed = True
+
+    def has_heartbeats(self, checked: CheckedInstance) -> bool:
+        """True if its check is lenient, and a heartbeat came within the last TTL."""
+        known = self._of(checked)
+        if known is None or known.heartbeat_s is None:
+            return False
+        return self._clock.now_s() - known.heartbeat_s < (checked.plan.lease_s or inf)
+
+    def may_delist(self, checked: CheckedInstance, slot: Slot) -> bool:
+        """True if failures of its check may make the instance unhealthy."""
+        if not checked.plan.is_lenient:
+            return True
+        known = self._of(checked)
+        # Other registrations at the address may send heartbeats.
+        if known is None or not known.has_passed or len(slot.ids) > 1:
+            return False
+        is_watched = self._clock.now_s() - known.since_s >= checked.plan.lease_s
+        return is_watched and not self.has_heartbeats(checked)
+
+    def _of(self, checked: CheckedInstance) -> _Known | None:
+        known = self._known.get(checked.service_id)
+        return known if known is not None and known.checked is checked else None

@@ -1,0 +1,45 @@
+"""A living service stays listed although its check cannot be made as it asked."""
+
+import time
+
+import pytest
+
+from tests.support.processes.cluster import ALONE, process_cluster
+from tests.support.processes.duties import Heartbeats, history, listed, wait_listed
+from tests.support.processes.http import ask
+from tests.support.services.small import LOOPBACK, SmallServices
+
+pytestmark = pytest.mark.e2e
+
+TTL_S = 2.0
+
+
+def test_a_pass_at_either_port_or_a_heartbeat_proves_life(tmp_path):
+    with (
+        process_cluster(tmp_path, size=1) as cluster,
+        SmallServices(*[LOOPBACK] * 5) as services,
+    ):
+        url = cluster[ALONE].url
+        well, other, *failing = (services[number] for number in range(5))
+        for service in failing:
+            service.status = 404
+        wanted = {
+            "own": (well, {"kind": "http", "path": "/health", "port": failing[0].port}),
+            "named": (failing[0], {"path": "/health", "port": other.port}),
+            "beats": (failing[1], {"path": "/health", "port": failing[0].port}),
+            "dead": (failing[2], {"script": "/check.sh"}),
+        }
+        for service_id, (service, check) in wanted.items():
+            body = {"name": "web", "host": LOOPBACK, "port": service.port}
+            body |= {"service_id": service_id, "ttl_seconds": TTL_S, "check": check}
+            reply = ask(url, "/register", method="POST", body=body)
+            assert "is not possible, so send heartbeats" in reply["warnings"][0]
+
+        with Heartbeats([url], ["beats"], every_s=0.2):
+            wait_listed([url], "web", {"own", "named", "beats"})
+            time.sleep(TTL_S / 2)
+            assert listed(url, "web") == {"own", "named", "beats"}
+            assert len(history(url, "web")) == len(wanted) + 1
+            well.close()
+            failing[2].status = 200
+            wait_listed([url], "web", {"named", "beats", "dead"})
