@@ -21,7 +21,7 @@ from contextlib import contextmanager, suppress
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack, overload
 
 from registry.client.aio import TIMEOUT_S, AsyncRegistry
-from registry.client.calling.calls import Calls, Choice
+from registry.client.calling.calls import Call, Calls, Choice
 from registry.client.calling.names import UrlName
 from registry.client.calling.picking import ROUND_ROBIN
 from registry.client.errors import ClientClosed
@@ -168,12 +168,18 @@ class Registry:
     @contextmanager
     def call(self, name: str, **choice: Unpack[Choice]) -> Iterator[Instance]:
         """Pick an instance for the calls in the block; see AsyncRegistry.call."""
+        with self.made(name, **choice) as call:
+            yield call.instance
+
+    @contextmanager
+    def made(self, name: str, **choice: Unpack[Choice]) -> Iterator[Call]:
+        """Like ``call``, but the block can also report a status: ``Call.answered``."""
         inner, _ = self._running()
         view = inner.calls.known(name)
         if view is None:
             view = self._run(lambda inner: inner.calls.view(name))
         with inner.calls.made(view, **choice) as call:
-            yield call.instance
+            yield call
 
     def found(self, wanted: UrlName) -> tuple[Calls, View]:
         """Return the view of a service that a URL names, for integrations."""

@@ -146,9 +146,7 @@ class Calls:
 
     async def _find(self, wanted: UrlName) -> View:
         try:
-            view = await self.view(wanted.name) if wanted.is_exact else None
-            if view is None or not view.instances:
-                view = await self.view(await self._registered_name(wanted))
+            view = await self._view_of(wanted)
         except Refused as error:
             if error.status == NOT_PERMITTED and not wanted.is_exact:
                 error.add_note(CASE_NOTE)
@@ -158,19 +156,28 @@ class Calls:
         _remember(self._found, wanted, view.name)
         return view
 
+    async def _view_of(self, wanted: UrlName) -> View:
+        """Ignore a port in the URL, unless a service has it in its name."""
+        try:
+            view = await self.view(wanted.name) if wanted.is_exact else None
+            if view is None or not view.instances:
+                view = await self.view(await self._registered_name(wanted))
+        except Refused as error:
+            is_unknown = isinstance(error, NoInstance) or error.status == NOT_PERMITTED
+            if not (wanted.has_port and is_unknown):
+                raise
+            name = wanted.name.rpartition(":")[0]
+            return await self._view_of(UrlName(name, wanted.is_exact))
+        return view
+
     async def _registered_name(self, wanted: UrlName) -> str:
         try:
             names = await alike(wanted.name, self._names)
         except (Refused, Unavailable):
             # A token for some services must not list all names.
             return wanted.name
-        name, colon, port = wanted.name.rpartition(":")
-        if colon and port.isdigit() and not names:
-            raise NoInstance(
-                f"no service is called {wanted.name}; the URL of a service has no port:"
-                f" registry://{name}/",
-                code="no_instance",
-            )
+        if wanted.has_port and not names:
+            raise NoInstance(f"no service is called {wanted.name}", code="no_instance")
         return choose(wanted, names)
 
     def known(self, name: str) -> View | None:

@@ -11,7 +11,7 @@ instead of reading all of them:
 
 import re
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from urllib.parse import unquote
 
 from registry.client.errors import InvalidRequest
@@ -31,6 +31,8 @@ class UrlName:
     name: str
     # False if upper case may have been lost on the way.
     is_exact: bool
+    # It ends like ``:8080``, which may be a port or a part of the name.
+    has_port: bool = field(default=False, repr=False)
 
 
 def url_name(host: str, *, keeps_case: bool = False) -> UrlName:
@@ -49,7 +51,9 @@ def url_name(host: str, *, keeps_case: bool = False) -> UrlName:
             "name", "the URL names no service; write registry://NAME/PATH"
         )
     has_letter = any(unquote(sign).isalpha() for sign in _QUOTED.findall(host))
-    return UrlName(unquote(host), keeps_case or has_letter)
+    name, _, port = host.rpartition(":")
+    has_port = bool(name) and port.isdigit()
+    return UrlName(unquote(host), keeps_case or has_letter, has_port)
 
 
 def quoted(name: str) -> str:

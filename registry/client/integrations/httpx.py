@@ -172,7 +172,7 @@ def _addressed(
     """
     url = httpx.URL(call.instance.url()).copy_with(raw_path=request.url.raw_path)
     headers, service = request.headers.copy(), request.url.netloc.decode("ascii")
-    if headers.get("Host", "") in ("", service):
+    if not _has_own_host(headers, service):
         headers["Host"] = host_header(url.netloc.decode("ascii"))
     if given := headers.pop("Cookie", ""):
         is_https = url.scheme == "https"
@@ -189,6 +189,15 @@ def _addressed(
         stream=request.stream,
         extensions={**request.extensions, "timeout": timeout},
     )
+
+
+def _has_own_host(headers: httpx.Headers, service: str) -> bool:
+    """True if the caller has set ``Host``, even to the name of the service.
+
+    The one that httpx adds is the first header; the caller's follow its defaults.
+    """
+    host = headers.get("Host", "")
+    return bool(host) and (host != service or next(iter(headers)) != "host")
 
 
 def _answered(

@@ -1,5 +1,6 @@
 """A request to registry://shop/ works the same with every HTTP library."""
 
+import asyncio
 import socket
 import ssl
 from collections.abc import AsyncIterator, Callable, Iterator
@@ -10,7 +11,7 @@ from pathlib import Path
 import pytest
 from aiohttp import web
 
-from registry.client import InvalidRequest, NoInstance
+from registry.client import InvalidRequest, NoInstance, Registry
 from registry.client.calling.names import quoted
 from tests.integration.links.certificates import Authority
 from tests.support.fakes.scripted_registry import ScriptedRegistry, scripted_registry
@@ -49,6 +50,18 @@ def reported(registry: ScriptedRegistry, at: Service) -> dict[str, int]:
                     if name in report:
                         sums[name] = sums.get(name, 0) + report[name]
     return sums
+
+
+async def test_a_block_of_made_reports_its_status() -> None:
+    def call(url: str) -> None:
+        with Registry(url) as client, client.made("shop") as made:
+            made.answered(503)
+
+    async with service() as shop, scripted_registry() as registry:
+        lists(registry, {"shop": [shop.listed()]})
+        await asyncio.to_thread(call, registry.url)
+
+    assert reported(registry, shop) == {"error": 1}
 
 
 # -- names
@@ -107,11 +120,21 @@ async def test_aiohttp_keeps_the_letter_case_of_a_name() -> None:
     assert (upper.lines, lower.lines) == (["GET /"], ["GET /"])
 
 
-async def test_a_url_with_a_port_gets_a_helpful_error(opened: Open) -> None:
-    async with opened() as (registry, call):
-        lists(registry, {"shop": [DEAD]})
-        with pytest.raises(NoInstance, match="has no port: registry://shop/"):
-            await call("GET", "registry://shop:8080/")
+async def test_a_port_in_the_url_is_ignored(opened: Open) -> None:
+    async with service() as shop, opened() as (registry, call):
+        lists(registry, {"shop": [shop.listed()]})
+        assert (await call("GET", "registry://shop:8080/")).status == 200
+        with pytest.raises(NoInstance):
+            await call("GET", "registry://shop%3A8080/")
+
+
+async def test_a_port_is_ignored_with_a_token_for_one_service(opened: Open) -> None:
+    async with service() as shop, opened() as (registry, call):
+        lists(registry, {"shop": [shop.listed()]})
+        refusal = (403, {"code": "not_permitted", "detail": "no"})
+        for path in ("/services", "/services/shop:8080", "/services/shop%3A8080"):
+            registry.answers[f"GET {path}"] = refusal
+        assert (await call("GET", "registry://shop:8080/")).status == 200
 
 
 async def test_a_url_without_a_name_gets_a_helpful_error() -> None:
@@ -136,10 +159,12 @@ async def test_an_instance_gets_its_own_address_as_host(opened: Open) -> None:
         lists(registry, {"shop": [shop.listed()]})
         await call("GET", "registry://shop/")
         await call("GET", "registry://shop/", headers={"Host": "shop.example.com"})
+        await call("GET", "registry://shop/", headers={"Host": "shop"})
 
     assert [one.headers["Host"] for one in shop.seen] == [
         shop.address,
         "shop.example.com",
+        "shop",
     ]
 
 
