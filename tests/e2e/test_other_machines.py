@@ -144,6 +144,19 @@ def test_run_says_that_others_cannot_call_a_program_on_loopback(site: Site) -> N
     assert "at 10.77.0.4, but port 9000 takes connections only at 127.0.0.1" in told
 
 
+def test_program_on_loopback_beside_a_replica_is_registered_there(site: Site) -> None:
+    serve = ("-m", "http.server", "--bind", "127.0.0.1", "9000")
+    run = ("-m", "registry", "run", "--url", "localhost:8100", "--name", "near")
+    options = ("--port", "9000", "--drain", "0")
+    command = (sys.executable, *run, *options, "--", sys.executable, *serve)
+    with subprocess.Popen(site.hosts["a"].command(*command), cwd=TOP) as process:
+        try:
+            wait_until(lambda: site.listed("near"), "the registration")
+            assert site.listed("near") == ["127.0.0.1"]
+        finally:
+            process.terminate()
+
+
 def test_service_moves_with_the_address_of_its_machine(site: Site) -> None:
     urls = ",".join(f"{host}:8100" for host in REPLICAS.values())
     with site.service("d", "moved", urls) as host:

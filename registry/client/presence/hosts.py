@@ -180,6 +180,10 @@ class OwnHost:
         if not self._host or _distance(found) <= _distance(self._host):
             self._host = found
 
+    def towards_given(self) -> list[str]:
+        """Return this machine's addresses on the ways to the client's own URLs."""
+        return [route.own for route in self._routes() if not route.is_advertised]
+
     def warn_if_doubtful(self, service: str) -> None:
         """Log once if others probably cannot reach the address."""
         doubt = self._doubt()
@@ -203,13 +207,16 @@ class OwnHost:
 
     def _best(self) -> str:
         """Choose by the present routes; empty if there is none."""
-        routes = [
+        routes = self._routes()
+        return best_host(routes) if routes else ""
+
+    def _routes(self) -> list[Route]:
+        return [
             Route(own, place.is_advertised)
             for place, remotes in self._places.items()
             for remote in remotes
             if (own := self._network.address_towards(remote))
         ]
-        return best_host(routes) if routes else ""
 
     async def _ask_for_places(self, timeout_s: float) -> list[_Place]:
         """Return the addresses that this client has, and those that replicas tell."""

@@ -110,8 +110,8 @@ class Keeper:
         self._asker = asker
         self._own_host = own_host
         self._rivals = rivals
-        # True once the service takes connections, or was found to do it wrongly.
-        self._is_port_seen = False
+        # The addresses at which the service was last seen to take connections.
+        self._listening: set[str] = set()
         self.drain_s = drain_s
         self._renewal = Renewal(claim.ttl_seconds or 0.0, random)
         self._report: dict[str, str] | None = None
@@ -235,7 +235,7 @@ class Keeper:
             await self._register(timeout_s)
             return
         if self._own_host is not None:
-            host = await self._own_host.find(timeout_s=timeout_s)
+            host = await self._find_host(self._own_host, timeout_s)
             if host != self.host:
                 _log.warning(
                     "This machine's address is %s now, not %s; registering %s again",
@@ -254,30 +254,39 @@ class Keeper:
             await self._register(timeout_s)
             return
         self._on_acknowledged(sent_s)
-        if self._own_host is not None and not self._is_port_seen:
-            self._look_at_port()
         if self._rivals is not None:
             await self._rivals.look(self.claim)
 
-    def _look_at_port(self) -> None:
-        """Log if others cannot call the service, as many servers begin like that."""
-        listening = listening_hosts(self.port)
-        self._is_port_seen = bool(listening)
-        if listening and not is_reached_at(self.host, listening):
+    async def _find_host(self, own_host: OwnHost, timeout_s: float) -> str:
+        """Return the best address of this machine, if the service listens there.
+
+        Many servers listen only at 127.0.0.1. If the client reaches a replica from
+        such an address, that one is taken: at least this machine can call it.
+        """
+        best = await own_host.find(timeout_s=timeout_s)
+        before = self._listening
+        if not is_reached_at(best, before):
+            self._listening = listening_hosts(self.port) or before
+        listening = self._listening
+        if not listening or is_reached_at(best, listening):
+            return best
+        if listening != before:
             _log.warning(
-                "Others cannot call %s: it is registered at %s, but port %d takes"
+                "Others cannot call %s: this machine is at %s, but port %d takes"
                 " connections only at %s. Let it listen on %s",
                 self.claim.name,
-                self.host,
+                best,
                 self.port,
                 " and ".join(sorted(listening)),
-                "::" if ":" in self.host else "0.0.0.0",
+                "::" if ":" in best else "0.0.0.0",
             )
+        usable = (h for h in own_host.towards_given() if is_reached_at(h, listening))
+        return next(usable, best)
 
     async def _register(self, timeout_s: float) -> None:
         sent_s = now_s()
         if self._own_host is not None:
-            host = await self._own_host.find(timeout_s=timeout_s)
+            host = await self._find_host(self._own_host, timeout_s)
             self.claim = msgspec.structs.replace(self.claim, host=host)
         left_s = max(LEAST_TRY_S, sent_s + timeout_s - now_s())
         await self._asker.write("POST", "/register", self.claim, timeout_s=left_s)
