@@ -3,8 +3,6 @@
 from collections.abc import Iterator
 from itertools import combinations
 
-from msgspec import UNSET
-
 from registry.addresses import host_port
 from registry.commands.all_replicas import ClusterState, ReplicaStatus
 from registry.commands.answer import LEADER_SILENT
@@ -87,7 +85,9 @@ def complaints(state: ClusterState) -> Iterator[Finding]:
 def unreported(state: ClusterState) -> Iterator[Finding]:
     """What older versions do not report, and a disk that cannot be asked for its room.
 
-    While versions differ, that finding says what to do.
+    While versions differ, that finding says what to do. Free inodes do not count:
+    0.1.0 never reports them, and scripts ask for a cluster that is well before they
+    upgrade it.
     """
     is_mixed = len({status.version for status in state.statuses}) > 1
     silent: dict[str, list[str]] = {}
@@ -95,7 +95,6 @@ def unreported(state: ClusterState) -> Iterator[Finding]:
         if is_mixed and not status.version:
             continue
         missing = ["free disk space"] if status.disk_free_bytes is None else []
-        missing += ["free inodes"] if status.disk_free_inodes is UNSET else []
         missing += ["clock"] if status.time_ms is None else []
         if missing:
             silent.setdefault(in_words(missing), []).append(status.node_id)

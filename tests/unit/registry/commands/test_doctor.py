@@ -386,9 +386,13 @@ def test_older_cluster_is_not_called_checked() -> None:
     (found,) = findings_of(cluster(dict.fromkeys(IDS, old)))
 
     assert found.code in UNCHECKED
-    assert found.text.endswith(
-        "checked: free disk space, free inodes and clock of a, b, c"
-    )
+    assert found.text.endswith("checked: free disk space and clock of a, b, c")
+
+
+def test_cluster_of_the_first_release_is_well_without_reporting_inodes() -> None:
+    first: dict[str, object] = {"disk_free_inodes": UNSET}
+
+    assert findings_of(cluster(dict.fromkeys(IDS, first))) == []
 
 
 def test_disk_without_a_limit_on_inodes_is_well() -> None:
