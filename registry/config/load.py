@@ -11,6 +11,7 @@ import os
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import msgspec
 
@@ -40,6 +41,13 @@ MAX_SHOWN_CHARS = 80
 _DATA_DIR = "cluster.data_dir"
 # Version 0.1.0 started with any text here, and a replica must start after an upgrade.
 _ANY_TEXT = frozenset((_DATA_DIR, "hana.username"))
+# Here it started with any URL that has one of these schemes and a host.
+_ANY_URL = {
+    "cluster.advertise": ("http", "https"),
+    "hana.odata_url": ("http", "https", "hdbsql", "hana", "file"),
+}
+# It did not know these sections, so it started whatever they held.
+_LATER_SECTIONS = frozenset(("dns", "xds"))
 # Where people write a user and a password in front of the host.
 _ADDRESSES = frozenset(
     (
@@ -112,13 +120,19 @@ def _was_accepted(setting: Setting, text: str) -> bool:
     """
     if setting.name in _ANY_TEXT:
         return True
-    if setting.parse is not parse_path:
-        return False
     try:
-        parse_path(text)
+        if setting.name in _ANY_URL:
+            return _is_url(parse_text(text), _ANY_URL[setting.name])
+        return setting.parse is parse_path and bool(parse_path(text))
     except ValueError:
         return False
-    return True
+
+
+def _is_url(text: str, schemes: tuple[str, ...]) -> bool:
+    """Raises ValueError. A login is never taken, as messages would repeat it."""
+    url = urlsplit(text)
+    has_place = bool(url.hostname) != (url.scheme == "file")
+    return url.scheme in schemes and has_place and url.port != 0 and "@" not in text
 
 
 def load(
@@ -204,7 +218,8 @@ def _entries(
             for leaf, inner in value.items():
                 yield f"{key}.{leaf}", inner
         elif value is not None:
-            found = reading.mistakes if key == section else reading.warnings
+            is_strict = key == section and section not in _LATER_SECTIONS
+            found = reading.mistakes if is_strict else reading.warnings
             found.append(f"{shown}: {key}: must be an object")
 
 

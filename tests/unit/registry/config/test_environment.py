@@ -119,6 +119,8 @@ def test_data_folder_of_a_former_version_is_found_again(
     ("name", "written"),
     [
         ("SERVICE_REGISTRY_DATA_DIR", "$HOME/data"),
+        ("SERVICE_REGISTRY_ADVERTISE", "http://$(POD_IP):8100"),
+        ("HANA_ODATA_URL", "file:///var/log/${NAME}.jsonl"),
         ("SERVICE_REGISTRY_DATA_DIR", "/data/${ID}"),
         ("HANA_USERNAME", "${HANA_USER}"),
     ],

@@ -300,6 +300,7 @@ def test_other_spelling_of_a_key_never_stops_a_replica(tmp_path: Path) -> None:
             "bind_address": "h:2",
             "logLevel": "loud",
             "HEALTH_CHECK": "x",
+            "dns": "10.0.0.2",
             "Load_Balancing": {"strategy": "best"},
         },
     )
@@ -307,7 +308,7 @@ def test_other_spelling_of_a_key_never_stops_a_replica(tmp_path: Path) -> None:
 
     assert loaded.config.bind_address == ("h", 2)
     assert loaded.config.log_level == "info"
-    assert len(loaded.warnings) == 4
+    assert len(loaded.warnings) == 5
     assert "bindAddress: does not count beside bind_address" in str(loaded.warnings)
 
 
