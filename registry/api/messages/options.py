@@ -87,7 +87,9 @@ def service_options(url: URL) -> tuple[InstanceFilter, Consistency]:
 def doubt_filters(
     query: MultiMapping[str], instances: Sequence[Instance], warn: Warn
 ) -> None:
-    """Warn of ``env=prod`` where ``metadata.env=prod`` would filter."""
+    """Warn of ``env=prod`` where ``metadata.env=prod`` would filter, and so on."""
+    if len(query.getall("version", ())) > 1:
+        warn("version was given more than once, so it does not filter")
     unknown = {option for option in query if option not in _OF_ONE_SERVICE}
     if unknown:
         sample = instances[:MOST_SAMPLED]
@@ -243,12 +245,14 @@ def _filter(
         for name, value in query.items()
         if name.startswith(_METADATA)
     ]
+    versions = query.getall("version", ())
     wanted = InstanceFilter(
         status=_STATUSES[status],
         tags=tuple(sorted(set(query.getall("tag", ())))),
         zone=_single(query, "zone"),
         metadata=tuple(sorted(set(metadata))),
-        version=_single(query, "version") or "",
+        # 0.1.0 ignored this option, so several are no reason to refuse the request.
+        version=versions[0] if len(versions) == 1 else "",
     )
     # The same object for the same filter: its answers are cached.
     return _CACHED.get(wanted, wanted)

@@ -83,6 +83,7 @@ async def test_services_and_filters_narrow_the_list() -> None:
         assert await _targets(harness, "?tag=blue&zone=eu-1a") == ["10.0.0.1:80"]
         assert await _targets(harness, "?version=v2") == ["10.0.0.1:80"]
         assert await _targets(harness, "?version=v1") == []
+        assert len(await _targets(harness, "?version=v1&version=v2")) == 3
 
 
 async def test_a_list_of_targets_is_complete_or_an_error(
