@@ -4,8 +4,6 @@ Drains call the time limit ``seconds``, breakers ``limit_seconds``. Each also ta
 other name.
 """
 
-from functools import partial
-
 from registry.api.messages.fields import invalid, remark, seconds, string
 from registry.api.messages.json_body import Fields, optional_object
 from registry.api.messages.known_fields import KnownFields
@@ -45,10 +43,7 @@ _BREAKER = _fields("limit_seconds", also="seconds")
 
 def drain(body: bytes, warn: Warn = ignore) -> DrainRequest:
     """Parse the optional body of a drain."""
-    return _DRAIN.read(optional_object(body), _drain, warn)
-
-
-def _drain(fields: Fields) -> DrainRequest:
+    fields, _ = _DRAIN.renamed(optional_object(body), warn)
     reason = _reason(fields)
     limit_s = seconds(fields, "seconds", MIN_SECONDS, MAX_DRAIN_SECONDS)
     return DrainRequest(reason, limit_s)
@@ -56,10 +51,7 @@ def _drain(fields: Fields) -> DrainRequest:
 
 def breaker(action: Action, body: bytes, warn: Warn = ignore) -> Order:
     """Parse the body of an order to a breaker. Only a reset needs none."""
-    return _BREAKER.read(optional_object(body), partial(_breaker, action), warn)
-
-
-def _breaker(action: Action, fields: Fields) -> Order:
+    fields, _ = _BREAKER.renamed(optional_object(body), warn)
     reason = _reason(fields)
     if action is Action.RESET:
         return Order(action, reason)

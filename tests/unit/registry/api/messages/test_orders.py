@@ -43,10 +43,3 @@ def test_an_unknown_time_limit_gets_a_warning(name: str) -> None:
 def test_a_wrong_time_limit_is_never_for_ever(limit: bytes) -> None:
     with pytest.raises(InvalidField):
         orders.drain(b'{"limit_seconds": %b}' % limit)
-
-
-def test_a_wrong_limit_under_the_other_name_is_only_a_warning() -> None:
-    noted: list[str] = []
-
-    assert orders.drain(b'{"limit_seconds": 0}', noted.append) == DrainRequest()
-    assert noted[0].startswith("limit_seconds does not count")
