@@ -16,7 +16,7 @@ from bench.scenarios.checks import AtOnce, Deaf
 from bench.scenarios.large_catalog import command
 from bench.scenarios.stage import Stage
 from registry.catalog.commands import Key, Opinion, Outcomes, Register, Suspect
-from registry.catalog.machine import CatalogMachine
+from registry.catalog.machine import CatalogMachine, Listener
 from registry.health.leases.apply_times import ApplyTimes
 from registry.health.leases.clock import LeaseClock
 from registry.health.leases.clock_feed import LeaseClockFeed
@@ -65,7 +65,7 @@ def run(stage: Stage) -> Outcome:
     return Outcome("leases", WORKLOAD, figures=tuple(figures))
 
 
-class _Ends:
+class _Ends(Listener):
     """A listener that notes when instances went."""
 
     def __init__(self, machine: CatalogMachine) -> None:

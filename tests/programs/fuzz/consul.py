@@ -56,7 +56,9 @@ def duration(text: bytes) -> None:
 def _register(service: services.Service) -> None:
     assert SERVICE_ID.fullmatch(ids.private_id(service.consul_id, _CLIENT))
     plain = ids.plain_id(service.consul_id)
-    request = changes.registered(service, plain, _CLIENT, None, keeps_checks=True)
+    request = changes.registered(
+        service, ids.Chosen(plain, plain), _CLIENT, None, keeps_checks=True
+    )
     logged = msgspec.msgpack.encode(request)
     assert msgspec.msgpack.decode(logged, type=RegistrationRequest) == request
     assert SERVICE_ID.fullmatch(plain)

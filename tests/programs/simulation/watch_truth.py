@@ -7,6 +7,7 @@ may know a service as it was then or later, whole, and never as it was before.
 from bisect import bisect_right, insort
 
 from registry.catalog.commands import Key, Opinion, Outcomes, Suspect
+from registry.catalog.machine import Listener
 from registry.catalog.views import Catalog
 from tests.programs.simulation.judge import Judge
 from tests.support.oracles.event_picture import EventPicture
@@ -64,7 +65,7 @@ class WatchTruth:
         return any(self._facts[name, at] == facts for at in later)
 
 
-class TruthEar:
+class TruthEar(Listener):
     """Implements ``Listener`` for one replica."""
 
     def __init__(self, truth: WatchTruth, catalog: Catalog) -> None:

@@ -19,7 +19,7 @@ from registry.catalog.commands import (
     Undrain,
     needing,
 )
-from registry.catalog.machine import CatalogMachine
+from registry.catalog.machine import CatalogMachine, Listener
 from registry.catalog.outcomes import Code, Outcome
 from registry.model import Drain, Instance, ServiceId, ServiceName, Status
 from tests.support.one_by_one import apply_one
@@ -62,7 +62,7 @@ class Past:
         }
 
 
-class Recorder:
+class Recorder(Listener):
     """A ``Listener`` that records the changed instances."""
 
     def __init__(self) -> None:

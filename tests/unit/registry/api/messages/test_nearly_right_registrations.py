@@ -130,11 +130,10 @@ def test_a_refusal_names_the_remedy(fields: dict[str, object], remedy: str) -> N
 
 
 @pytest.mark.parametrize("host", ["0.0.0.0", "[::]", "0:0::0"])
-def test_a_wildcard_from_another_machine_is_refused_with_the_address_to_send(
+def test_a_wildcard_from_another_machine_gets_a_warning_with_the_address_to_send(
     host: str,
 ) -> None:
-    with pytest.raises(InvalidField, match=r"means all .* as 10\.0\.0\.7$"):
-        _parse("::ffff:10.0.0.7", host=host)
+    assert _warnings("::ffff:10.0.0.7", host=host)[0].endswith("such as 10.0.0.7")
 
 
 @pytest.mark.parametrize("peer", ["", "127.0.0.1", "::1", "::ffff:127.0.0.1"])
