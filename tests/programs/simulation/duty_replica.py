@@ -138,7 +138,7 @@ class SimProber:
         if mood is Mood.STUCK:
             await asyncio.sleep(target.timeout_s - PROBE_TAKES_S[1])
             return ProbeResult(passed=False, cause="timed out")
-        if mood in PASSING:
+        if mood in PASSING and not service.traits.fails_every_probe:
             return ProbeResult(passed=True, cause="200")
         return ProbeResult(passed=False, cause="503")
 

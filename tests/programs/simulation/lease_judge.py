@@ -61,6 +61,8 @@ class Claim:
     proof_s: float
     # and how much time had been good for writes by then.
     proof_able_s: float
+    # When its last heartbeat was in the log.
+    heartbeat_s: float = -1e9
 
 
 @dataclass(frozen=True, slots=True)
@@ -172,6 +174,8 @@ class LeaseJudge:
                 for item, code in zip(command.service_ids, outcome.items, strict=True):
                     if code in (Code.OK, Code.REVIVED):
                         self._renewed(item, revived=code is Code.REVIVED)
+                        if not command.by_check and item in self._claims:
+                            self._claims[item].heartbeat_s = self._now_s()
             case SetStatus(by_check=True) if outcome.code is Code.OK:
                 self._set_status(command, decision)
             case Expire():
@@ -201,6 +205,17 @@ class LeaseJudge:
             self._renewed(command.service_id, revived=False)
         elif command.status is Status.UNHEALTHY:
             self._condemned(claim.key, command, decision)
+            self._demand_silence(claim, decision)
+
+    def _demand_silence(self, claim: Claim, decision: Decision) -> None:
+        """A lenient check delists no instance that sends heartbeats."""
+        service = self.services[claim.key]
+        ago_s = decision.at_s - claim.heartbeat_s
+        if service.traits.is_lenient and GATHERED_S < ago_s < service.traits.ttl_s:
+            self._judge.violated(
+                f"{decision.node_id} calls {service.label} unhealthy by a lenient "
+                f"check, {ago_s:.3f} s after a heartbeat"
+            )
 
     def _condemned(self, key: Key, command: SetStatus, decision: Decision) -> None:
         """It was called unhealthy: not because one replica does not reach it."""

@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ProcessPoolExecutor
 from dataclasses import dataclass, replace
+from functools import partial
 from random import Random
 
 from cluster.config import ClusterConfig
@@ -19,6 +20,7 @@ from tests.programs.simulation.call_stage import CallStage
 from tests.programs.simulation.catalog_clients import CatalogWorkload, SimCatalog
 from tests.programs.simulation.check_clients import CheckWorkload
 from tests.programs.simulation.clients import MakeMachine, MakeWorkload
+from tests.programs.simulation.lease_clients import LeaseWorkload
 from tests.programs.simulation.lease_stage import LeaseStage
 from tests.programs.simulation.list_clients import ListWorkload
 from tests.programs.simulation.list_machine import ListMachine
@@ -32,6 +34,7 @@ from tests.programs.simulation.profiles import (
     draw_for_members,
     draw_for_moving,
 )
+from tests.programs.simulation.services import draw_lenient
 from tests.programs.simulation.versions import FIRST
 from tests.programs.simulation.world import Result, World
 from tests.support.simulation.host import MakeReplica, ReplicaPort
@@ -68,6 +71,12 @@ def check_stage() -> Stage:
     return Stage(parts.machine, parts.workload, parts.replica, SCHEMA, draw_for_leases)
 
 
+def lenient_stage() -> Stage:
+    """Make the stage of one run with duties and lenient checks."""
+    parts = LeaseStage(make_workload=partial(LeaseWorkload, draw=draw_lenient))
+    return Stage(parts.machine, parts.workload, parts.replica, SCHEMA, draw_for_leases)
+
+
 def moving_stage() -> Stage:
     """Make the stage of one run with duties, while the members change."""
     return replace(lease_stage(), draw=draw_for_moving)
@@ -84,6 +93,7 @@ WORKLOADS: dict[str, Callable[[], Stage]] = {
     "catalog": lambda: Stage(SimCatalog, CatalogWorkload, _replica),
     "leases": lease_stage,
     "checks": check_stage,
+    "lenient": lenient_stage,
     "moving": moving_stage,
     "calls": call_stage,
     "members": lambda: Stage(

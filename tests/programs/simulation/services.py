@@ -9,6 +9,7 @@ more, but that what is sick or deaf recovers.
 """
 
 import asyncio
+import dataclasses
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from enum import Enum, auto
@@ -58,6 +59,13 @@ class Traits:
     initial_status: Status = Status.HEALTHY
     # Its check is registered as two named ones.
     has_named_probes: bool = False
+    # No probe ever passes; only its heartbeats prove its life.
+    fails_every_probe: bool = False
+
+    @property
+    def is_lenient(self) -> bool:
+        """Whether its check only proves life."""
+        return self.check is not None and self.check.is_lenient
 
     @property
     def key(self) -> Key:
@@ -67,7 +75,7 @@ class Traits:
     @property
     def lease_s(self) -> float:
         """How long one proof of life lasts at least; 0: for ever."""
-        if self.check is None or self.ttl_s == 0:
+        if self.check is None or self.ttl_s == 0 or self.is_lenient:
             return self.ttl_s
         check = self.check
         return max(self.ttl_s, 2 * check.interval_seconds + check.timeout_seconds)
@@ -77,6 +85,8 @@ class Traits:
         """How long its check may take to find it dead: a bound, opinions included."""
         if self.check is None:
             return 0.0
+        if self.is_lenient:  # Its lease ends, perhaps after a hold for a mass expiry.
+            return 2 * self.ttl_s + 2.0
         check = self.check
         takes_s = check.failures * (check.interval_seconds + check.timeout_seconds)
         return takes_s + 2 * check.timeout_seconds + 2.0
@@ -275,4 +285,18 @@ def draw_traits(number: int, random: Random) -> Traits:
         beats=beats,
         check=check,
         initial_status=Status.STARTING if starts else Status.HEALTHY,
+    )
+
+
+def draw_lenient(number: int, random: Random) -> Traits:
+    """Draw one service whose check, if it has one, is lenient."""
+    traits = draw_traits(number, random)
+    if traits.check is None:
+        return traits
+    return dataclasses.replace(
+        traits,
+        ttl_s=traits.ttl_s or TTLS_S[-1],
+        check=replace(traits.check, is_lenient=True),
+        initial_status=Status.HEALTHY,
+        fails_every_probe=traits.beats and random.random() < 0.5,
     )
