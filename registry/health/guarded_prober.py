@@ -44,14 +44,21 @@ class GuardedProber:
     async def probe(self, target: Target) -> ProbeResult:
         """Probe a target and its others, each once."""
         if target.alternative is not None:
-            both = map(self._probe_one, (target, target.alternative))
-            results = await asyncio.gather(*both)
-            return max(results, key=lambda one: (one.passed, one.is_inconclusive))
+            return await self._probe_either(target, target.alternative)
         if target.check is None and not target.others:
             return await self._probe_one(target)
         targets = (target, *target.others)
         results = await asyncio.gather(*map(self._probe_one, targets))
         return _summed_up(list(zip(targets, results, strict=True)))
+
+    async def _probe_either(self, own: Target, other: Target) -> ProbeResult:
+        """Return the better result. A failure names both causes, the other's first."""
+        there, here = await asyncio.gather(*map(self._probe_one, (other, own)))
+        best = max(there, here, key=lambda one: (one.passed, one.is_inconclusive))
+        if best.passed or best.is_inconclusive:
+            return best
+        cause = f"{there.cause} at port {other.port}, {here.cause} at port {own.port}"
+        return replace(best, cause=cause[: MAX_CAUSE_LENGTH // 2])
 
     async def _probe_one(self, target: Target) -> ProbeResult:
         """Probe once, for at most the target's time-out and ``GRACE_S``."""

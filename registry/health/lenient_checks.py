@@ -70,6 +70,9 @@ class LenientChecks:
         # Other registrations at the address may send heartbeats.
         if known is None or not known.has_passed or len(slot.ids) > 1:
             return False
+        # With a short TTL the others are asked before it has failed often enough.
+        if checked.judgement.failures < checked.plan.failures:
+            return False
         is_watched = self._clock.now_s() - known.since_s >= checked.plan.lease_s
         return is_watched and not self.has_heartbeats(checked)
 

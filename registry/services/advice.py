@@ -299,6 +299,8 @@ ADVICE = {
     " have passed for a while; look for overload, or raise check.timeout_seconds",
     "checked_lease_expired": "it returns when its check passes, which is tried at least"
     " every 5 minutes, or with one POST /heartbeat/{id}",
+    "lenient_check": "its check is lenient. It needs POST /heartbeat/{id}, or a pass of"
+    " this probe: {probes}",
     "lease_expired": "send POST /heartbeat/{id} every {beat_s:.3g} s (a third of its"
     " TTL); one heartbeat brings it back",
     "check_denied": "health_check.allow and health_check.deny forbid that address",

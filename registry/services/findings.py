@@ -250,7 +250,18 @@ def _advice_on_cause(instance: Instance, settings: CheckSettings) -> str:
     if code is None:
         return ""
     plan = plan_of(r, settings)
+    if plan is not None and plan.is_lenient and code.startswith("check"):
+        return _advice_on_lenient(r, plan.target)
     return _filled(code, r, plan.target if plan else None, settings)
+
+
+def _advice_on_lenient(r: Registration, own: Target) -> str:
+    probes = (
+        f"{one.kind} {one.path or 'connect'} at {host_port(one.host, one.port)}"
+        for one in (own.alternative, own)
+        if one is not None
+    )
+    return ADVICE["lenient_check"].format(id=r.service_id, probes=", or ".join(probes))
 
 
 def _filled(

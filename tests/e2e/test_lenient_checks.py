@@ -5,7 +5,13 @@ import time
 import pytest
 
 from tests.support.processes.cluster import ALONE, process_cluster
-from tests.support.processes.duties import Heartbeats, history, listed, wait_listed
+from tests.support.processes.duties import (
+    Heartbeats,
+    history,
+    listed,
+    told,
+    wait_listed,
+)
 from tests.support.processes.http import ask
 from tests.support.services.small import LOOPBACK, SmallServices
 
@@ -40,6 +46,10 @@ def test_a_pass_at_either_port_or_a_heartbeat_proves_life(tmp_path):
             time.sleep(TTL_S / 2)
             assert listed(url, "web") == {"own", "named", "beats"}
             assert len(history(url, "web")) == len(wanted) + 1
+            probe = f"http://{LOOPBACK}:{other.port}/health"
+            assert told(url, "named")["check"]["http"] == probe
+            advice = f"this probe: http /health at {failing[2].address}"
+            assert advice in ask(url, "/why?q=dead").body.decode()
             well.close()
             failing[2].status = 200
             wait_listed([url], "web", {"named", "beats", "dead"})

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from registry.api.access.grants import EVERY, Right
 from registry.api.access.guard import may, permit, permit_found
 from registry.api.messages import options, parse
+from registry.api.messages.checks import lenient_fields
 from registry.api.messages.fields import NAME
 from registry.api.messages.problems import problem_response
 from registry.api.messages.render import (
@@ -175,6 +176,7 @@ def _plan(plan: Plan) -> dict[str, object]:
         "failures": plan.failures,
         "successes": plan.successes,
         "expected_status": plan.expected_status,
+        **(lenient_fields(plan.other, plan.host) if plan.is_lenient else {}),
     }
 
 

@@ -184,9 +184,9 @@ def _translated(sent: Fields, checked: Checked, warn: Warn) -> Check | None:
         return lenient()
     if impossible:
         warn(
-            f"check.{impossible[:MAX_KIND_LENGTH]} is not possible, so send heartbeats:"
-            " this check can only prove life. A full check is of the instance's own"
-            f" host and port, as {EXAMPLE}"
+            f"check.{impossible[:MAX_KIND_LENGTH]} is not possible, so send heartbeats."
+            " The check is lenient: a pass at the instance's own port, or at one that"
+            f" it names, proves life. A full check is of the own port alone: {EXAMPLE}"
         )
         return lenient()
     known = {meant: given[meant] for meant in FIELDS if meant in given}
@@ -274,14 +274,19 @@ def _aim(given: _Given, checked: Checked) -> str:
     return ""
 
 
-def fields_of(check: Check) -> Fields:
+def fields_of(check: Check, host: str) -> Fields:
     """Return a check as answers show it: without what follows the settings."""
     fields = {name: value for name in FIELDS if (value := getattr(check, name))}
-    if check.is_lenient:
-        fields[LENIENT] = True
-    if (other := check.other) is not None:
+    return fields | lenient_fields(check.other, host) if check.is_lenient else fields
+
+
+def lenient_fields(other: OtherProbe | None, host: str) -> Fields:
+    """Return what answers add to a lenient check of an instance at ``host``."""
+    fields: Fields = {LENIENT: True}
+    if other is not None:
         # In Consul's words, which are read as the same probe again.
-        url = f"{other.kind}://localhost:{other.port}/{other.path.removeprefix('/')}"
+        address = host_port(host, other.port)
+        url = f"{other.kind}://{address}/{other.path.removeprefix('/')}"
         is_url = other.kind == "http" and not other.path.startswith("/")
         fields[other.kind] = other.path if is_url else url
     return fields
@@ -291,7 +296,7 @@ def _shown(check: Check) -> str:
     """Return a check as a person would write it."""
     fields = {
         name: int(value) if isinstance(value, float) and value.is_integer() else value
-        for name, value in fields_of(check).items()
+        for name, value in fields_of(check, "").items()
     }
     return orjson.dumps(fields).decode()
 

@@ -63,7 +63,7 @@ def instance_fields(instance: Instance) -> dict[str, object]:
     if registration.health_endpoint:
         fields["health_endpoint"] = registration.health_endpoint
     if registration.check is not None:
-        fields["check"] = fields_of(registration.check)
+        fields["check"] = fields_of(registration.check, registration.host)
     if registration.checks:
         fields["checks"] = list(
             map(_check_fields, registration.checks, instance.results)

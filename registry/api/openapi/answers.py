@@ -204,6 +204,7 @@ class Plan(Struct):
     failures: int
     successes: int
     expected_status: int
+    lenient: bool | UnsetType = UNSET
 
 
 class Living(Shown, kw_only=True):

@@ -5,7 +5,7 @@ import asyncio
 from registry.catalog.commands import Renew
 from registry.model import Check, OtherProbe, Status
 from tests.support.simulation.virtual import virtually
-from tests.unit.registry.health.world import PASSED, REFUSED, World
+from tests.unit.registry.health.world import BROKEN, PASSED, REFUSED, World
 
 CHECK = Check(path="/", is_lenient=True, other=OtherProbe("http", 9090, "/"))
 TTL_S = 20.0
@@ -71,7 +71,8 @@ async def test_an_instance_that_lives_by_its_check_is_delisted_until_a_heartbeat
         await asyncio.sleep(TTL_S / 2)
         assert world.shown() == (
             Status.UNHEALTHY,
-            "check_failed: connect refused (3 of 3)",
+            "check_failed: connect refused at port 9090,"
+            " connect refused at port 80 (3 of 3)",
         )
         await world.propose(Renew(service_ids=("id-80",), at_ms=0))
         await asyncio.sleep(TTL_S / 2)
@@ -91,3 +92,16 @@ async def test_a_permanent_instance_is_delisted_only_if_its_check_has_passed_bef
         await asyncio.sleep(60.0)
 
     assert world.shown()[0] is Status.UNHEALTHY
+
+
+@virtually
+async def test_one_failure_is_not_enough_with_a_short_ttl():
+    world = await _world(80, ttl_s=4.0)
+    async with world.leading():
+        await asyncio.sleep(20.0)
+        _answer(world, 9090, BROKEN)
+        await asyncio.sleep(1.9)
+        assert world.shown()[0] is Status.HEALTHY
+        await asyncio.sleep(2.0)
+
+    assert world.shown()[1].endswith("(3 of 3)")

@@ -175,7 +175,7 @@ def test_a_check_that_cannot_be_made_is_lenient(given: object, meant: Check) -> 
     assert registration.parse(body, noted.append).check == meant
     assert "is not possible, so send heartbeats" in noted[0]
     # `registry import` sends what an answer shows.
-    assert _parse(check=fields_of(meant)).check == meant
+    assert _parse(check=fields_of(meant, "10.0.0.1")).check == meant
 
 
 def test_a_health_endpoint_outranks_a_check_that_cannot_be_made() -> None:
