@@ -341,9 +341,10 @@ class ApiProtocol(web.RequestHandler):
         return self._waiter is None or self._waiter.done() or self._holds_input()
 
     def _is_answering(self) -> bool:
-        """True during a read or a long answer. What waits behind it ends with it."""
+        """True if only a read is left, or the client has stopped reading answers."""
         request = self._current_request
-        return self._paused or (request is not None and request.method in READS)
+        is_read = request is not None and request.method in READS
+        return self._paused or (is_read and not self._messages)
 
     def _holds_input(self) -> bool:
         """True if bytes have arrived that aiohttp has not got, or will not get."""

@@ -66,6 +66,19 @@ async def test_writes_are_carried_out_after_a_reset(plain):
         await _listed(harness, 3)
 
 
+async def test_a_write_behind_a_read_is_carried_out_after_a_reset():
+    async with running() as harness:
+        harness.consensus.silent_leader(9.0)
+        _, writer = await asyncio.open_connection(LOOPBACK, harness.port)
+        writer.write(get("/services/web?consistent=true") + register(1))
+        await harness.get("/ready")  # By then the server has read them.
+        reset(writer)
+        await harness.get("/ready")
+        await harness.consensus.elect()
+
+        await _listed(harness, 1)
+
+
 async def test_a_snapshot_for_a_client_that_may_have_gone_is_no_backup():
     async with running() as harness:
         await harness.register()
