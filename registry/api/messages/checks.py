@@ -17,7 +17,7 @@ from registry.api.messages.fields import integer, invalid, seconds, text
 from registry.api.messages.hosts import ENDPOINT_RULE, is_endpoint
 from registry.api.messages.json_body import Fields, kind_of
 from registry.api.messages.known_fields import KnownFields, parse_leniently
-from registry.api.messages.warnings import Warn, ignore
+from registry.api.messages.warnings import Warn
 from registry.catalog import limits
 from registry.errors import InvalidField
 from registry.model import Check, OtherProbe
@@ -175,20 +175,15 @@ def _translated(sent: Fields, checked: Checked, warn: Warn) -> Check | None:
             given.setdefault(meant, (name, value))
         else:
             left_out.append(name[:MAX_KIND_LENGTH])
-    lenient = partial(_lenient, sent, dict(given), checked)
-    if sent.get(LENIENT) is True:
-        return lenient()
+    as_sent = dict(given)  # ``_aim`` changes it.
     impossible = _aim(given, checked)
-    if impossible.lower() == "ttl":
-        warn("check.ttl is no check: send heartbeats, and ttl_seconds beside the check")
-        return lenient()
-    if impossible:
-        warn(
-            f"check.{impossible[:MAX_KIND_LENGTH]} is not possible, so send heartbeats."
-            " The check is lenient: a pass at the instance's own port, or at one that"
-            f" it names, proves life. A full check is of the own port alone: {EXAMPLE}"
-        )
-        return lenient()
+    if impossible or sent.get(LENIENT) is True:
+        if checked.health_endpoint:
+            warn("check does not count: health_endpoint is checked instead")
+            return None
+        if sent.get(LENIENT) is not True:
+            warn(_why_lenient(impossible))
+        return _lenient(sent, as_sent, checked, warn)
     known = {meant: given[meant] for meant in FIELDS if meant in given}
     fields = {meant: value for meant, (_, value) in known.items()}
     translated = {meant: name for meant, (name, _) in known.items() if name != meant}
@@ -199,24 +194,30 @@ def _translated(sent: Fields, checked: Checked, warn: Warn) -> Check | None:
     return check
 
 
-def _lenient(sent: Fields, given: _Given, checked: Checked) -> Check | None:
+def _why_lenient(field: str) -> str:
+    if field.lower() == "ttl":
+        return (
+            "check.ttl is no check: send heartbeats, and ttl_seconds beside the check"
+        )
+    return (
+        f"check.{field[:MAX_KIND_LENGTH]} is not possible, so send heartbeats. With"
+        " schema 8 the check is lenient: a pass at the instance's own port, or at one"
+        f" that it names, proves life. A full check is of the own port alone: {EXAMPLE}"
+    )
+
+
+def _lenient(sent: Fields, given: _Given, checked: Checked, warn: Warn) -> Check:
     """Return what stands in for a check that cannot be made. It raises nothing.
 
     At the instance's own port only the documented fields count, as in version 0.1.0.
     """
-    if checked.health_endpoint:
-        return None  # That is a full check.
     fields = {name: given[name][1] for name in FIELDS if name in given}
     fields |= {"kind": sent.get("kind"), "path": sent.get("path")}
     if fields["kind"] not in ("tcp", "grpc"):
         fields["kind"] = DEFAULT_KIND
     optional = {name: name for name in fields}
-    check = parse_leniently(
-        fields, optional, partial(_parse, checked), ignore, "check."
-    )
+    check = parse_leniently(fields, optional, partial(_parse, checked), warn, "check.")
     other = _other_probe(given, checked.host)
-    if other is not None and other.port == checked.port:
-        other = None
     return msgspec.structs.replace(check, is_lenient=True, other=other)
 
 

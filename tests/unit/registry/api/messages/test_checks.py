@@ -178,8 +178,24 @@ def test_a_check_that_cannot_be_made_is_lenient(given: object, meant: Check) -> 
     assert _parse(check=fields_of(meant, "10.0.0.1")).check == meant
 
 
-def test_a_health_endpoint_outranks_a_check_that_cannot_be_made() -> None:
-    assert _parse(check={"port": 9090}, health_endpoint="/up").check is None
+@pytest.mark.parametrize("check", [{"port": 9090}, {"lenient": True}])
+def test_a_health_endpoint_outranks_a_lenient_check(check: object) -> None:
+    noted: list[str] = []
+    body = orjson.dumps({**MINIMAL, "check": check, "health_endpoint": "/up"})
+
+    assert registration.parse(body, noted.append).check is None
+    assert noted[-1] == "check does not count: health_endpoint is checked instead"
+    assert not any("proves life" in text for text in noted)
+
+
+def test_a_check_that_asks_to_be_lenient_probes_what_it_names() -> None:
+    noted: list[str] = []
+    check = {"lenient": True, "http": "http://10.0.0.1:80/up", "failures": -1}
+    body = orjson.dumps({**MINIMAL, "check": check})
+
+    parsed = registration.parse(body, noted.append).check
+    assert parsed == _lenient(other=("http", 80, "/up"))
+    assert noted[0].startswith("check.failures does not count")
 
 
 def test_a_ttl_is_no_check() -> None:
