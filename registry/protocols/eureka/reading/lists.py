@@ -126,9 +126,9 @@ def parts(items: Sequence[T]) -> Iterator[Sequence[T]]:
 
 
 def rank_of(entry: Entry) -> tuple[bool, int]:
-    """Of two instances with one identity, clients get the one where this is higher.
+    """Rank instances with one identity: clients get only the highest.
 
-    That is the newer one, unless it came second to a service of another token.
+    That is the newest one, unless it came second to a service of another token.
     """
     registration = entry.sighting.instance.registration
     return not stands_for(registration), registration.generation

@@ -49,7 +49,7 @@ class Way:
         self.delay_s = 0.0
         self.jitter_s = 0.0
         self.loss = 0.0
-        # Of each connection; 0: no limit.
+        # The bandwidth of each connection; 0 means no limit.
         self.bytes_per_s = 0.0
         self._random = Random(seed)
 
