@@ -85,7 +85,7 @@ test-rest: $(VENV)/.installed-dev install-clients install-hana
 install-lowest: $(VENV)/lowest-client/.installed $(VENV)/lowest-server/.installed
 test-lowest: install-lowest
 	$(VENV)/lowest-client/bin/python -m pytest -q tests/unit/registry/client --ignore tests/unit/registry/client/test_cost.py $(ARGS)
-	$(VENV)/lowest-server/bin/python -m pytest -q tests/unit/registry/api/connections/test_aiohttp_private.py \
+	$(VENV)/lowest-server/bin/python -m pytest -q tests/unit/registry/http/connections/test_aiohttp_private.py \
 	  tests/integration/api/test_fast_path.py tests/integration/probes/test_resolver.py tests/e2e/test_client_examples.py \
 	  tests/integration/xds/grpc/test_access.py tests/integration/xds/grpc/test_streams.py $(ARGS)
 

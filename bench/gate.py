@@ -36,7 +36,7 @@ LIMIT = 1.10
 # The gate ends after the least turns if no figure is above CLEAR. Otherwise it takes
 # the most turns, so only the steadier median can turn it red.
 CLEAR = 1.05
-LEAST_TURNS, MOST_TURNS = 5, 9
+LEAST_TURNS, MAX_TURNS = 5, 9
 # A machine that stands still causes an election, which can fail a request.
 REPEATED_TURNS = 2
 INSTANCES = 5
@@ -80,7 +80,7 @@ def measure(take_turn: Callable[[int], Turn]) -> list[Figure]:
     """Take as many turns as a verdict needs. Raises RequestFailed if too many fail."""
     turns: list[Turn] = []
     failed = 0
-    while len(turns) < MOST_TURNS:
+    while len(turns) < MAX_TURNS:
         try:
             turns.append(take_turn(len(turns)))
         except slices.RequestFailed as error:

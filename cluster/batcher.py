@@ -42,7 +42,7 @@ ENOUGH_SHARE = 0.9
 PAUSE_SHARE = 0.25
 # Bounds of that pause: timers of the loop are no finer, and the batch may have waited
 # for an election.
-LEAST_PAUSE_S, MOST_PAUSE_S = 0.001, 0.01
+LEAST_PAUSE_S, MAX_PAUSE_S = 0.001, 0.01
 # Pause before a refused batch is proposed again, unless the leader changes earlier.
 RETRY_S = 0.01
 
@@ -445,7 +445,7 @@ class Batcher:
         if size >= LARGE_BATCH_BYTES:
             took_s = self._loop.time() - self._launched_s
             wait_s = max(LEAST_PAUSE_S, PAUSE_SHARE * took_s)
-            self._pause(min(wait_s, MOST_PAUSE_S), ENOUGH_SHARE * size)
+            self._pause(min(wait_s, MAX_PAUSE_S), ENOUGH_SHARE * size)
         elif self._waiting:
             self._launch_soon()
 

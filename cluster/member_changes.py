@@ -20,7 +20,7 @@ from cluster.errors import (
     Stopping,
 )
 from cluster.identity import Standing
-from cluster.members import DENIALS, MOST, Denial, Members
+from cluster.members import DENIALS, MAX_MEMBERS, Denial, Members
 from cluster.raft.library import FAIL_REASON
 from cluster.raft.node import RaftNode
 from cluster.raft.transport import DENIED
@@ -55,8 +55,8 @@ class MemberChanges:
         def step(member_list: Members) -> Members | None:
             if node_id in member_list.ids:
                 return None
-            if len(member_list.ids) >= MOST:
-                message = f"there are {MOST} members already: remove one first"
+            if len(member_list.ids) >= MAX_MEMBERS:
+                message = f"there are {MAX_MEMBERS} members already: remove one first"
                 raise ChangeRefused(message)
             return member_list.add(node_id)
 

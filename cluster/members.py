@@ -16,7 +16,7 @@ from typing import Self
 import msgspec
 
 # More members only slow each write.
-MOST = 5
+MAX_MEMBERS = 5
 
 
 class Members(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):

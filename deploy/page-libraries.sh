@@ -2,7 +2,7 @@
 # Renews the JavaScript libraries of the console from npm. They are files of the package, so that
 # nobody who runs the registry needs npm. Usage: deploy/page-libraries.sh [VERSION of preact] [of htm]
 set -euo pipefail
-cd "$(dirname "${BASH_SOURCE[0]}")/../registry/api/assets/libraries"
+cd "$(dirname "${BASH_SOURCE[0]}")/../registry/console/assets/libraries"
 
 folder=$(mktemp -d)
 trap 'rm -r "$folder"' EXIT

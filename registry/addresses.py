@@ -5,7 +5,7 @@ import re
 from functools import lru_cache
 
 # Enough for all IPv6 hosts that are busy at one time.
-MOST_REMEMBERED = 4_096
+MAX_REMEMBERED = 4_096
 
 _PORT_DIGITS = 5
 
@@ -30,7 +30,7 @@ def canonical_host(host: str) -> str:
     return host.lower().strip("[]")
 
 
-@lru_cache(MOST_REMEMBERED)
+@lru_cache(MAX_REMEMBERED)
 def _canonical_ipv6(host: str) -> str:
     bare = host.strip("[]")
     try:

@@ -60,9 +60,15 @@ PLANTED: dict[str, list[tuple[str, str]]] = {
         ("registry/api/x.py", "def f():\n import registry.commands.serve"),
     ],
     "api_imports_downwards": [
-        ("registry/api/messages/x.py", "from registry.api.access import rules"),
-        ("registry/api/endpoints/x.py", "import registry.api.fast.reads"),
-        ("registry/api/access/x.py", "from registry.api.connections import limits"),
+        (
+            "registry/protocols/native/messages/x.py",
+            "from registry.api.access import rules",
+        ),
+        (
+            "registry/protocols/native/endpoints/x.py",
+            "import registry.protocols.native.fast.reads",
+        ),
+        ("registry/http/access/x.py", "from registry.api.connections import limits"),
         ("registry/api/x.py", ""),
     ],
     "every_room_has_a_line": [("registry/consul/x.py", "")],
@@ -127,7 +133,10 @@ ALLOWED = [
     ("registry/catalog/x.py", "from registry.model import Status"),
     ("registry/services/x.py", "import asyncio\nfrom registry.ports import Consensus"),
     ("registry/health/probes/http.py", "import aiohttp"),
-    ("registry/node/node.py", "import cluster.replica\nimport registry.api.app"),
+    (
+        "registry/node/node.py",
+        "import cluster.replica\nimport registry.protocols.native.frontend",
+    ),
     ("registry/commands/keygen.py", "from cluster.links.keys import generate_key"),
     ("cluster/raft/library.py", "import pysyncobj"),
     ("registry/client/aio.py", "import aiohttp\nfrom registry.balancing import NAMES"),

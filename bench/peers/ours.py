@@ -8,8 +8,8 @@ from pathlib import Path
 from bench.load.cores import pin
 from bench.peers.peer import Peer, Server, Setting
 from bench.peers.words import RegistryWords, TokenWords
-from registry.api.access import token_file
-from registry.api.access.grants import Right
+from registry.http.access import token_file
+from registry.http.access.grants import Right
 from tests.support.processes.cluster import READY_S, ProcessCluster, process_cluster
 from tests.support.processes.other_version import serve_command
 from tests.support.processes.waiting import wait_until

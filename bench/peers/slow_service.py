@@ -24,7 +24,7 @@ HEAD_END = b"\r\n\r\n"
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 FULL = b"HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n"
 # A call that would wait for longer is refused at once.
-MOST_WAITING_S = 30.0
+MAX_WAITING_S = 30.0
 END_S = 15.0
 
 
@@ -59,7 +59,7 @@ class Queue:
         if not self._is_single:
             return now_s + self._hold_s
         begun_s = max(now_s, self._free_s)
-        if begun_s - now_s > MOST_WAITING_S:
+        if begun_s - now_s > MAX_WAITING_S:
             return None
         self._free_s = begun_s + self._hold_s
         return self._free_s

@@ -30,7 +30,7 @@ CALL_S = 30.0
 # For what is under way at the end: a queue of the weak instance is part of it.
 DRAIN_S = 20.0
 # What comes beyond waits, and counts its wait.
-MOST_UNDER_WAY = 1_000
+MAX_UNDER_WAY = 1_000
 CALL = request("GET", "/")
 
 Address = tuple[str, int]
@@ -155,7 +155,7 @@ class Caller:
         waiting: deque[float] = deque()
         while schedule.next_s is not None or waiting:
             waiting.extend(schedule.due(clock()))
-            while waiting and len(self._tasks) < MOST_UNDER_WAY:
+            while waiting and len(self._tasks) < MAX_UNDER_WAY:
                 self._begin(waiting.popleft(), tally)
             await asyncio.sleep(STEP_S)
         if self._tasks:

@@ -7,8 +7,8 @@ each, and what the kernel takes for it comes after, between the callbacks.
 import asyncio
 
 from bench.scenarios.stall import Stopwatch
-from registry.api.stream.client_stream import Stream
-from registry.api.stream.event_text import Block
+from registry.protocols.native.stream.client_stream import Stream
+from registry.protocols.native.stream.event_text import Block
 from tests.support.watching import Replica
 
 CHANGES = 10

@@ -26,9 +26,9 @@ from bench.load.stream import TRACEPARENT, Stream, request
 from bench.peers.idle import Handler
 from bench.runs.results import Figure, Outcome, figure, ratio
 from bench.scenarios.stage import Stage
-from registry.api.app import create_api
-from registry.api.connections.connection import ApiProtocol, ConnectionSettings
-from registry.api.fast.protocol import FastProtocol
+from registry.http.connections.connection import ApiProtocol, ConnectionSettings
+from registry.http.fast.protocol import FastProtocol
+from registry.protocols.native.frontend import create_api
 from tests.support.api.surface import dependencies
 from tests.support.api.use_cases import UseCases
 from tests.support.fakes.clock import LoopClock

@@ -17,9 +17,9 @@ from structlog.testing import capture_logs
 from bench.load.stream import request
 from bench.runs.results import Figure, figure, ratio
 from bench.scenarios.fast_path import CountingTransport, at_once_us
-from registry.api.app import create_api
-from registry.api.connections.connection import ConnectionSettings
-from registry.api.fast.protocol import FastProtocol
+from registry.http.connections.connection import ConnectionSettings
+from registry.http.fast.protocol import FastProtocol
+from registry.protocols.native.frontend import create_api
 from tests.support.api.surface import dependencies
 from tests.support.api.use_cases import UseCases
 from tests.support.fakes.clock import LoopClock

@@ -14,7 +14,7 @@ from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 
 from cluster.links.tls import MALFORMED
 
-MOST_ISSUERS = 10
+MAX_ISSUERS = 10
 
 
 class Lifetime(NamedTuple):
@@ -65,7 +65,7 @@ def _lifetime(certificate: x509.Certificate, ends_with: str = "") -> Lifetime:
 def _issuers(certificate: x509.Certificate, pem: bytes) -> Iterator[x509.Certificate]:
     """Yield the issuer of the certificate, then the issuer of that one, and so on."""
     known = x509.load_pem_x509_certificates(pem)
-    for _ in range(MOST_ISSUERS):
+    for _ in range(MAX_ISSUERS):
         issuers = [one for one in known if _has_signed(one, certificate)]
         if not issuers or certificate in issuers:
             return

@@ -191,14 +191,14 @@ class Compaction:
 
     def _kept_from(self, newest: SnapshotMeta, usual: int) -> int:
         """Return the oldest entry that a follower needs and that the bound allows."""
-        most_bytes = 0 if self._room.is_low else catch_up_bytes(newest, self._limits)
+        max_bytes = 0 if self._room.is_low else catch_up_bytes(newest, self._limits)
         for index, peer in sorted(self._needed()):
             if not self._journal.first_index <= index < usual:
                 continue
             written_bytes = max(n for at, n in self._marks if at <= index)
-            if not self._room.is_low and self._log_bytes - written_bytes <= most_bytes:
+            if not self._room.is_low and self._log_bytes - written_bytes <= max_bytes:
                 return index
-            fields: dict[str, object] = {"peer": peer, "most_bytes": most_bytes}
+            fields: dict[str, object] = {"peer": peer, "most_bytes": max_bytes}
             self._report("dropped log that a follower still needs", fields)
         return usual
 

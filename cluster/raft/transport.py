@@ -26,7 +26,7 @@ from cluster.raft.wire import (
 # ``ForwardAnswer.error`` is this plus a ``Denial`` if a change of members was refused.
 DENIED = 100
 # Several times what a leader sends without an answer.
-MOST_UNSYNCED_BYTES = 16 * 1024 * 1024
+MAX_UNSYNCED_BYTES = 16 * 1024 * 1024
 
 
 class RaftTransport(Transport):  # type: ignore[misc]
@@ -136,7 +136,7 @@ class RaftTransport(Transport):  # type: ignore[misc]
         """
         self.last_append_s = library.now_s()
         self.leader_commit = message.commit_index
-        if message.entries and self._journal.unsynced_bytes > MOST_UNSYNCED_BYTES:
+        if message.entries and self._journal.unsynced_bytes > MAX_UNSYNCED_BYTES:
             return
         self._answering_seq = message.seq
         prev, entries = message.prev_index, message.entries

@@ -39,7 +39,7 @@ PROBES = 16
 LIGHTEST = 1 / 16
 # So that a 32-bit position and the number of its id fit in one float, as floats sort
 # three times as fast as pairs.
-MOST_IDS = 1 << 20
+MAX_IDS = 1 << 20
 
 _SIZE = float(1 << 32)
 _points = Struct(f"<{POINTS}I")
@@ -53,15 +53,15 @@ class Ring:
     """
 
     def __init__(self, ids: Sequence[str], weights: Sequence[float]) -> None:
-        """Raises ValueError for more than ``MOST_IDS``."""
-        if len(ids) > MOST_IDS:
-            raise ValueError(f"a ring takes {MOST_IDS} ids")
+        """Raises ValueError for more than ``MAX_IDS``."""
+        if len(ids) > MAX_IDS:
+            raise ValueError(f"a ring takes {MAX_IDS} ids")
         # The fraction of a point is the number of its id in sorted order. It names the
         # id, and decides between equal distances in the same way in every ring.
         self._order = sorted(range(len(ids)), key=ids.__getitem__)
         points: list[float] = []
         for number, rank in enumerate(self._order):
-            mark = number / MOST_IDS
+            mark = number / MAX_IDS
             points += [point + mark for point in _hashed(ids[rank], _points)]
         points.sort()
         self._is_even = min(weights) == max(weights)
@@ -79,7 +79,7 @@ class Ring:
         gaps = [points[bisect_left(points, probe)] - probe for probe in probes]
         nearest = min(gaps)
         # A probe is a whole number, so the difference keeps the fraction of the point.
-        number = int(nearest % 1.0 * MOST_IDS)
+        number = int(nearest % 1.0 * MAX_IDS)
         if not self._is_even:
             number = self._lightest(number, zip(gaps, probes, strict=True), nearest)
         return self._order[number]
@@ -97,7 +97,7 @@ class Ring:
                 continue
             at = bisect_left(points, probe)
             while distance < reach:
-                number = int(distance % 1.0 * MOST_IDS)
+                number = int(distance % 1.0 * MAX_IDS)
                 figure = int(distance) / weights[number]
                 if figure < best or (figure == best and number < owner):
                     owner, best = number, figure

@@ -39,7 +39,7 @@ from registry.catalog.indexes import former_canonical_host
 from registry.catalog.interning import shared_description, shared_seconds
 from registry.catalog.limits import MAX_OUTPUT_LENGTH
 from registry.catalog.outcomes import Code, Outcome
-from registry.catalog.policy import DEFAULT, most_ejected
+from registry.catalog.policy import DEFAULT, max_ejected
 from registry.catalog.records import (
     Lease,
     PolicyRecord,
@@ -65,7 +65,7 @@ from registry.model import Drain as DrainRecord
 # How many registrations and drains one Forget removes: a millisecond or two.
 FORGOTTEN_AT_ONCE = 1_000
 # How many renewals of a service are left to its next reader: a millisecond or two.
-MOST_UNSHOWN = 1_000
+MAX_UNSHOWN = 1_000
 # How many instances at an address are searched for a new owner, newest first.
 OWNERS_LOOKED_AT = 100
 
@@ -431,7 +431,7 @@ def _prolong(state: State, lease: Lease, position: int, at_ms: int) -> None:
     service = state.services[registration.name]
     service.view = None
     service.renewed.add(service_id)
-    if len(service.renewed) > MOST_UNSHOWN:
+    if len(service.renewed) > MAX_UNSHOWN:
         state.show_renewals(service)
 
 
@@ -689,7 +689,7 @@ def _may_open(state: State, service: Service, key: Key) -> bool:
     record = state.policies.get(service.name)
     policy = DEFAULT if record is None else record.policy
     ejected = service.ejected + (service.shown[key].status is Status.HEALTHY)
-    return ejected <= most_ejected(service.healthy, policy.breaker)
+    return ejected <= max_ejected(service.healthy, policy.breaker)
 
 
 def _breaker_of(position: int, command: SetBreaker) -> Breaker:

@@ -18,7 +18,7 @@ from registry.model import ServiceId, ServiceName, Transition
 
 # How many numbers are tried one by one to find the oldest transition. Services that
 # change all the time may have dropped millions of numbers in between.
-MOST_TRIES = 64
+MAX_TRIES = 64
 
 
 class History:
@@ -33,13 +33,13 @@ class History:
         "_next",
         "_oldest",
         "entries",
+        "max_of_service",
         "most",
-        "most_of_service",
     )
 
-    def __init__(self, *, most: int, most_of_service: int) -> None:
+    def __init__(self, *, most: int, max_of_service: int) -> None:
         self.most = most
-        self.most_of_service = most_of_service
+        self.max_of_service = max_of_service
         # By number. Newer ones have higher numbers.
         self.entries: dict[int, tuple[ServiceName, Transition]] = {}
         self._by_service: dict[ServiceName, list[int]] = {}
@@ -58,7 +58,7 @@ class History:
     def add_all(self, added: Iterable[tuple[ServiceName, Transition]]) -> None:
         """Add transitions with their services, one after the other."""
         entries, by_service, number = self.entries, self._by_service, self._next
-        most, most_of_service = self.most, self.most_of_service
+        most, max_of_service = self.most, self.max_of_service
         for entry in added:
             entries[number] = entry
             numbers = by_service.get(entry[0])
@@ -66,7 +66,7 @@ class History:
                 by_service[entry[0]] = [number]
             else:
                 numbers.append(number)
-                if len(numbers) > most_of_service:
+                if len(numbers) > max_of_service:
                     del entries[numbers.pop(0)]
             if len(entries) > most:
                 self._drop_oldest()
@@ -93,7 +93,7 @@ class History:
 
     def _drop_oldest(self) -> None:
         entries = self.entries
-        tries = MOST_TRIES
+        tries = MAX_TRIES
         while self._oldest not in entries:
             tries -= 1
             self._oldest = self._oldest + 1 if tries else next(iter(entries))

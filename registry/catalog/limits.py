@@ -28,7 +28,7 @@ SERVICE_ID_RULE = f"must have 1 to {MAX_SERVICE_ID_LENGTH} {_IDENTIFIER}"
 MAX_HOST_LENGTH = 253
 # The characters of host names (with underscores, as Docker Compose uses them) and IP
 # addresses; none that could change the meaning of a URL. Which of these are valid hosts
-# is decided in `registry/api/messages/hosts.py`.
+# is decided in `registry/http/reading/hosts.py`.
 HOST_PATTERN = r"[A-Za-z0-9._:%\[\]-]{1,253}"
 
 MIN_PORT = 1

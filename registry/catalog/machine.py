@@ -48,7 +48,7 @@ from registry.catalog.views import Catalog
 _FREED_AT_ONCE = 500
 # How many replaced states may wait to be freed, if snapshots arrive faster than
 # entries.
-_MOST_REPLACED = 2
+_MAX_REPLACED = 2
 
 Handler = Callable[[State, int, Any], Outcome]
 # Register is missing, as it also needs its size in the log.
@@ -211,7 +211,7 @@ class CatalogMachine:
         restored = reader.finish()
         restored.events.logs_registrations = self._state.events.logs_registrations
         self._replaced.append(self._state)
-        if len(self._replaced) > _MOST_REPLACED:
+        if len(self._replaced) > _MAX_REPLACED:
             # Freed at once: a short stall is better than running out of memory.
             self._replaced.popleft()
         self._state = restored

@@ -165,7 +165,7 @@ def attribute_name(name: str) -> str:
     return lower if lower.startswith("header.") else name
 
 
-def most_ejected(healthy: int, settings: BreakerSettings) -> int:
+def max_ejected(healthy: int, settings: BreakerSettings) -> int:
     """Return how many of the ``healthy`` instances may be cut off at once."""
     by_share = max(1, healthy * settings.max_ejection_pct // 100)
     if settings.max_ejection_pct == 0:

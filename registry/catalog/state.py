@@ -120,15 +120,15 @@ class State:
         self.leases: dict[ServiceId, Lease] = {}
         self.slots: dict[Key, Slot] = {}
         self.services: dict[ServiceName, Service] = {}
-        self.gone = GoneList(most=limits.gone, most_bytes=limits.gone_bytes)
-        self.ended = GoneList(most=limits.ended, most_bytes=limits.ended_bytes)
+        self.gone = GoneList(most=limits.gone, max_bytes=limits.gone_bytes)
+        self.ended = GoneList(most=limits.ended, max_bytes=limits.ended_bytes)
         self.drains: OrderedDict[Key, Drain] = OrderedDict()
         self.results = CheckResults()
         self.maintenance: dict[ServiceId, Drain] = {}
         self.breakers = BreakerRecords()
         self.policies: dict[ServiceName, PolicyRecord] = {}
         self.history = History(
-            most=limits.history, most_of_service=limits.history_of_service
+            most=limits.history, max_of_service=limits.history_of_service
         )
         self.events = EventLog(most=limits.events)
         self.addresses = Addresses()

@@ -52,11 +52,11 @@ class GoneList:
     Invariant: ``size_bytes`` and ``substitutes`` are derived from ``entries``.
     """
 
-    __slots__ = ("entries", "most", "most_bytes", "size_bytes", "substitutes")
+    __slots__ = ("entries", "max_bytes", "most", "size_bytes", "substitutes")
 
-    def __init__(self, *, most: int, most_bytes: int) -> None:
+    def __init__(self, *, most: int, max_bytes: int) -> None:
         self.most = most
-        self.most_bytes = most_bytes
+        self.max_bytes = max_bytes
         # A plain dict gets slower at finding its first entry, as first ones are
         # removed.
         self.entries: OrderedDict[ServiceId, Gone] = OrderedDict()
@@ -86,7 +86,7 @@ class GoneList:
         """Add one as the newest, and remove the oldest ones that are too many."""
         self.forget(gone.registration.service_id)
         self.add(gone)
-        while len(self.entries) > self.most or self.size_bytes > self.most_bytes:
+        while len(self.entries) > self.most or self.size_bytes > self.max_bytes:
             self.forget(next(iter(self.entries)))
 
     def forget(self, service_id: ServiceId) -> bool:

@@ -84,10 +84,10 @@ def build(service: Service) -> ServiceView:
 
 
 # How many instances at one address are looked at to name its services.
-MOST_AT_AN_ADDRESS = 1_000
+MAX_AT_AN_ADDRESS = 1_000
 # How many ended registrations of each list are searched for an address: this takes some
 # milliseconds.
-MOST_LOOKED_AT = 10_000
+MAX_LOOKED_AT = 10_000
 
 
 class Catalog:
@@ -321,7 +321,7 @@ class Catalog:
         found: list[Gone] = []
         wanted = canonical_host(host)
         for gone_list in (self._state.gone, self._state.ended):
-            newest = islice(reversed(gone_list.entries.values()), MOST_LOOKED_AT)
+            newest = islice(reversed(gone_list.entries.values()), MAX_LOOKED_AT)
             found += [
                 gone
                 for gone in newest
@@ -332,7 +332,7 @@ class Catalog:
 
     def services_at(self, host: str, port: int) -> tuple[ServiceName, ...]:
         """Return the services that have an instance at an address, a bounded number."""
-        keys = islice(self._state.addresses.at(host, port), MOST_AT_AN_ADDRESS)
+        keys = islice(self._state.addresses.at(host, port), MAX_AT_AN_ADDRESS)
         return tuple(dict.fromkeys(key[0] for key in keys))
 
     def keys_at(self, host: str, port: int) -> tuple[Key, ...]:

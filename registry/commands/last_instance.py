@@ -14,7 +14,7 @@ from registry.commands.output import plain, say
 from registry.commands.service_state import READ_TIMEOUT_S, service_state
 from registry.commands.targets import Target, look_up_id
 
-MOST_NAMED = 5
+MAX_NAMED = 5
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +37,7 @@ class Left:
         """Tell the user on stderr; ``remedy`` says what to do about a lost service."""
         count = max(self.count, len(self.lost))
         if count:
-            names = [plain(target.service) for target in self.lost[:MOST_NAMED]]
+            names = [plain(target.service) for target in self.lost[:MAX_NAMED]]
             if count > len(names):
                 names.append(f"{count - len(names)} more")
             have, them = ("has", "it") if count == 1 else ("have", "them")

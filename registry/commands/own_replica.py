@@ -13,12 +13,12 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from registry.addresses import is_loopback
-from registry.api.access.as_a_client import AUTHORITIES
 from registry.client import authorities
 from registry.client.asking.addresses import DEFAULT_URL
 from registry.commands.failures import WrongSetting
 from registry.config.load import read_unchecked
 from registry.config.settings import ADMIN_SOCKET, Config
+from registry.http.access.as_a_client import AUTHORITIES
 
 
 def settings() -> Config:

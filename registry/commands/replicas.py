@@ -48,7 +48,7 @@ TOKEN_WITHHELD = (
 )
 # A token may permit few requests a second, and some commands need several.
 PAUSE_S = 1.0
-MOST_PAUSES = 3
+MAX_PAUSES = 3
 # If a replica has heard no leader for so long, another one is asked, too.
 OLD_MS = 3_000
 AGE_HEADER = "X-Registry-Age-Ms"
@@ -170,7 +170,7 @@ def ask(
     for url in urls:
         try:
             status, content = send(url)
-            for _ in range(MOST_PAUSES):
+            for _ in range(MAX_PAUSES):
                 if status != HTTPStatus.TOO_MANY_REQUESTS:
                     break
                 time.sleep(PAUSE_S)

@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING
 import click
 import structlog
 
-from registry.api.connections.open_files import raise_limit
 from registry.commands.configuration import config_option, load_or_fail
 from registry.config.load import load
 from registry.config.settings import Loaded
+from registry.http.connections.open_files import raise_limit
 from registry.telemetry import logs
 
 if TYPE_CHECKING:

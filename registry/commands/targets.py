@@ -22,7 +22,7 @@ from registry.errors import NotDrained
 from registry.model import Status
 
 SEE_IDS = "`registry services NAME` shows the ids"
-MOST_LISTED = 20
+MAX_LISTED = 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,9 +88,9 @@ def act(
 
 def _several(address: str, targets: list[Target]) -> CommandFailed:
     text = f"{len(targets)} registrations are at {address}, so nothing was done"
-    listed = [f"{target}: {plain(target.status)}" for target in targets[:MOST_LISTED]]
-    if len(targets) > MOST_LISTED:
-        listed.append(f"and {len(targets) - MOST_LISTED} more")
+    listed = [f"{target}: {plain(target.status)}" for target in targets[:MAX_LISTED]]
+    if len(targets) > MAX_LISTED:
+        listed.append(f"and {len(targets) - MAX_LISTED} more")
     advice = "Name one by its id, or all by --all:"
     fields = [
         {"service_id": t.service_id, "service_name": t.service, "status": t.status}

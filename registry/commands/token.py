@@ -6,15 +6,15 @@ from pathlib import Path
 
 import click
 
-from registry.api.access import token_file
-from registry.api.access.grants import EVERY, PER_SERVICE, Grant, Right
-from registry.api.access.token_file import Tokens, read_tokens
 from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.output import print_table, say
 from registry.config.parsers import items
+from registry.http.access import token_file
+from registry.http.access.grants import EVERY, PER_SERVICE, Grant, Right
+from registry.http.access.token_file import Tokens, read_tokens
 
 TOKENS = click.argument("tokens_file", type=click.Path(path_type=Path, dir_okay=False))
-MOST_NAMED = 10
+MAX_NAMED = 10
 FIRST_BACKUP = (
     "Replicas before version 0.3.0 refuse a file with `backup`, and do not start with"
     " it: upgrade all of them first. See docs/backups.md#the-token-for-backups"
@@ -110,8 +110,8 @@ def _snapshot_readers(tokens: Tokens) -> str:
     """Name the clients that get snapshots and are no administrators."""
     grants = (g for g in tokens.grants if g.services[Right.BACKUP] and not g.is_admin)
     names = list(dict.fromkeys(grant.name for grant in grants))
-    more = f" and {len(names) - MOST_NAMED} more" if len(names) > MOST_NAMED else ""
-    return ", ".join(names[:MOST_NAMED]) + more
+    more = f" and {len(names) - MAX_NAMED} more" if len(names) > MAX_NAMED else ""
+    return ", ".join(names[:MAX_NAMED]) + more
 
 
 def _add(tokens_file: Path, name: str, entry: str) -> Tokens:

@@ -35,7 +35,7 @@ from registry.health.checked_instance import CheckedInstance
 from registry.health.lenient_checks import SENDS_HEARTBEATS, LenientChecks
 from registry.health.plan import CheckSettings, plan_of
 from registry.health.renewals import CheckRenewals
-from registry.health.scheduler import MOST_AT_ONCE, Scheduler
+from registry.health.scheduler import MAX_AT_ONCE, Scheduler
 from registry.health.second_opinion import SecondOpinion
 from registry.health.stale_verdicts import StaleVerdicts
 from registry.health.status_changes import StatusChanges
@@ -84,7 +84,7 @@ class MonitorDependencies:
     observer: DutyObserver
     # Uniform in [0, 1).
     random: Callable[[], float]
-    most_at_once: int = MOST_AT_ONCE
+    max_at_once: int = MAX_AT_ONCE
     # Called for each check that an instance passes. It must not block or raise.
     passed: Callable[[Key], None] = lambda _: None
 
@@ -182,7 +182,7 @@ class Leadership:
             owner=self,
             prober=of.prober,
             clock=of.clock,
-            most_at_once=of.most_at_once,
+            max_at_once=of.max_at_once,
         )
         self.opinions = SecondOpinion(
             asker=self,

@@ -15,7 +15,7 @@ Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 # The number of hosts whose refusal is kept.
-MOST_REMEMBERED = 4_096
+MAX_REMEMBERED = 4_096
 
 _NAT64 = ipaddress.IPv6Network("64:ff9b::/96")
 _MAPPED = ipaddress.IPv6Network("::ffff:0:0/96")
@@ -39,7 +39,7 @@ class NetworkRules:
         self._allow = tuple(map(parse_network, allow))
         self._deny = tuple(map(parse_network, deny))
         # The same hosts come again with every check and registration.
-        self.literal_refusal = lru_cache(MOST_REMEMBERED)(self._literal_refusal)
+        self.literal_refusal = lru_cache(MAX_REMEMBERED)(self._literal_refusal)
 
     def refusal(self, address: str) -> str:
         """Return why the address may not be checked, or ''."""

@@ -14,9 +14,9 @@ from registry.replication.proposals import Proposals
 from registry.replication.work_queue import WorkQueue
 
 GATHER_S = 0.25
-MOST_IDS = 200
+MAX_IDS = 200
 DEADLINE_S = 5.0
-MOST_IN_FLIGHT = 16
+MAX_IN_FLIGHT = 16
 
 
 class CheckRenewals:
@@ -45,8 +45,8 @@ class CheckRenewals:
         """Propose until cancelled."""
         await self._queue.run_batches(
             self._propose,
-            size=MOST_IDS,
-            in_flight=MOST_IN_FLIGHT,
+            size=MAX_IDS,
+            in_flight=MAX_IN_FLIGHT,
             gather_s=GATHER_S,
         )
 

@@ -25,7 +25,7 @@ from registry.health.guarded_prober import GuardedProber
 from registry.ports import Clock, Prober, ProbeResult, Target
 
 TICKS_PER_S = 200
-MOST_AT_ONCE = 1_024
+MAX_AT_ONCE = 1_024
 # Probes started in one turn of the loop. Four times as many instances are moved to a
 # lane.
 PER_TURN = 16
@@ -55,13 +55,13 @@ class Scheduler:
         owner: Owner,
         prober: Prober,
         clock: Clock,
-        most_at_once: int = MOST_AT_ONCE,
+        max_at_once: int = MAX_AT_ONCE,
     ) -> None:
         self._owner = owner
         self._prober = GuardedProber(prober, clock)
         self._clock = clock
-        self._most_at_once = most_at_once
-        self._most_ailing = max(1, most_at_once * 7 // 8)
+        self._max_at_once = max_at_once
+        self._max_ailing = max(1, max_at_once * 7 // 8)
         # Tick -> instances due then, and whether they are ailing.
         self._buckets: dict[int, dict[Key, bool]] = {}
         # A heap of the ticks that have a bucket, each once.
@@ -203,9 +203,9 @@ class Scheduler:
         return True
 
     def _has_room(self, is_ailing: int) -> bool:
-        if is_ailing and self._running[1] >= self._most_ailing:
+        if is_ailing and self._running[1] >= self._max_ailing:
             return False
-        return sum(self._running) < self._most_at_once
+        return sum(self._running) < self._max_at_once
 
     def _begin(
         self, group: asyncio.TaskGroup, key: Key, target: Target, is_ailing: int

@@ -44,19 +44,19 @@ from registry.replication.work_queue import WorkQueue
 
 GATHER_S = 0.02
 # Of one command.
-MOST_ITEMS = 64
+MAX_ITEMS = 64
 DEADLINE_S = 5.0
 
 # The leader's questions that are open.
-MOST_OPEN = 256
+MAX_OPEN = 256
 # For the way to the other replicas and back through the log, beside the probe's
 # time-out.
 ANSWER_S = 2.0
 
 # Questions that wait at another replica. Beyond that the oldest are dropped: they would
 # be answered too late.
-MOST_WAITING = 1_024
-MOST_PROBES = 256
+MAX_WAITING = 1_024
+MAX_PROBES = 256
 # After waiting for longer, a question would be answered too late.
 WORTH_S = 7.0
 
@@ -143,7 +143,7 @@ class SecondOpinion:
     @property
     def has_room(self) -> bool:
         """True if less urgent questions would not delay others."""
-        return len(self._open) + len(self._waiting) < MOST_ITEMS
+        return len(self._open) + len(self._waiting) < MAX_ITEMS
 
     def ask(self, checked: CheckedInstance) -> None:
         """Ask soon, unless a question about the instance is open."""
@@ -182,16 +182,16 @@ class SecondOpinion:
         async with asyncio.TaskGroup() as group:
             while True:
                 await self._wake.wait()
-                if len(self._waiting) < MOST_ITEMS:
+                if len(self._waiting) < MAX_ITEMS:
                     await asyncio.sleep(GATHER_S)
                 self._wake.clear()
-                while self._waiting and len(self._open) < MOST_OPEN:
+                while self._waiting and len(self._open) < MAX_OPEN:
                     questions = self._take()
                     group.create_task(self._ask(questions))
 
     def _take(self) -> list[Question]:
         me = self._view().node_id
-        count = min(MOST_ITEMS, MOST_OPEN - len(self._open), len(self._waiting))
+        count = min(MAX_ITEMS, MAX_OPEN - len(self._open), len(self._waiting))
         questions = []
         for _ in range(count):
             key, checked = self._waiting.popitem(last=False)
@@ -317,7 +317,7 @@ class OpinionGiver(Listener):
         self._settings = settings
         self._observer = observer
         self._questions: WorkQueue[tuple[int, Suspicion], _Asked] = WorkQueue(
-            capacity=MOST_WAITING
+            capacity=MAX_WAITING
         )
         # By the question: the position of its Suspect, and the verdict.
         self._verdicts: WorkQueue[tuple[int, Suspicion], tuple[int, Verdict]] = (
@@ -339,10 +339,10 @@ class OpinionGiver(Listener):
     async def _answer(self) -> None:
         async with asyncio.TaskGroup() as group:
             sending = self._verdicts.run_batches(
-                self._send, size=MOST_WAITING, in_flight=MOST_PROBES, gather_s=GATHER_S
+                self._send, size=MAX_WAITING, in_flight=MAX_PROBES, gather_s=GATHER_S
             )
             group.create_task(sending)
-            group.create_task(self._questions.run(self._probe, in_flight=MOST_PROBES))
+            group.create_task(self._questions.run(self._probe, in_flight=MAX_PROBES))
 
     async def _probe(self, asked: _Asked) -> None:
         target = self._target(asked)
@@ -373,7 +373,7 @@ class OpinionGiver(Listener):
         return None if plan is None else plan.target
 
     async def _send(self, verdicts: list[tuple[int, Verdict]]) -> None:
-        """Propose one Opinion for each Suspect, which has at most ``MOST_ITEMS``."""
+        """Propose one Opinion for each Suspect, which has at most ``MAX_ITEMS``."""
         by_question: dict[int, list[Verdict]] = {}
         for position, verdict in verdicts:
             by_question.setdefault(position, []).append(verdict)

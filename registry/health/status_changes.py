@@ -17,7 +17,7 @@ from registry.replication.proposals import Proposals
 from registry.replication.work_queue import WorkQueue
 
 DEADLINE_S = 5.0
-MOST_IN_FLIGHT = 256
+MAX_IN_FLIGHT = 256
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +60,7 @@ class StatusChanges:
 
     async def run(self) -> None:
         """Propose until cancelled."""
-        await self._queue.run(self._propose, in_flight=MOST_IN_FLIGHT)
+        await self._queue.run(self._propose, in_flight=MAX_IN_FLIGHT)
 
     async def _propose(self, change: _Change) -> None:
         checked = change.checked

@@ -14,7 +14,7 @@ from collections.abc import Callable
 
 GROWTH_PERCENT = 10
 # Registrations. Fewer do not slow a collection down; more would.
-LEAST_GROWTH, MOST_GROWTH = 1_000, 4_000
+LEAST_GROWTH, MAX_GROWTH = 1_000, 4_000
 CHECK_EVERY_S = 1.0
 # Of the three generations. Reference counting frees nearly all garbage, so a collection
 # visits living objects: 5,000 take about 2 ms (see `bench callbacks`). A growing
@@ -48,7 +48,7 @@ class Freezer:
         """Freeze if the catalog has grown enough."""
         count = self._registrations()
         growth = max(self._frozen_at * GROWTH_PERCENT // 100, LEAST_GROWTH)
-        if count < self._frozen_at + min(growth, MOST_GROWTH):
+        if count < self._frozen_at + min(growth, MAX_GROWTH):
             self._frozen_at = min(self._frozen_at, count)
             return
         self._freeze()

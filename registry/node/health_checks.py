@@ -2,12 +2,12 @@
 
 import ssl
 
-from registry.api.connections.open_files import for_checks, read_limit
 from registry.config.settings import HealthCheckConfig
 from registry.health.networks import NetworkRules
 from registry.health.plan import CheckSettings
 from registry.health.probes.prober import MAX_KEPT, TableProber, tls_context
-from registry.health.scheduler import MOST_AT_ONCE
+from registry.health.scheduler import MAX_AT_ONCE
+from registry.http.connections.open_files import for_checks, read_limit
 
 
 def settings_of(health: HealthCheckConfig) -> CheckSettings:
@@ -45,9 +45,9 @@ def prober_of(rules: NetworkRules, tls: ssl.SSLContext) -> TableProber:
     return TableProber(rules, tls=tls, max_kept=kept_connections(read_limit()[0]))
 
 
-def most_probes() -> int:
+def max_probes() -> int:
     """Return how many probes may run at once: each needs a file descriptor."""
-    return min(MOST_AT_ONCE, max(1, for_checks(read_limit()[0]) // 2))
+    return min(MAX_AT_ONCE, max(1, for_checks(read_limit()[0]) // 2))
 
 
 def kept_connections(soft_limit: int) -> int:

@@ -20,7 +20,7 @@ from registry.health.leases.expiry import LeaseExpiry
 from registry.health.leases.heartbeats import HeartbeatBatcher
 from registry.health.monitor import HealthMonitor, MonitorDependencies
 from registry.health.plan import CheckSettings
-from registry.health.scheduler import MOST_AT_ONCE
+from registry.health.scheduler import MAX_AT_ONCE
 from registry.health.second_opinion import OpinionGiver
 from registry.ports import Clock, Consensus, DutyObserver, PartlyReachable, Prober
 from registry.replication.proposals import Proposals
@@ -43,10 +43,10 @@ class Duties:
         settings: CheckSettings,
         observer: DutyObserver,
         random: Callable[[], float],
-        most_probes: int = MOST_AT_ONCE,
+        max_probes: int = MAX_AT_ONCE,
         passed: Callable[[Key], None] = lambda _: None,
     ) -> None:
-        """``random``: uniform in [0, 1), for jitter. ``most_probes``: at the same time.
+        """``random``: uniform in [0, 1), for jitter. ``max_probes``: at the same time.
 
         ``passed`` is called for each health check that an instance passes.
         """
@@ -76,7 +76,7 @@ class Duties:
                 settings=settings,
                 observer=observer,
                 random=random,
-                most_at_once=most_probes,
+                max_at_once=max_probes,
                 passed=passed,
             )
         )

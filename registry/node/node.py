@@ -23,16 +23,14 @@ import uvloop
 
 from cluster.errors import DiskCorrupt, StartRefused
 from cluster.links.lifetimes import lifetime_in
-from registry.api.app import ApiDependencies
-from registry.api.connections.open_files import connections_allowed, read_limit
-from registry.api.endpoints.status import all_degraded
-from registry.api.server import ApiServer
 from registry.config.rules import with_http_port
 from registry.config.settings import ADMIN_SOCKET, Config
 from registry.config.table import in_force
 from registry.health.probes import KINDS
 from registry.health.probes.prober import available
 from registry.health.supervise import supervise
+from registry.http.connections.open_files import connections_allowed, read_limit
+from registry.http.server import ApiServer
 from registry.model import Status
 from registry.node import garbage, health_checks, log_shipping, systemd, vitals
 from registry.node.certificate_expiry import RAFT
@@ -46,6 +44,8 @@ from registry.ports import ClusterView
 from registry.protocols import PROTOCOLS
 from registry.protocols.frontend import CannotListen, UseCases
 from registry.protocols.host_addresses import HostAddresses
+from registry.protocols.native.endpoints.status import all_degraded
+from registry.protocols.native.frontend import ApiDependencies
 from registry.replication.consensus import ReplicaConsensus
 from registry.replication.proposals import Proposals
 from registry.services.discovery import Discovery
@@ -213,7 +213,7 @@ class RegistryNode:
             settings=self._check_settings,
             observer=self._metrics,
             random=SystemRandom().random,
-            most_probes=health_checks.most_probes(),
+            max_probes=health_checks.max_probes(),
             passed=lambda key: self.routing.outliers.passed(key),
         )
         self.routing = Routing(
@@ -348,7 +348,7 @@ class RegistryNode:
     def _make_api(self) -> ApiServer:
         config, certificates = self._config, self.protection.certificates
         refusals = Refusals()
-        elsewhere = sum(frontend.most_connections for frontend in self.frontends)
+        elsewhere = sum(frontend.max_connections for frontend in self.frontends)
         return ApiServer(
             ApiDependencies(
                 node_id=config.cluster.node_id,

@@ -17,12 +17,12 @@ import structlog
 
 from cluster.links.lifetimes import Lifetime
 from registry.addresses import is_loopback
-from registry.api.access import token_file
-from registry.api.access.as_a_client import NO_FLAWS
-from registry.api.access.certificates import Certificates, TlsFiles
-from registry.api.access.gate import Gate
-from registry.api.access.token_file import read_tokens
 from registry.config.settings import Address, AuthConfig, Config, TlsConfig
+from registry.http.access import token_file
+from registry.http.access.as_a_client import NO_FLAWS
+from registry.http.access.certificates import Certificates, TlsFiles
+from registry.http.access.gate import Gate
+from registry.http.access.token_file import read_tokens
 from registry.node.certificate_expiry import HTTP, CertificateExpiry
 
 CHECK_EVERY_S = 1.0

@@ -16,8 +16,8 @@ class Cache(Generic[V]):
     A value is valid for its ``stamp``, such as the index of a service.
     """
 
-    def __init__(self, most_bytes: int) -> None:
-        self._most_bytes = most_bytes
+    def __init__(self, max_bytes: int) -> None:
+        self._max_bytes = max_bytes
         self._entries: OrderedDict[Hashable, tuple[object, V, int]] = OrderedDict()
         self.size_bytes = 0
 
@@ -30,7 +30,7 @@ class Cache(Generic[V]):
             self.size_bytes -= former[2]
         self._entries[key] = (stamp, value, size_bytes + _ENTRY_BYTES)
         self.size_bytes += size_bytes + _ENTRY_BYTES
-        while self.size_bytes > self._most_bytes:
+        while self.size_bytes > self._max_bytes:
             self.size_bytes -= self._entries.popitem(last=False)[1][2]
 
     def clear(self) -> None:

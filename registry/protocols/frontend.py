@@ -3,12 +3,12 @@
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from registry.api.access.certificates import Certificates
-from registry.api.access.gate import Gate
-from registry.api.mounts import Hold, Mount
 from registry.catalog.machine import Listener
 from registry.catalog.views import Catalog
 from registry.config.settings import Config
+from registry.http.access.certificates import Certificates
+from registry.http.access.gate import Gate
+from registry.http.mounts import Hold, Mount
 from registry.ports import Clock, ClusterView
 from registry.protocols.host_addresses import HostAddresses
 from registry.services.discovery import Discovery
@@ -42,7 +42,7 @@ class Frontend:
     """One protocol on one replica. Subclasses leave out what they do not need."""
 
     # At its own ports. HTTP gets so many fewer, as they share the limit of open files.
-    most_connections = 0
+    max_connections = 0
 
     def mount(self, hold: Hold) -> Mount | None:
         """Return its paths on the HTTP port. It is called once, before the start."""

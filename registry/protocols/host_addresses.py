@@ -30,10 +30,10 @@ from registry.protocols.catalog_scan import CatalogScan
 
 # The pause between two rounds.
 REFRESH_S = 1.0
-MOST_REFRESHED_PER_S = 200
+MAX_REFRESHED_PER_S = 200
 # Look-ups at once: of new names, and as many of the rounds. So names whose server is
 # dead do not hold up new ones.
-MOST_AT_ONCE = 32
+MAX_AT_ONCE = 32
 # How long readers may wait for the first look-up of a name.
 FIRST_LOOK_UP_S = 2.0
 _POLL_S = 0.01
@@ -216,7 +216,7 @@ class HostAddresses(Listener):
     async def _look_up_urgent(
         self, resolver: NameResolver, group: asyncio.TaskGroup
     ) -> None:
-        places = asyncio.Semaphore(MOST_AT_ONCE)
+        places = asyncio.Semaphore(MAX_AT_ONCE)
         while True:
             await places.acquire()
             while not self._urgent:
@@ -230,14 +230,14 @@ class HostAddresses(Listener):
     async def _look_up_in_rounds(
         self, resolver: NameResolver, group: asyncio.TaskGroup
     ) -> None:
-        places = asyncio.Semaphore(MOST_AT_ONCE)
+        places = asyncio.Semaphore(MAX_AT_ONCE)
         while True:
             await asyncio.sleep(self._refresh_s)
             for name in list(self._hosts):
                 await places.acquire()
                 task = group.create_task(self._look_up(resolver, name))
                 task.add_done_callback(lambda _: places.release())
-                await asyncio.sleep(1 / MOST_REFRESHED_PER_S)
+                await asyncio.sleep(1 / MAX_REFRESHED_PER_S)
 
     async def _look_up(self, resolver: NameResolver, name: str) -> None:
         if name not in self._hosts:

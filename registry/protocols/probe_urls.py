@@ -11,9 +11,9 @@ from urllib.parse import SplitResult, quote, unquote_to_bytes, urlsplit
 from msgspec.structs import replace
 
 from registry.addresses import canonical_host, host_port, is_loopback, is_wildcard
-from registry.api.messages.fields import invalid
-from registry.api.messages.hosts import HOST_RULE, is_host
 from registry.catalog import limits
+from registry.http.reading.fields import invalid
+from registry.http.reading.hosts import HOST_RULE, is_host
 from registry.model import NamedCheck
 
 _DEFAULT_PORTS = {"http": 80, "https": 443}

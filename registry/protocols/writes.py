@@ -7,16 +7,16 @@ from typing import Any
 from aiohttp import web
 from msgspec.structs import replace
 
-from registry.api.access.grants import EVERY, Right
-from registry.api.access.guard import caller_of, judged_grant, may, permit
-from registry.api.messages import registration
-from registry.api.messages.warnings import Warn, ignore
 from registry.errors import NotPermitted, RegistrationChanged, ServiceIdTaken
+from registry.http.access.grants import EVERY, Right
+from registry.http.access.guard import caller_of, judged_grant, may, permit
+from registry.http.warnings import Warn, ignore
 from registry.model import FROM_ELSEWHERE, NamedCheck, RegistrationRequest
+from registry.protocols.registrations import registration
 
 BODY_WITHIN_S = 10.0
 # One of several writers wins each round, and a service may add all its checks at once.
-MOST_TRIES = 20
+MAX_TRIES = 20
 
 _OUR_RULES = {field.name: field.rule for field in registration.FIELDS}
 
@@ -85,7 +85,7 @@ def label(value: object, max_length: int) -> str:
 
 async def repeated(attempt: Callable[[], Awaitable[None]]) -> None:
     """Repeat a write that another has overtaken; this replica knows that one now."""
-    for _ in range(MOST_TRIES - 1):
+    for _ in range(MAX_TRIES - 1):
         with suppress(RegistrationChanged, ServiceIdTaken):
             return await attempt()
     return await attempt()

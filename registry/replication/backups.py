@@ -52,9 +52,9 @@ OTHERS = 10
 # There must be room for so many more snapshots, or only OTHERS of the others stay.
 ROOM = 2
 # Names for a file that is saved now.
-MOST_TRIED = 60
+MAX_TRIED = 60
 # Files that are read whole, to help somebody choose.
-MOST_SHOWN = 5
+MAX_SHOWN = 5
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,7 +159,7 @@ def take_name(directory: Path, now: datetime, temporary: Path) -> Path:
 
     It is that of ``now``, or of one of the next seconds. Raises ArchiveRefused.
     """
-    for second in range(MOST_TRIED):
+    for second in range(MAX_TRIED):
         path = directory / name_at(now + timedelta(seconds=second))
         try:
             os.link(temporary, path)
@@ -272,9 +272,9 @@ def prune(just_saved: Path, keep: int) -> Pruned:
     with refusing(directory):
         free_bytes = DirectoryFiles(directory).free_bytes()
         has_room = free_bytes >= ROOM * just_saved.stat().st_size
-    most_others = max(keep, OTHERS) if has_room else OTHERS
+    max_others = max(keep, OTHERS) if has_room else OTHERS
     stays = {just_saved, *(file.path for file in own[:keep])}
-    stays |= {file.path for file in islice(_in_turn(others), most_others)}
+    stays |= {file.path for file in islice(_in_turn(others), max_others)}
     removed = [
         file.path
         for files in (own, *others)
@@ -390,12 +390,12 @@ def _rivals(files: list[Saved], others: list[list[Saved]]) -> list[list[Saved]]:
 def _undecided(why: str, clusters: list[list[Saved]]) -> Undecided:
     """Read the newest snapshots whole, the largest first."""
     clusters = sorted(clusters, key=_size_bytes, reverse=True)
-    shown = [_candidate(files) for files in clusters[:MOST_SHOWN]]
+    shown = [_candidate(files) for files in clusters[:MAX_SHOWN]]
     return Undecided(why, shown, len(clusters) - len(shown))
 
 
 def _candidate(files: list[Saved]) -> Candidate:
-    for file in files[:MOST_SHOWN]:
+    for file in files[:MAX_SHOWN]:
         with suppress(FileRefused):
             return Candidate(file, inspect(file.path), len(files))
     return Candidate(files[0], None, len(files))

@@ -12,9 +12,9 @@ from registry.errors import NoLeader, NotReplicated, Overloaded
 from registry.ports import Clock
 
 # Registrations on their way into the log at a time: those of two entries.
-MOST_UNDER_WAY = 256
+MAX_UNDER_WAY = 256
 # Others wait for their turn, but no more than this.
-MOST_WAITING = 16_384
+MAX_WAITING = 16_384
 
 
 class RegistrationQueue:
@@ -27,26 +27,26 @@ class RegistrationQueue:
         self,
         clock: Clock,
         has_leader: Callable[[], bool],
-        most_under_way: int = MOST_UNDER_WAY,
-        most_waiting: int = MOST_WAITING,
+        max_under_way: int = MAX_UNDER_WAY,
+        max_waiting: int = MAX_WAITING,
     ) -> None:
         self._clock = clock
         self._has_leader = has_leader
-        self._free = most_under_way
-        self._most_waiting = most_waiting
+        self._free = max_under_way
+        self._max_waiting = max_waiting
         # With the number of places that each needs.
         self._turns: OrderedDict[asyncio.Future[None], int] = OrderedDict()
         self._waiting = 0
 
     async def enter(self, deadline_s: float, count: int = 1) -> None:
-        """Wait for a turn for ``count`` registrations, at most MOST_UNDER_WAY.
+        """Wait for a turn for ``count`` registrations, at most MAX_UNDER_WAY.
 
         Raises Overloaded, or NoLeader if that is the reason.
         """
         if count <= self._free and not self._turns:
             self._free -= count
             return
-        if self._waiting + count > self._most_waiting:
+        if self._waiting + count > self._max_waiting:
             raise self._refusal(f"{self._waiting} registrations are waiting already")
         turn: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._turns[turn] = count

@@ -1,6 +1,6 @@
 """What has changed since an index, and waiting for changes: the base of every watch.
 
-Each replica remembers which instances have changed last (`MOST_REMEMBERED`), but not
+Each replica remembers which instances have changed last (`MAX_REMEMBERED`), but not
 how. A watcher asks what has changed since the index that it knows, and then reads the
 present state. So it misses no change and never goes back, and what came and went in
 between costs nothing. A renewed lease is not a change.
@@ -20,7 +20,7 @@ from registry.errors import IndexUnknownHistory
 from registry.model import ServiceName
 from registry.ports import Clock, Consensus
 
-MOST_REMEMBERED = 50_000
+MAX_REMEMBERED = 50_000
 # Watchers to wake before other tasks get their turn: about a millisecond.
 WOKEN_PER_TURN = 1_000
 # How long a watcher may wait that comes when this replica stops. It must get its answer
@@ -43,12 +43,12 @@ class Watch(Listener):
         machine: CatalogMachine,
         consensus: Consensus,
         clock: Clock,
-        most_remembered: int = MOST_REMEMBERED,
+        max_remembered: int = MAX_REMEMBERED,
     ) -> None:
         self._catalog = machine.catalog
         self._consensus = consensus
         self._clock = clock
-        self._most = most_remembered
+        self._most = max_remembered
         self._changes: deque[Change] = deque()
         self._newest: dict[ServiceName, int] = {}
         self._panicking: set[ServiceName] = set()

@@ -17,7 +17,7 @@ from registry.telemetry.counters import LATENCY_BOUNDS_S
 from registry.telemetry.metrics import Metrics
 
 EVERY_S = 5
-MOST_SAMPLES = 15 * 60 // EVERY_S
+MAX_SAMPLES = 15 * 60 // EVERY_S
 # A sample that ends later than this has no numbers.
 LATE_S = 1.0
 
@@ -62,7 +62,7 @@ class Activity:
         self._metrics = metrics
         self._clock = clock
         # Oldest first.
-        self.samples: deque[Sample] = deque(maxlen=MOST_SAMPLES)
+        self.samples: deque[Sample] = deque(maxlen=MAX_SAMPLES)
         self._end_s = clock.now_s()
         self._was_late = False
         self._before = self._totals(self._end_s)
@@ -85,7 +85,7 @@ class Activity:
             totals = self._totals(now_s)
             is_late = ended > 1 or now_s - self._end_s > LATE_S
             if is_late or self._was_late:
-                self.samples.extend([Sample()] * min(ended, MOST_SAMPLES))
+                self.samples.extend([Sample()] * min(ended, MAX_SAMPLES))
             else:
                 self.samples.append(_sample(self._before, totals))
             self._was_late, self._before = is_late, totals

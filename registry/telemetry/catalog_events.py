@@ -41,12 +41,12 @@ _WARNED = frozenset((Status.UNHEALTHY.value, f"breaker:{BreakerState.OPEN.value}
 
 SHIP_EACH_S = 1.0
 DEADLINE_S = 5.0
-MOST_WAITING = 100_000
+MAX_WAITING = 100_000
 # Lines written in one turn of the loop: half a millisecond.
 PER_TURN = 50
 # Lines written before the spool must have taken them. Its queue holds several times as
 # many.
-MOST_UNSAFE = 2_000
+MAX_UNSAFE = 2_000
 
 MakeSafe = Callable[[], Awaitable[bool]]
 Write = Callable[[CatalogEvent, str], None]
@@ -120,7 +120,7 @@ class CatalogEventLogger:
     def _take(self, found: list[CatalogEvent]) -> None:
         if self._leads:
             self._waiting.extend(found)
-            while len(self._waiting) > MOST_WAITING:
+            while len(self._waiting) > MAX_WAITING:
                 self._waiting.popleft()
                 self._lost += 1
             self._has_waiting.set()
@@ -166,7 +166,7 @@ class CatalogEventLogger:
                 is_whole = not waiting or waiting[0].transition.position != position
                 self._written_upto = position if is_whole else position - 1
                 self._has_written.set()
-                if unsafe >= MOST_UNSAFE and self._make_safe is not None:
+                if unsafe >= MAX_UNSAFE and self._make_safe is not None:
                     await self._make_safe()  # Its queue would overflow.
                     unsafe = 0
                 await asyncio.sleep(0)

@@ -23,7 +23,7 @@ OTHER_METHOD = "other"
 
 # Picks are counted by name for the first services that were picked from. The others are
 # counted together, under a name that no service can have.
-MOST_SERVICES = 1_000
+MAX_SERVICES = 1_000
 OTHERS = "(others)"
 
 # A background task counts as failing for so long after a failure. One that fails again
@@ -206,7 +206,7 @@ class Counters:
     def observe_pick(self, service: str, policy: str, count: int = 1) -> None:
         """Count picked instances of a service."""
         picks = self._picks
-        if len(picks) >= MOST_SERVICES and (service, policy) not in picks:
+        if len(picks) >= MAX_SERVICES and (service, policy) not in picks:
             service = OTHERS
         _add(picks, service, policy, count=count)
 
@@ -245,7 +245,7 @@ def _observe(
 
 RECENT_S = 300.0
 # How many of the newest syncs are remembered.
-MOST_RECENT = 1_000
+MAX_RECENT = 1_000
 
 
 class SyncTimes:
@@ -254,7 +254,7 @@ class SyncTimes:
     def __init__(self, now_s: Callable[[], float]) -> None:
         self._now_s = now_s
         # The end and the duration of each sync.
-        self._recent: deque[tuple[float, float]] = deque(maxlen=MOST_RECENT)
+        self._recent: deque[tuple[float, float]] = deque(maxlen=MAX_RECENT)
         self.latencies = Latencies()
 
     def observe(self, took_s: float) -> None:

@@ -17,7 +17,7 @@ REMEMBERED = 256
 MIN_SIMILARITY = 0.7
 # Unknown names of one object or query that get a suggestion. Each search takes some
 # microseconds, and a request can hold thousands of names.
-MOST_SEARCHED = 20
+MAX_SEARCHED = 20
 # "ttl" is the beginning of ttl_seconds; one or two letters say nothing.
 MIN_BEGINNING = 3
 
@@ -31,7 +31,7 @@ class Names:
         """``also`` maps other words for a known name, such as ``type``, to it."""
         self._by_letters = {_letters(word): name for word, name in also.items()}
         self._by_letters |= {_letters(name): name for name in known}
-        self._remembered = lru_cache(REMEMBERED)(self._most_similar)
+        self._remembered = lru_cache(REMEMBERED)(self._max_similar)
 
     def meant(self, name: str) -> str | None:
         """Return the known name with the same letters, or the one that this word means.
@@ -46,7 +46,7 @@ class Names:
         """Return the known name that was probably meant, for a suggestion."""
         return self._remembered(_letters(name[:MAX_COMPARED_CHARS]))
 
-    def _most_similar(self, letters: str) -> str | None:
+    def _max_similar(self, letters: str) -> str | None:
         found = difflib.get_close_matches(
             letters, self._by_letters, n=1, cutoff=MIN_SIMILARITY
         )

@@ -14,8 +14,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Self
 
-from registry.api.access import token_file
-from registry.api.access.grants import Right
+from registry.http.access import token_file
+from registry.http.access.grants import Right
 from tests.clients.running import Program
 from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.http import Reply, ask

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from registry.api.access.grants import Right
+from registry.http.access.grants import Right
 from tests.clients.running import SOURCES, Program, installed
 from tests.clients.site import PAGE, TTL_S, Site
 from tests.support.pages import block_with
@@ -19,7 +19,7 @@ from tests.support.pages import block_with
 pytestmark = pytest.mark.clients
 
 # A program prints a line for each answer, and the test changes the list 12 times or so.
-MOST_ANSWERS = 50
+MAX_ANSWERS = 50
 RIGHTS = (Right.REGISTER, Right.DISCOVER)
 
 
@@ -104,6 +104,6 @@ def test_a_library_registers_and_follows_the_instances(
     site.expect(uses, {own})
     manage("deregister")
     site.expect_deregistered(other.port)
-    assert len(printed(watcher)) <= MOST_ANSWERS, "its queries do not block"
+    assert len(printed(watcher)) <= MAX_ANSWERS, "its queries do not block"
     watcher.kill()
     site.expect(site.listed, set())

@@ -3,7 +3,7 @@
 import orjson
 import pytest
 
-from registry.api.access.grants import Right
+from registry.http.access.grants import Right
 from tests.clients.running import installed
 from tests.clients.site import PAGE, Site
 from tests.support.pages import block_with, replaced

@@ -2,7 +2,7 @@
 
 import pytest
 
-from registry.api.access.grants import Right
+from registry.http.access.grants import Right
 from tests.clients.running import Program, installed, spring_command
 from tests.clients.site import PAGE, TTL_S, Site, answering
 from tests.support.pages import block_with, replaced

@@ -6,7 +6,7 @@ import orjson
 import pytest
 import yaml
 
-from registry.api.access.grants import Right
+from registry.http.access.grants import Right
 from tests.clients.running import installed
 from tests.clients.site import PAGE, Site, answering
 from tests.integration.links.certificates import Authority

@@ -14,7 +14,7 @@ from functools import partial
 
 import pytest
 
-from registry.api.access.grants import Right
+from registry.http.access.grants import Right
 from tests.clients.running import END_S, Program, installed, spring_command
 from tests.clients.site import Site, Uses, answering
 from tests.support.pages import block_with, replaced

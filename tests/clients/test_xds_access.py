@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from registry.api.access import token_file
-from registry.api.access.grants import Right
+from registry.http.access import token_file
+from registry.http.access.grants import Right
 from tests.clients.xds_callers import FAILED, Envoy
 from tests.clients.xds_site import SERVICES, XdsSite
 

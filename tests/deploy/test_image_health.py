@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from registry.api.access.certificates import Certificates, TlsFiles
-from registry.api.server import ApiServer
+from registry.http.access.certificates import Certificates, TlsFiles
+from registry.http.server import ApiServer
 from tests.integration.links.certificates import Authority
 from tests.support.api.harness import LOOPBACK
 from tests.support.api.surface import dependencies

@@ -2,8 +2,8 @@
 
 import re
 
-from registry.api.openapi.problems import leaves
 from registry.errors import RegistryError
+from registry.protocols.native.openapi.problems import leaves
 from tests.support.pages import TOP
 
 BY_HTTP = ("4xx", "bad_request", False)

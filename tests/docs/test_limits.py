@@ -8,16 +8,6 @@ import pytest
 from cluster.config import Limits
 from cluster.raft import compaction, disk_room, node
 from registry import errors
-from registry.api import server
-from registry.api.access import audit
-from registry.api.app import ApiDependencies
-from registry.api.connections import connection, open_files
-from registry.api.connections.request_queue import SHARES, Priority
-from registry.api.endpoints import prometheus, report, snapshot
-from registry.api.messages import options, report_rules, route_options
-from registry.api.messages.problems import MAX_BODY_BYTES
-from registry.api.openapi.problems import leaves
-from registry.api.stream import catch_up, watchers
 from registry.catalog import limits
 from registry.client.asking import transport
 from registry.commands.importing import earlier, eureka, kind, sides
@@ -25,15 +15,25 @@ from registry.errors import CatalogFull, RegistryError, TooManyRequests, TooMany
 from registry.health import scheduler
 from registry.health.leases import heartbeats
 from registry.health.probes import http
+from registry.http import server, watchers
+from registry.http.access import audit
+from registry.http.connections import connection, open_files
+from registry.http.connections.request_queue import SHARES, Priority
+from registry.http.problems import MAX_BODY_BYTES
 from registry.protocols import host_addresses, writes
 from registry.protocols.consul.reading import live_query, query_cache
 from registry.protocols.consul.reading.filtering import expressions
 from registry.protocols.consul.writing.checks import MAX_NOTES_LENGTH
 from registry.protocols.consul.writing.services import MAX_ID_LENGTH
-from registry.protocols.consul.writing.writer import MOST_OF_A_NODE
+from registry.protocols.consul.writing.writer import MAX_OF_A_NODE
 from registry.protocols.dns import listings, questions, responder, tcp, udp
 from registry.protocols.eureka.reading import answers, mirror, paths
 from registry.protocols.eureka.writing import bodies, instances
+from registry.protocols.native.endpoints import prometheus, report, snapshot
+from registry.protocols.native.frontend import ApiDependencies
+from registry.protocols.native.messages import options, report_rules, route_options
+from registry.protocols.native.openapi.problems import leaves
+from registry.protocols.native.stream import catch_up
 from registry.protocols.xds import (
     rejections,
     resource_cache,
@@ -48,7 +48,7 @@ from registry.routing.outcomes import pending
 from registry.routing.picks import leases
 from registry.routing.policies import rules
 from registry.services import refusals, registration_queue
-from registry.services.watch import MOST_REMEMBERED
+from registry.services.watch import MAX_REMEMBERED
 from registry.telemetry import log_writer
 from registry.telemetry.metric_table import METRICS
 from tests.support.pages import TOP
@@ -84,12 +84,12 @@ BOUNDS = {
     "TLS: the client": f"{server.HANDSHAKE_S:g} s each",
     "open HTTP connections": "open files allowed, less "
     f"{open_files.RESERVED_DESCRIPTORS}, less a quarter of the rest "
-    f"(at most {open_files.MOST_FOR_CHECKS:,}) for health checks",
+    f"(at most {open_files.MAX_FOR_CHECKS:,}) for health checks",
     "requests with a token": "that many a second at each replica, and in one burst",
     "wait of a listing": WAIT_S[Priority.COSTLY],
     "wait of a registration": WAIT_S[Priority.REGISTRATION],
-    "writes that wait": f"{Limits().waiting_commands:,}; {heartbeats.MOST_WAITING:,}; "
-    f"{registration_queue.MOST_WAITING:,}",
+    "writes that wait": f"{Limits().waiting_commands:,}; {heartbeats.MAX_WAITING:,}; "
+    f"{registration_queue.MAX_WAITING:,}",
     "free disk": _size(Limits().disk_low_bytes),
     "older log": f"{compaction.CATCH_UP_RATIO} times the snapshot, from "
     f"{_size(compaction.CATCH_UP_RATIO * Limits().snapshot_log_min_bytes)} to "
@@ -99,7 +99,7 @@ BOUNDS = {
     "clients that watch": {0.75: "three quarters of the connections"}[
         watchers.WATCHERS_SHARE
     ],
-    "changes that a stream": f"{MOST_REMEMBERED:,}",
+    "changes that a stream": f"{MAX_REMEMBERED:,}",
     "time for a stream": f"{catch_up.SLOW_S:g} s",
     "name, id, tag": "the error names each",
     "tags; metadata": f"{limits.MAX_TAGS} ({_size(limits.MAX_TAGS_BYTES)}); "
@@ -108,7 +108,7 @@ BOUNDS = {
     f"{limits.MAX_CHECK_ID_LENGTH} characters",
     "output of a named": f"{limits.MAX_OUTPUT_LENGTH}; {MAX_NOTES_LENGTH} characters",
     "Consul's id": f"{MAX_ID_LENGTH} characters; {_size(limits.MAX_ANNOTATIONS_BYTES)}",
-    "Consul's `catalog/deregister`": f"{MOST_OF_A_NODE:,} registrations",
+    "Consul's `catalog/deregister`": f"{MAX_OF_A_NODE:,} registrations",
     "registrations": f"{limits.MAX_REGISTRATIONS:,}",
     "services": f"{limits.MAX_SERVICES:,}",
     "bytes of all": _size(limits.MAX_BYTES),
@@ -122,73 +122,73 @@ BOUNDS = {
     "ended registrations": f"{limits.MAX_GONE:,}; {limits.MAX_ENDED:,}; a day",
     "reports of calls": f"{report_rules.MAX_REPORTS:,}",
     "body of such a request": _size(report.MAX_BODY_BYTES),
-    "picks in one": f"{route_options.MOST_PICKS}",
-    "picks with a lease": f"{leases.MOST:,}",
-    "instances whose calls": f"{pending.MOST_INSTANCES:,};"
-    f' {pending.MOST_REPORTERS}, then "others"',
+    "picks in one": f"{route_options.MAX_PICKS}",
+    "picks with a lease": f"{leases.MAX_LEASES:,}",
+    "instances whose calls": f"{pending.MAX_INSTANCES:,};"
+    f' {pending.MAX_REPORTERS}, then "others"',
     "instances under": "none",
     "services in one page": f"{options.MAX_PAGE:,}",
-    "targets in one": f"{prometheus.MOST_TARGETS:,}",
-    "snapshots": f"{snapshot.MOST_AT_ONCE}",
-    "lists of `GET /sd/prometheus`": f"{prometheus.MOST_AT_ONCE}",
+    "targets in one": f"{prometheus.MAX_TARGETS:,}",
+    "snapshots": f"{snapshot.MAX_AT_ONCE}",
+    "lists of `GET /sd/prometheus`": f"{prometheus.MAX_AT_ONCE}",
     "refused writes": f"{refusals.KEPT:,}",
-    "refusals of one code": f"{audit.MOST_REFUSALS} in a second",
+    "refusals of one code": f"{audit.MAX_REFUSALS} in a second",
     "queries that a replica": f"{QUERIES.queries:,}; {QUERIES.of_scope:,}",
     "memory for their answers": _size(QUERIES.size_bytes),
-    "changes that wait for one": f"{live_query.MOST_PENDING:,}",
+    "changes that wait for one": f"{live_query.MAX_PENDING:,}",
     "rendering in one turn": f"{query_cache.SLICE_S * 1000:g} ms; "
     f"{query_cache.ANSWER_WITHIN_S:g} s",
     "a filter": f"{expressions.MAX_CHARS:,}; {expressions.MAX_COMPARISONS}; "
     f"{expressions.MAX_DEPTH}; {expressions.MAX_PATTERN_CHARS}",
-    "packet with a question": f"{questions.MOST_QUESTION_BYTES:,} bytes",
+    "packet with a question": f"{questions.MAX_QUESTION_BYTES:,} bytes",
     "answer over UDP": f"{_size(questions.LEAST_UDP_BYTES)}; "
-    f"{_size(questions.MOST_UDP_BYTES)}",
-    "answer over TCP": f"{responder.MOST_TCP_BYTES:,} bytes",
-    "open TCP connections": f"{open_files.MOST_FOR_DNS}, at most an eighth of those of "
+    f"{_size(questions.MAX_UDP_BYTES)}",
+    "answer over TCP": f"{responder.MAX_TCP_BYTES:,} bytes",
+    "open TCP connections": f"{open_files.MAX_FOR_DNS}, at most an eighth of those of "
     "HTTP, which gets so many fewer",
     "time for a question": f"{tcp.IDLE_S:g} s",
     "answering in one turn": f"{udp.TURN_S * 1000:g} ms; {tcp.TURN_S * 1000:g} ms",
-    "what is kept: parsed": f"{questions.MOST_REMEMBERED:,}; "
-    f"{_size(listings.MOST_RECORDS_BYTES)}; {_size(listings.MOST_TAGS_BYTES)}",
-    "look-ups of host names": f"{host_addresses.MOST_AT_ONCE}; "
-    f"{host_addresses.MOST_REFRESHED_PER_S} a second",
+    "what is kept: parsed": f"{questions.MAX_REMEMBERED:,}; "
+    f"{_size(listings.MAX_RECORDS_BYTES)}; {_size(listings.MAX_TAGS_BYTES)}",
+    "look-ups of host names": f"{host_addresses.MAX_AT_ONCE}; "
+    f"{host_addresses.MAX_REFRESHED_PER_S} a second",
     "texts of an instance": f"{instances.MAX_TEXT_LENGTH} characters; "
     f"{limits.MAX_HEALTH_ENDPOINT_LENGTH:,}; {_size(limits.MAX_ANNOTATIONS_BYTES)}",
     "XML of a": f"{bodies.MAX_XML_ELEMENTS:,}; {bodies.MAX_XML_DEPTH}",
     "its body after gzip": _size(MAX_BODY_BYTES),
-    "tries of a write": f"{writes.MOST_TRIES}",
-    "deleted or moved": f"{mirror.MOST_DELETED:,} in {mirror.DELTA_S / 60:g} minutes",
-    "changes that wait for the lists": f"{mirror.MOST_WAITING:,}",
-    "lists that are kept": _size(answers.MOST_KEPT_BYTES),
+    "tries of a write": f"{writes.MAX_TRIES}",
+    "deleted or moved": f"{mirror.MAX_DELETED:,} in {mirror.DELTA_S / 60:g} minutes",
+    "changes that wait for the lists": f"{mirror.MAX_WAITING:,}",
+    "lists that are kept": _size(answers.MAX_KEPT_BYTES),
     f"different lists in the making; those of more than {answers.LARGE:,}": (
-        f"{answers.MOST_RENDERINGS:,}; {answers.MOST_LARGE}"
+        f"{answers.MAX_RENDERINGS:,}; {answers.MAX_LARGE}"
     ),
     "age of a list": f"{answers.REUSE_S:g} s",
     "time without a leader": f"{paths.DELTAS_WITHOUT_LEADER_S:g} s",
     "time to answer a read": f"{paths.ANSWER_WITHIN_S:g} s",
-    "REST request": f"{_size(rest.MAX_BODY_BYTES)}; {rest_requests.MOST_NAMES:,}; "
+    "REST request": f"{_size(rest.MAX_BODY_BYTES)}; {rest_requests.MAX_NAMES:,}; "
     f"{rest_requests.MAX_NAME_CHARS}",
-    "REST answers": f"{rest_answers.MOST_IDLE_RESOURCES:,} resources",
-    "former policies": f"{rest_order.MOST_FORMER_POLICIES}",
+    "REST answers": f"{rest_answers.MAX_IDLE_RESOURCES:,} resources",
+    "former policies": f"{rest_order.MAX_FORMER_POLICIES}",
     "resources that are kept": _size(resource_cache.MAX_CACHED_BYTES),
-    "connections to the port of gRPC": f"{open_files.MOST_FOR_XDS:,}, at most a third "
+    "connections to the port of gRPC": f"{open_files.MAX_FOR_XDS:,}, at most a third "
     "of those of HTTP, which gets so many fewer",
     "streams; names": f"{STREAMS.streams:,}; {STREAMS.names:,}; "
     f"{STREAMS.names_in_all:,}",
-    "request in a stream": _size(grpc_server.MOST_REQUEST_BYTES),
+    "request in a stream": _size(grpc_server.MAX_REQUEST_BYTES),
     "time for the first request of": f"{STREAMS.first_request_s:g} s; "
     f"{STREAMS.answer_s:g} s",
     "time for a handshake": f"{_grpc_s('server_handshake_timeout'):g} s; "
     f"{_grpc_s('max_connection_idle'):g} s; {_grpc_s('keepalive_timeout'):g} s",
     "pings of": f"{1 / _grpc_s('http2.min_ping_interval_without_data'):g} a second",
-    "lines about rejections": f"{rejections.MOST_LINES_PER_S} a second; "
+    "lines about rejections": f"{rejections.MAX_LINES_PER_S} a second; "
     f"{rejections.MAX_REASON_CHARS:,}",
     "instances of one side": f"{kind.MAX_INSTANCES:,}; "
     f"{_size(transport.MAX_ANSWER_BYTES)}",
     "time for an answer": f"{sides.ANSWER_S:g} s; {eureka.LIST_S:g} s",
     "requests at once: to this": f"{earlier.CONCURRENT_REQUESTS}; "
     f"{earlier.CONCURRENT_QUESTIONS}",
-    "checks at once": f"{scheduler.MOST_AT_ONCE:,} (an eighth of the open files "
+    "checks at once": f"{scheduler.MAX_AT_ONCE:,} (an eighth of the open files "
     "allowed, if that is less)",
     "body of an answer": f"{_size(http.MAX_BODY_BYTES)}; {http.MAX_REDIRECTS}",
     "log lines": f"{log_writer.MAX_LINES:,} or {_size(log_writer.MAX_BYTES)}",

@@ -18,7 +18,7 @@ HEADING = re.compile(r"^#+ (.+)$", re.MULTILINE)
 def missing_files(text: str) -> list[str]:
     """Return the project's files and folders that a page names and that are missing.
 
-    ``registry/api/``, ``tests/e2e/test_*page*.py`` and ``test_votes.py`` are such
+    ``registry/http/``, ``tests/e2e/test_*page*.py`` and ``test_votes.py`` are such
     names, ``registry dev`` is none.
     """
     names = [name.rstrip("/") for name in CODE.findall(text)]

@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 import orjson
 import pytest
 
-from registry.api.connections.connection import GIVES_UP_AFTER_S
+from registry.http.connections.connection import GIVES_UP_AFTER_S
 from tests.support.api.http_bytes import request
 from tests.support.processes.cluster import process_cluster
 from tests.support.processes.http import ask

@@ -22,7 +22,7 @@ pytestmark = [pytest.mark.e2e, pytest.mark.soak]
 ROUNDS = 5
 ROUND_S = 4.0
 READS_PER_S = 200.0
-MOST_TIMES = 2.0
+MAX_TIMES = 2.0
 AT_MOST_S = 60.0
 
 
@@ -52,7 +52,7 @@ def test_attacks_at_most_double_the_latency_of_reads(
         f"{median(calm_us) / 1e3:.1f} ms without: {times:.2f} x"
     )
 
-    assert times <= MOST_TIMES
+    assert times <= MAX_TIMES
 
 
 def test_number_of_service_names_is_bounded(

@@ -101,7 +101,7 @@ def test_failing_instance_is_cut_off_tried_and_listed_again(
         trial_calls = three.trials(bad.address)
         deals = states(urls[0], at.name, bad.address).count("half_open")
         assert 1 <= trial_calls <= PERMITS * deals
-        assert bad.counted.most_at_once <= PERMITS
+        assert bad.counted.max_at_once <= PERMITS
         shown = breaker(urls[0], at.name, bad.address)
         times = int(str(shown["ejections"])) - 1
         assert shown["open_ms"] == 1_000 * OPEN_S * 2**times

@@ -9,7 +9,7 @@ import dns.query
 import dns.rcode
 import pytest
 
-from registry.api.access import token_file
+from registry.http.access import token_file
 from tests.support.machine.lan import lan
 from tests.support.processes.cluster import ALONE, process_cluster
 from tests.support.processes.http import ask

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from registry.api.connections.open_files import connections_allowed
+from registry.http.connections.open_files import connections_allowed
 from tests.support.processes.http import ask, metric, try_ask
 from tests.support.processes.ports import LOOPBACK, ReservedPorts
 from tests.support.processes.replica import COMMAND, END_S, TOP, environment

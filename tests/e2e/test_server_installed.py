@@ -38,7 +38,7 @@ def test_the_wheel_holds_the_two_packages_and_nothing_else(wheel: Path) -> None:
         ["git", *listing, "registry", "cluster"],
         cwd=TOP, capture_output=True, text=True, check=True,
     ).stdout.split()  # fmt: skip
-    assets = "registry/api/assets/"
+    assets = "registry/console/assets/"
     expected = {n for n in known if n.startswith(assets) or not n.endswith(".md")}
     with zipfile.ZipFile(wheel) as archive:
         held = set(archive.namelist())
@@ -70,7 +70,7 @@ def test_installed_server_serves(wheel: Path, tmp_path: Path) -> None:
 def test_local_cluster_from_a_git_url_runs_beside_any_files(tmp_path: Path) -> None:
     sources = copy_sources(tmp_path)
     for name in NEW_ASSETS:
-        asset = sources / "registry/api/assets" / name
+        asset = sources / "registry/console/assets" / name
         asset.parent.mkdir(parents=True, exist_ok=True)
         asset.write_text("new")
     commit_all(sources)
@@ -100,7 +100,7 @@ def test_local_cluster_from_a_git_url_runs_beside_any_files(tmp_path: Path) -> N
         running.terminate()
         running.wait(ENDS_S)
 
-    installed = packages / "registry/api/assets"
+    installed = packages / "registry/console/assets"
     assert [name for name in NEW_ASSETS if not (installed / name).is_file()] == []
 
 

@@ -17,7 +17,7 @@ from tests.support.processes.ports import ReservedPorts
 from tests.support.processes.waiting import wait_until
 
 NAME = "service-registry"
-MOST_PODS = 5
+MAX_PODS = 5
 LOOK_EVERY_S = 0.05
 # For a rollout of all pods.
 SETTLED_S = 240.0
@@ -181,7 +181,7 @@ def running(
     ):
         for name, files in secrets.items():
             node.volumes.create_secret(name, files)
-        numbers = [ports.take() for _ in range(MOST_PODS)]
+        numbers = [ports.take() for _ in range(MAX_PODS)]
         replicas = StatefulSet(manifests, node, numbers)
         try:
             with replicas:

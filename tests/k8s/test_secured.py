@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from cluster.links.keys import generate_key
-from registry.api.access import token_file
+from registry.http.access import token_file
 from tests.k8s.applying import applied
 from tests.k8s.cert_manager import issued
 from tests.k8s.manifests import render_with

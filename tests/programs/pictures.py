@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 from random import Random
 
-from registry.telemetry.activity import MOST_SAMPLES, Sample
+from registry.telemetry.activity import MAX_SAMPLES, Sample
 from tests.support.api.harness import Harness, running
 from tests.support.machine.browser import Page, browsing
 
@@ -77,7 +77,7 @@ async def _fill(harness: Harness) -> None:
 def _samples() -> list[Sample]:
     """Return a quarter of an hour with a peak, the same each time."""
     random, found = Random(7), []
-    for place in range(MOST_SAMPLES):
+    for place in range(MAX_SAMPLES):
         peak = math.exp(-(((place - 120) / 14) ** 2))
         requests = (
             420 + 60 * math.sin(place / 25) + 380 * peak + random.uniform(-15, 15)

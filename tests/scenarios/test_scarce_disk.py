@@ -9,7 +9,7 @@ from cluster.describe import describe
 from cluster.raft.appends import WINDOW_BYTES
 from cluster.raft.core import COMMANDS_QUEUE
 from cluster.raft.eligibility import Eligibility
-from cluster.raft.transport import MOST_UNSYNCED_BYTES
+from cluster.raft.transport import MAX_UNSYNCED_BYTES
 from cluster.raft.wire import LogEnd
 from tests.scenarios.support_stage import Stage
 
@@ -216,7 +216,7 @@ async def test_entries_that_wait_for_a_full_disk_are_bounded() -> None:
         stage.cut("a", "b")
         stage.link("a", "b")
     waiting_bytes = stage["b"].node.journal.unsynced_bytes
-    assert MOST_UNSYNCED_BYTES < waiting_bytes < MOST_UNSYNCED_BYTES + WINDOW_BYTES
+    assert MAX_UNSYNCED_BYTES < waiting_bytes < MAX_UNSYNCED_BYTES + WINDOW_BYTES
 
     stage["b"].files.on_operation = None
     stage["b"].node.writer.repeat()

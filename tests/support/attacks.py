@@ -8,9 +8,9 @@ from urllib.parse import urlsplit
 
 from bench.load.spec import Load
 from bench.load.stream import NUMBER, Stream, request
-from registry.api.access import token_file
-from registry.api.access.grants import Right
-from registry.api.connections.open_files import (
+from registry.http.access import token_file
+from registry.http.access.grants import Right
+from registry.http.connections.open_files import (
     connections_allowed,
     raise_limit,
     read_limit,

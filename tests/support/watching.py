@@ -2,9 +2,9 @@
 
 import asyncio
 
-from registry.api.stream.catch_up import Feed
-from registry.api.stream.client_stream import Stream
-from registry.api.stream.event_text import Block
+from registry.protocols.native.stream.catch_up import Feed
+from registry.protocols.native.stream.client_stream import Stream
+from registry.protocols.native.stream.event_text import Block
 from registry.services.discovery import HEALTHY, Discovery
 from registry.services.watch import Watch
 from tests.support.catalog_driver import CatalogDriver
@@ -65,12 +65,12 @@ class Client:
 class Replica:
     """A catalog, and the streams of its changes; on the running loop."""
 
-    def __init__(self, most_remembered: int = 1_000) -> None:
+    def __init__(self, max_remembered: int = 1_000) -> None:
         self.log = CatalogDriver()
         self.consensus = FakeConsensus(self.log.machine, LoopClock())
         self.discovery = Discovery(consensus=self.consensus, machine=self.log.machine)
         self.watch = Watch(
-            self.log.machine, self.consensus, LoopClock(), most_remembered
+            self.log.machine, self.consensus, LoopClock(), max_remembered
         )
         self.feed = Feed(self.watch, self.discovery, LoopClock())
         self._tasks: list[asyncio.Task[None]] = []

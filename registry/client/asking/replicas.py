@@ -25,7 +25,7 @@ FIRST_BUSY_S = 1.0
 LONGEST_BUSY_S = 15.0
 # For so long, a replica that hears no leader is used only if there is no other.
 STALE_S = 30.0
-_MOST_DOUBLED = 16
+_MAX_DOUBLED = 16
 
 
 @dataclass(slots=True)
@@ -87,7 +87,7 @@ class Replicas:
             else (FIRST_PAUSE_S, LONGEST_PAUSE_S)
         )
         pause_s = min(longest_s, first_s * 2**pause.failures)
-        pause.failures = min(pause.failures + 1, _MOST_DOUBLED)
+        pause.failures = min(pause.failures + 1, _MAX_DOUBLED)
         pause.until_s = now_s + pause_s * (0.5 + self._random() / 2)
 
     def mark_stale(self, url: str, now_s: float) -> bool:
@@ -111,11 +111,11 @@ class RetryBudget:
     ``PER_S`` more requests a second than usual.
     """
 
-    MOST = 10.0
+    MAX_RETRIES = 10.0
     PER_S = 4.0
 
     def __init__(self) -> None:
-        self._left = self.MOST
+        self._left = self.MAX_RETRIES
         self._at_s = 0.0
 
     def spend(self, now_s: float, *, within_s: float) -> float | None:
@@ -124,7 +124,7 @@ class RetryBudget:
         Return None, and take nothing, if that is longer than ``within_s``.
         """
         earned = max(0.0, now_s - self._at_s) * self.PER_S
-        self._left = min(self.MOST, self._left + earned)
+        self._left = min(self.MAX_RETRIES, self._left + earned)
         self._at_s = now_s
         wait_s = max(0.0, (1.0 - self._left) / self.PER_S)
         if wait_s > within_s:

@@ -24,7 +24,11 @@ IDLE_S = 60.0
 _DNS_S = 10
 _ANY_NUMBER = 0
 # Separate connections, so that heartbeats do not wait for reads that hang.
-_MOST = {"reads": MAX_CONNECTIONS, "writes": MAX_CONNECTIONS, "streams": _ANY_NUMBER}
+_MAX_CONNECTIONS_FOR = {
+    "reads": MAX_CONNECTIONS,
+    "writes": MAX_CONNECTIONS,
+    "streams": _ANY_NUMBER,
+}
 
 # The exceptions of a request without an answer.
 FAILURES = (aiohttp.ClientError, OSError, TimeoutError)
@@ -74,7 +78,7 @@ class HttpTransport:
         self._tls: ssl.SSLContext | bool = True if tls is None else tls
         self._authorization = authorization
         self._headers = {"Accept": "application/json", **(headers or {})}
-        # By purpose: see ``_MOST``.
+        # By purpose: see ``_MAX_CONNECTIONS_FOR``.
         self._sessions: dict[str, aiohttp.ClientSession] = {}
         self._loop: asyncio.AbstractEventLoop | None = None
         self._is_closed = False
@@ -151,7 +155,7 @@ class HttpTransport:
         if session is None:
             self._sessions[purpose] = session = aiohttp.ClientSession(
                 connector=aiohttp.TCPConnector(
-                    limit=_MOST[purpose],
+                    limit=_MAX_CONNECTIONS_FOR[purpose],
                     keepalive_timeout=IDLE_S,
                     ttl_dns_cache=_DNS_S,
                     ssl=self._tls,

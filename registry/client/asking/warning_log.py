@@ -12,10 +12,10 @@ from registry.client.decoding import decode
 
 HEADER = "X-Registry-Warning"
 # Longer than all warnings of an answer. An answer itself can have megabytes.
-_MOST_BYTES = 32 * 1024
+_MAX_BYTES = 32 * 1024
 _FIELD = b'"warnings":'
 # Each warning is logged once, until so many others have come.
-MOST_REMEMBERED = 100
+MAX_REMEMBERED = 100
 
 _log = logging.getLogger("registry.client")
 
@@ -41,7 +41,7 @@ class WarningLog:
             if text in self._logged:
                 continue
             self._logged[text] = None
-            if len(self._logged) > MOST_REMEMBERED:
+            if len(self._logged) > MAX_REMEMBERED:
                 del self._logged[next(iter(self._logged))]
             # The rest of the path can be an id, which says nothing.
             place = "/".join(path.partition("?")[0].split("/")[:2])
@@ -49,7 +49,7 @@ class WarningLog:
 
 
 def _at_the_end(body: bytes) -> list[str]:
-    at = body.rfind(_FIELD, max(0, len(body) - _MOST_BYTES))
+    at = body.rfind(_FIELD, max(0, len(body) - _MAX_BYTES))
     if at < 0:
         return []
     try:

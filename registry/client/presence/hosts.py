@@ -25,7 +25,7 @@ LOOKUP_S = 2.0
 LOOK_AGAIN_S = 60.0
 # After so many tries without an answer about the members, the address is chosen without
 # them: a proxy may refuse only this question.
-MOST_UNANSWERED = 3
+MAX_UNANSWERED = 3
 _SCHEME_PORTS = {"http": 80, "https": 443}
 _LINK_LOCAL = ("169.254.", "fe80:")
 # How far away others may be, which reach an address.
@@ -228,7 +228,7 @@ class OwnHost:
             self._unanswered = 0
         except Unavailable:
             self._unanswered += 1
-            if self._unanswered < MOST_UNANSWERED:
+            if self._unanswered < MAX_UNANSWERED:
                 raise
         except (Refused, msgspec.DecodeError, UnicodeDecodeError):
             pass  # For example, our token does not permit the question.

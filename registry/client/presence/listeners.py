@@ -22,7 +22,7 @@ _SOCKET = struct.Struct("=Bxxx4x16s")
 # The attribute INET_DIAG_SKV6ONLY: a socket at :: that takes no IPv4, as of asyncio.
 _ONLY_IPV6 = struct.pack("=HHB", 5, 11, 1)
 _ANY = {socket.AF_INET: "0.0.0.0", socket.AF_INET6: "::"}
-_MOST_BYTES = 64 * 1024
+_MAX_BYTES = 64 * 1024
 _WITHIN_S = 0.1
 
 
@@ -53,7 +53,7 @@ def _listening(family: int, port: int) -> set[str]:
     with socket.socket(socket.AF_NETLINK, socket.SOCK_DGRAM, _SOCK_DIAG) as kernel:
         kernel.settimeout(_WITHIN_S)
         kernel.send(head + wanted)
-        answer = kernel.recv(_MOST_BYTES)
+        answer = kernel.recv(_MAX_BYTES)
     found: set[str] = set()
     while answer:
         length, kind, *_ = _HEAD.unpack_from(answer)

@@ -28,7 +28,7 @@ PAUSE_S = 2.0
 # After an answer with a change. Some services change all the time.
 CHANGED_PAUSE_S = 0.2
 # With more services, no query waits: the other reads of the program need connections.
-MOST_WAITING = MAX_CONNECTIONS // 2
+MAX_WAITING = MAX_CONNECTIONS // 2
 READS_PER_S = 25.0
 UNKNOWN_HISTORY = "index_unknown_history"
 _GARBAGE = (msgspec.DecodeError, UnicodeDecodeError)
@@ -72,7 +72,7 @@ class Polling:
         """Follow these services until cancelled."""
         # The proxy may be another one now, or have other settings.
         self._wait_s = min(WAIT_S, 2 * max(LEAST_WAIT_S, self._wait_s))
-        if len(names) > MOST_WAITING:
+        if len(names) > MAX_WAITING:
             self._wait_s = 0
         self._pause_s = max(PAUSE_S, len(names) / READS_PER_S)
         async with asyncio.TaskGroup() as group:

@@ -24,13 +24,13 @@ from registry.model import CUT_OFF, Status
 from registry.services.advice import Finding
 
 # How many services are looked at one by one, and how many of those are described.
-MOST_EXAMINED = 20
-MOST_DESCRIBED = 5
+MAX_EXAMINED = 20
+MAX_DESCRIBED = 5
 # Of the others.
-MOST_NAMED = 10
+MAX_NAMED = 10
 # In the answer for programs.
-MOST_LISTED = 100
-MOST_BREAKERS = 1_000
+MAX_LISTED = 100
+MAX_BREAKERS = 1_000
 OLD_LISTS = "no replica that answers hears a leader, so their lists may be old"
 # What was probably not done on purpose comes first.
 URGENCY: tuple[object, ...] = (Status.UNHEALTHY, Status.STARTING, Status.DRAINING)
@@ -58,7 +58,7 @@ class Services:
         is_known = self.count is not None
         return {
             "count": self.count,
-            "none_healthy": list(self.none_healthy[:MOST_LISTED]) if is_known else None,
+            "none_healthy": list(self.none_healthy[:MAX_LISTED]) if is_known else None,
             "none_healthy_count": len(self.none_healthy) if is_known else None,
             "notes": [
                 {
@@ -86,7 +86,7 @@ def services_of(state: ClusterState, named: Sequence[str]) -> Services:
     urls = sorted(current, key=lambda url: url not in named)
     try:
         found = ask_pages(urls, "/services", "services")
-        path = f"/breakers?limit={MOST_BREAKERS}"
+        path = f"/breakers?limit={MAX_BREAKERS}"
         breakers = ask(urls, "GET", path, has="breakers", timeout_s=READ_TIMEOUT_S)
     except CommandFailed as error:
         return _unknown(error.message.partition("\n")[0])
@@ -112,14 +112,14 @@ def _without_healthy(
     states = [one for one in _examined(urls, names) if one.latest]
     states.sort(key=_since, reverse=True)
     states.sort(key=_urgency)
-    described = states[:MOST_DESCRIBED]
+    described = states[:MAX_DESCRIBED]
     lines = [_describe(state) for state in described]
     known = {state.name for state in described}
     others = [plain(name) for name in names if name not in known]
     if others:
-        more = f" and {len(others) - MOST_NAMED} more" * (len(others) > MOST_NAMED)
+        more = f" and {len(others) - MAX_NAMED} more" * (len(others) > MAX_NAMED)
         also = "also " if lines else ""
-        lines.append(f"{also}{listed(others[:MOST_NAMED])}{more}")
+        lines.append(f"{also}{listed(others[:MAX_NAMED])}{more}")
     have = "has" if len(names) == 1 else "have"
     text = f"{len(names)} of {total} services {have} no healthy instance"
     first = described[0].name if described else names[0]
@@ -144,10 +144,10 @@ def _all_cut_off(
     found = [s.name for s in _examined(urls, suspects) if 0 < s.healthy <= s.cut_off]
     if found:
         text = "breakers cut off all healthy instances of"
-        more = f" and {len(found) - MOST_NAMED} more" * (len(found) > MOST_NAMED)
-        names = listed([plain(name) for name in found[:MOST_NAMED]])
+        more = f" and {len(found) - MAX_NAMED} more" * (len(found) > MAX_NAMED)
+        names = listed([plain(name) for name in found[:MAX_NAMED]])
         yield ServiceNote(finding("panic", f"{text} {names}{more}"))
-    if len(suspects) > MOST_EXAMINED or breakers.field("next"):
+    if len(suspects) > MAX_EXAMINED or breakers.field("next"):
         text = "so many breakers are open that not all of their services were checked"
         yield ServiceNote(Finding("services_unknown", text, "`registry breakers`"))
 
@@ -158,7 +158,7 @@ def _examined(urls: list[str], names: Sequence[str]) -> Iterator[ServiceState]:
     The others are named without details.
     """
     with suppress(CommandFailed):
-        for name in names[:MOST_EXAMINED]:
+        for name in names[:MAX_EXAMINED]:
             yield service_state(urls, name, consistent=False)
 
 

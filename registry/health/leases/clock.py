@@ -14,7 +14,7 @@ a meaning. Pure: the caller gives the monotonic time.
 LONGEST_SPAN_S = 0.25
 
 # A leader without a majority continues for 0.55 s, and is missed after 0.35 s.
-MOST_OWED_S = 1.0
+MAX_OWED_S = 1.0
 
 
 class LeaseClock:
@@ -65,7 +65,7 @@ class LeaseClock:
             # This span does not count, but the time before it may have been counted.
             # Debts are not added up, since nothing is counted while there is one.
             ago_s = unnoticed_s - (now_s - self._counted_s)
-            self._debt_s = max(self._debt_s, min(MOST_OWED_S, ago_s))
+            self._debt_s = max(self._debt_s, min(MAX_OWED_S, ago_s))
         self._able = able
         self._doubt_s = max(0.0, min(unnoticed_s, 1.0)) if able else 0.0
         self._observed_s = now_s

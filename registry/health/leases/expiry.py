@@ -48,14 +48,14 @@ from registry.replication.work_queue import in_slices
 # Leases examined in one turn of the loop: two or three milliseconds.
 PER_TURN = 500
 # Of one Expire, and drains that are ended between two looks at the leases.
-MOST_ITEMS = 200
+MAX_ITEMS = 200
 LONGEST_SLEEP_S = 0.05
 RETRY_S = 0.25
 # Of a proposal. It is short, so that what was true when the command was made is still
 # true when it is applied.
 DEADLINE_S = 1.0
 FORGET_EACH_S = 60.0
-MOST_IN_FLIGHT = 16
+MAX_IN_FLIGHT = 16
 TIME_IS_OVER = "drained: time limit reached"
 
 log = structlog.get_logger()
@@ -89,7 +89,7 @@ class LeaseExpiry(Listener):
         self._changed: dict[Key, None] | None = None
         # Not a WorkQueue: deadlines decide what comes next, and while all commands are
         # in flight no more is taken from them.
-        self._room = asyncio.Semaphore(MOST_IN_FLIGHT)
+        self._room = asyncio.Semaphore(MAX_IN_FLIGHT)
         self._reset()
 
     def _reset(self) -> None:
@@ -190,13 +190,13 @@ class LeaseExpiry(Listener):
             for service_id in due:
                 self._leases.enter(service_id, now_s)
             return False
-        for start in range(0, len(due), MOST_ITEMS):
-            items = due[start : start + MOST_ITEMS]
+        for start in range(0, len(due), MAX_ITEMS):
+            items = due[start : start + MAX_ITEMS]
             await self._start(group, partial(self._expire, items))
-        drains = self._drains.pop_due(now_s, MOST_ITEMS)
+        drains = self._drains.pop_due(now_s, MAX_ITEMS)
         for key in drains:
             await self._start(group, partial(self._undrain, key))
-        return len(due) < PER_TURN and len(drains) < MOST_ITEMS
+        return len(due) < PER_TURN and len(drains) < MAX_ITEMS
 
     async def _start(
         self, group: asyncio.TaskGroup, work: Callable[[], Coroutine[Any, Any, None]]

@@ -26,12 +26,12 @@ ENOUGH_IDS = 8
 # Of the expected ids. The last ones would delay the rest.
 ENOUGH_SHARE = 0.9
 # Of one command. It is applied in well under a millisecond.
-MOST_IDS = 128
+MAX_IDS = 128
 # After the deadline. The consensus answers before that, and knows more about the
 # outcome.
 GRACE_S = 0.08
 # Heartbeats without an answer. More are refused as overloaded.
-MOST_WAITING = 16_384
+MAX_WAITING = 16_384
 
 # The log index, and the outcome of each id of a Renew.
 Renewed = tuple[int, Mapping[ServiceId, Code]]
@@ -87,9 +87,9 @@ class HeartbeatBatcher:
         cancelled. It is done soon after the latest of their deadlines. It fails with a
         subclass of NotReplicated, or with OutcomeUnknown.
         """
-        if self._waiting >= MOST_WAITING:
+        if self._waiting >= MAX_WAITING:
             refused: asyncio.Future[Renewed] = self._loop.create_future()
-            message = f"{MOST_WAITING} heartbeats already wait for an answer"
+            message = f"{MAX_WAITING} heartbeats already wait for an answer"
             _fail(refused, Overloaded(message))
             return refused
         gathering = self._gathering
@@ -100,14 +100,14 @@ class HeartbeatBatcher:
         ids = gathering.ids
         if service_id not in ids:
             ids[service_id] = None
-            if len(ids) in (1, self._enough, MOST_IDS):
+            if len(ids) in (1, self._enough, MAX_IDS):
                 self._send_when_enough(len(ids))
         return gathering.answer
 
     def _send_when_enough(self, ids: int) -> None:
         if ids == 1:
             self._timer = self._loop.call_later(GATHER_S, self.flush)
-        elif ids == MOST_IDS:
+        elif ids == MAX_IDS:
             self.flush()
         elif ids == self._enough and not self._in_flight:
             self._flush_soon()

@@ -63,7 +63,7 @@ MAX_HEADER_BYTES_OF_NAMED = 64 * 1024
 # Requests on one connection. Something may still answer on an old connection although
 # nothing listens there any more, or the name has moved to another address. A new one
 # finds out.
-MOST_USES = 5
+MAX_USES = 5
 # Heads, bodies and everything in between, for one request.
 MAX_ANSWER_BYTES = 1024 * 1024
 MAX_INTERIM_ANSWERS = 8
@@ -342,7 +342,7 @@ class KeptPeers:
 
 
 class BoundedHandler(ResponseHandler):
-    """A connection that ends if an answer is too long, or after ``MOST_USES``.
+    """A connection that ends if an answer is too long, or after ``MAX_USES``.
 
     aiohttp reads any number of interim answers (1xx) that have arrived in one turn of
     the loop: in a trial, a target that sent nothing else blocked the loop for a second.
@@ -352,7 +352,7 @@ class BoundedHandler(ResponseHandler):
 
     _left_bytes = MAX_ANSWER_BYTES
     _left_interim = MAX_INTERIM_ANSWERS
-    _left_uses = MOST_USES
+    _left_uses = MAX_USES
 
     def data_received(self, data: bytes) -> None:
         for at in range(0, len(data), SLICE_BYTES):

@@ -45,7 +45,7 @@ MAX_WAITING = 8192
 # Of one name.
 MAX_ADDRESSES = 16
 LEAST_KEPT_S = 5.0
-MOST_KEPT_S = 60.0
+MAX_KEPT_S = 60.0
 NOT_FOUND_KEPT_S = 2.0
 # How long an old answer is used while the name server is silent.
 STALE_KEPT_S = 300.0
@@ -253,7 +253,7 @@ class Resolver(AbstractResolver):
             return _Answer((), NAME_NOT_FOUND, self._now_s() + NOT_FOUND_KEPT_S)
         nodes = found.nodes[:MAX_ADDRESSES]
         ttl_s = min((node.ttl for node in nodes), default=0)
-        kept_s = min(MOST_KEPT_S, max(LEAST_KEPT_S, float(ttl_s)))
+        kept_s = min(MAX_KEPT_S, max(LEAST_KEPT_S, float(ttl_s)))
         addresses = tuple(dict.fromkeys(_address(node.addr) for node in nodes))
         return _Answer(addresses, NAME_NOT_FOUND, self._now_s() + kept_s)
 

@@ -5,8 +5,6 @@ from dataclasses import replace
 import orjson
 from aiohttp import web
 
-from registry.api.messages import render
-from registry.api.mounts import Route
 from registry.errors import (
     InvalidField,
     MethodNotAllowed,
@@ -16,7 +14,9 @@ from registry.errors import (
     Unauthenticated,
     UnknownToken,
 )
+from registry.http.mounts import Route
 from registry.ports import ClusterView
+from registry.protocols.native.messages import render
 from registry.protocols.plain_errors import plain_error, shown
 from registry.replication.readiness import is_leader_silent
 

@@ -2,7 +2,7 @@
 
 from random import Random
 
-from registry.api.mounts import Hold, Mount
+from registry.http.mounts import Hold, Mount
 from registry.protocols.consul import conventions
 from registry.protocols.consul.reading.agent_paths import AgentPaths
 from registry.protocols.consul.reading.catalog_paths import CatalogPaths

@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from registry.api.connections.open_files import for_dns, read_limit
+from registry.http.connections.open_files import for_dns, read_limit
 from registry.protocols.frontend import Frontend, UseCases
 
 if TYPE_CHECKING:
@@ -19,13 +19,13 @@ class DnsFrontend(Frontend):
         self._server: DnsServer | None = None
         if uses.config.dns.bind_address is not None:
             self._server = _server_for(uses)
-            self.most_connections = for_dns(read_limit()[0])
+            self.max_connections = for_dns(read_limit()[0])
 
     async def start(self) -> None:
         config, where = self._config, self._config.dns.bind_address
         if self._server is None or where is None:
             return
-        await self._server.listen(where, most_connections=self.most_connections)
+        await self._server.listen(where, max_connections=self.max_connections)
         log.info("Answering DNS", dns=str(where), zone=config.dns.zone)
         if config.auth.tokens_file or config.tls.client_ca_file:
             log.warning(

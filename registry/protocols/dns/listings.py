@@ -12,10 +12,10 @@ from registry.protocols.cache import Cache
 from registry.protocols.dns.records import AAAA, ANY, SRV, A, RecordSet, Renderer
 from registry.protocols.host_addresses import Addresses, HostAddresses, packed_address
 
-MOST_RECORDS_BYTES = 32 * 1024**2
-MOST_TAGS_BYTES = 8 * 1024**2
+MAX_RECORDS_BYTES = 32 * 1024**2
+MAX_TAGS_BYTES = 8 * 1024**2
 # More do not fit into any message: 64 KiB hold about 4,090 A records.
-MOST_INSTANCES = 4_096
+MAX_INSTANCES = 4_096
 
 # The lengths of the addresses that a type of question asks for.
 _ADDRESS_BYTES = {A: (4,), AAAA: (16,), ANY: (4, 16)}
@@ -43,8 +43,8 @@ class Listings:
         self._catalog = catalog
         self._hosts = hosts
         self._renderer = renderer
-        self._listings: Cache[Listing] = Cache(MOST_RECORDS_BYTES)
-        self._tags: Cache[frozenset[str]] = Cache(MOST_TAGS_BYTES)
+        self._listings: Cache[Listing] = Cache(MAX_RECORDS_BYTES)
+        self._tags: Cache[frozenset[str]] = Cache(MAX_TAGS_BYTES)
 
     @property
     def size_bytes(self) -> int:
@@ -93,7 +93,7 @@ class Listings:
         listed: list[Instance] = []
         for view in filter(None, map(self._catalog.service, names)):
             listed += view.listed_of(is_wanted)
-        if len(listed) > MOST_INSTANCES:
+        if len(listed) > MAX_INSTANCES:
             first = randrange(len(listed))
             listed = listed[first:] + listed[:first]
         # Weight 0 is the reserve, as for picks. Clients would not leave it alone: A
@@ -103,9 +103,9 @@ class Listings:
         for instance in filter(is_wanted, listed):
             registration = instance.registration
             (weighted if registration.weight else reserve).append(registration)
-            if len(weighted) == MOST_INSTANCES:
+            if len(weighted) == MAX_INSTANCES:
                 break
-        return weighted or reserve[:MOST_INSTANCES]
+        return weighted or reserve[:MAX_INSTANCES]
 
     def _render(self, listed: list[Registration], kind: int) -> Listing:
         found: list[tuple[Registration, Addresses]] = []

@@ -19,16 +19,16 @@ import dns.rdatatype
 
 HEADER_BYTES = 12
 # Also what our EDNS record says that we take.
-MOST_QUESTION_BYTES = 1_232
+MAX_QUESTION_BYTES = 1_232
 # RFC 1035: what every client takes over UDP.
 LEAST_UDP_BYTES = 512
 # HAProxy asks for this much, and does not turn to TCP.
-MOST_UDP_BYTES = 8_192
-MOST_REMEMBERED = 32_768
+MAX_UDP_BYTES = 8_192
+MAX_REMEMBERED = 32_768
 
-_MOST_LABEL_BYTES = 63
+_MAX_LABEL_BYTES = 63
 # A name with more is not remembered: each label takes memory, and there can be 127.
-_MOST_LABELS_REMEMBERED = 12
+_MAX_LABELS_REMEMBERED = 12
 _TYPE_AND_CLASS_BYTES = 4
 # The four counts of a header.
 _PLAIN = b"\0\1\0\0\0\0\0\0"
@@ -63,19 +63,19 @@ class Question:
 def read(packet: bytes) -> Question | None:
     """Return the question; None if the packet is malformed, or an answer."""
     size = len(packet)
-    if not HEADER_BYTES < size <= MOST_QUESTION_BYTES or packet[2] & 0x80:
+    if not HEADER_BYTES < size <= MAX_QUESTION_BYTES or packet[2] & 0x80:
         return None
     at, labels = HEADER_BYTES, 0
     while length := packet[at]:
         at += 1 + length
         labels += 1
-        if length > _MOST_LABEL_BYTES or at >= size:
+        if length > _MAX_LABEL_BYTES or at >= size:
             return None
     end = at + 1 + _TYPE_AND_CLASS_BYTES
     counts = packet[4:HEADER_BYTES]
     # No length of a label is the code of a capital letter.
     name = packet[HEADER_BYTES:at].lower()
-    parse = _remembered if labels <= _MOST_LABELS_REMEMBERED else _parse
+    parse = _remembered if labels <= _MAX_LABELS_REMEMBERED else _parse
     if counts == _PLAIN and end == size:
         return parse(packet[2:HEADER_BYTES] + name + packet[at:])
     if counts != _WITH_EDNS or not packet.startswith(_EDNS_BEGINS, end):
@@ -102,12 +102,12 @@ def _parse(without_id: bytes) -> Question | None:
         end=HEADER_BYTES + sum(map(len, labels)) + len(labels) + _TYPE_AND_CLASS_BYTES,
         flags=int(dns.flags.QR | echoed) | dns.opcode.to_flags(message.opcode()),
         edns=_edns(message.ednsflags & dns.flags.DO, refusal) if has_edns else b"",
-        udp_bytes=min(MOST_UDP_BYTES, max(LEAST_UDP_BYTES, message.payload)),
+        udp_bytes=min(MAX_UDP_BYTES, max(LEAST_UDP_BYTES, message.payload)),
         refusal=int(refusal),
     )
 
 
-_remembered = lru_cache(MOST_REMEMBERED)(_parse)
+_remembered = lru_cache(MAX_REMEMBERED)(_parse)
 
 
 def _refusal(message: dns.message.Message) -> dns.rcode.Rcode:
@@ -125,6 +125,6 @@ def _refusal(message: dns.message.Message) -> dns.rcode.Rcode:
 def _edns(flags: int, rcode: dns.rcode.Rcode) -> bytes:
     """Render the EDNS record of an answer, which has the upper bits of its rcode."""
     message = dns.message.Message(id=0)
-    message.use_edns(0, flags, MOST_QUESTION_BYTES)
+    message.use_edns(0, flags, MAX_QUESTION_BYTES)
     message.set_rcode(rcode)
     return message.to_wire()[HEADER_BYTES:]

@@ -23,7 +23,7 @@ ANY = int(dns.rdatatype.ANY)
 # The labels under the zone: for the targets of SRV records, and for its name server.
 ADDRESSES_LABEL = "addr"
 SERVER_LABEL = "ns"
-MOST_WEIGHT = 65_535
+MAX_WEIGHT = 65_535
 
 _IN = int(dns.rdataclass.IN)
 # A pointer to the name in the question. So the owner has the client's letter case.
@@ -114,7 +114,7 @@ class Renderer:
 
         The largest weight becomes 65,535: HAProxy divides weights by 256.
         """
-        scale = MOST_WEIGHT / max(weights.values())
+        scale = MAX_WEIGHT / max(weights.values())
         records = []
         targets: dict[bytes, bytes] = {}
         for (address, port), weight in weights.items():

@@ -12,13 +12,13 @@ from registry.protocols.dns.questions import HEADER_BYTES, Question
 from registry.protocols.dns.records import SRV, RecordSet
 from registry.protocols.dns.zone import Found, Lack, Zone
 
-MOST_TCP_BYTES = 65_535
+MAX_TCP_BYTES = 65_535
 # A truncated SRV answer of this size always has the same instances. HAProxy keeps them
 # as its servers, and would change these with every answer.
 STEADY_BYTES = 4_096
 # The questions whose records are at hand without a look at the zone, and their size.
-MOST_RECENT = 1_024
-MOST_RECENT_BYTES = 4_096
+MAX_RECENT = 1_024
+MAX_RECENT_BYTES = 4_096
 
 # The packet, and the address at which it arrived -> the answer; None: none is sent.
 Respond = Callable[[bytes, bytes], bytes | None]
@@ -60,10 +60,10 @@ class Responder:
 
     def over_tcp(self, packet: bytes, own_address: bytes) -> bytes | None:
         """A ``Respond`` whose answers are as large as a message can be."""
-        return self._respond(packet, own_address, MOST_TCP_BYTES)
+        return self._respond(packet, own_address, MAX_TCP_BYTES)
 
     def _respond(
-        self, packet: bytes, own_address: bytes, most_bytes: int
+        self, packet: bytes, own_address: bytes, max_bytes: int
     ) -> bytes | None:
         question = questions.read(packet)
         if question is None:
@@ -81,9 +81,9 @@ class Responder:
                 return self._message(packet, question, _SERVFAIL)
             found = self._zone.find(labels, question.type, own_address)
             self._remember(question, own_address, found)
-        room = (most_bytes or question.udp_bytes) - question.end - len(question.edns)
+        room = (max_bytes or question.udp_bytes) - question.end - len(question.edns)
         if isinstance(found, RecordSet):
-            return self._with_records(packet, question, found, room, not most_bytes)
+            return self._with_records(packet, question, found, room, not max_bytes)
         if found is Lack.UNKNOWN:
             return self._message(packet, question, _SERVFAIL)
         rcode = _NXDOMAIN if found is Lack.NO_NAME else _NOERROR
@@ -94,8 +94,8 @@ class Responder:
         )
 
     def _remember(self, question: Question, own_address: bytes, found: Found) -> None:
-        if isinstance(found, RecordSet) and found.size_bytes <= MOST_RECENT_BYTES:
-            if len(self._recent) >= MOST_RECENT:
+        if isinstance(found, RecordSet) and found.size_bytes <= MAX_RECENT_BYTES:
+            if len(self._recent) >= MAX_RECENT:
                 self._recent.clear()
             self._recent[question, own_address] = found
 

@@ -49,12 +49,12 @@ class DnsServer:
         self._udp: UdpServer | None = None
         self._tcp: TcpServer | None = None
 
-    async def listen(self, where: Address, *, most_connections: int) -> None:
+    async def listen(self, where: Address, *, max_connections: int) -> None:
         """Raises CannotListen."""
         udp, tcp = await sockets.listen(where)
         self._udp = UdpServer(udp, self.responder.over_udp)
         self._tcp = TcpServer(
-            tcp, self.responder.over_tcp, most_connections=most_connections
+            tcp, self.responder.over_tcp, max_connections=max_connections
         )
 
     async def run(self) -> None:

@@ -10,7 +10,7 @@ from collections import OrderedDict
 from contextlib import suppress
 from time import perf_counter
 
-from registry.protocols.dns.questions import MOST_QUESTION_BYTES
+from registry.protocols.dns.questions import MAX_QUESTION_BYTES
 from registry.protocols.dns.responder import Respond
 from registry.protocols.host_addresses import packed_address
 
@@ -28,7 +28,7 @@ _ACCEPT_AGAIN_S = 0.05
 class TcpServer:
     """Answers at a listening socket, which it owns from now on.
 
-    Beyond ``most_connections`` the one that is idle for longest is closed, so clients
+    Beyond ``max_connections`` the one that is idle for longest is closed, so clients
     that only hold connections keep nobody out.
     """
 
@@ -37,12 +37,12 @@ class TcpServer:
         listener: socket.socket,
         respond: Respond,
         *,
-        most_connections: int,
+        max_connections: int,
         idle_s: float = IDLE_S,
     ) -> None:
         self._listener = listener
         self._respond = respond
-        self._most = most_connections
+        self._most = max_connections
         self._idle_s = idle_s
         self._loop = asyncio.get_running_loop()
         # The one that is idle for longest comes first.
@@ -119,7 +119,7 @@ class TcpServer:
         while True:
             if len(received) >= _LENGTH_BYTES:
                 length = int.from_bytes(received[:_LENGTH_BYTES])
-                if length > MOST_QUESTION_BYTES:
+                if length > MAX_QUESTION_BYTES:
                     return b""
                 if len(received) >= (end := _LENGTH_BYTES + length):
                     packet = bytes(received[_LENGTH_BYTES:end])

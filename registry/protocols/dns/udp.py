@@ -9,7 +9,7 @@ import sys
 from contextlib import suppress
 from time import perf_counter
 
-from registry.protocols.dns.questions import MOST_QUESTION_BYTES
+from registry.protocols.dns.questions import MAX_QUESTION_BYTES
 from registry.protocols.dns.responder import Respond
 from registry.protocols.host_addresses import packed_address
 
@@ -60,7 +60,7 @@ class UdpServer:
 
     def _answer_one(self) -> None:
         # One byte more, so that a packet that is too long shows.
-        packet, client = self._socket.recvfrom(MOST_QUESTION_BYTES + 1)
+        packet, client = self._socket.recvfrom(MAX_QUESTION_BYTES + 1)
         answer = self._respond(packet, self._address)
         if answer is not None:
             self._socket.sendto(answer, client)
@@ -68,7 +68,7 @@ class UdpServer:
     def _answer_from_asked_address(self) -> None:
         """For a wildcard. The kernel may choose another one, which clients ignore."""
         packet, controls, _, client = self._socket.recvmsg(
-            MOST_QUESTION_BYTES + 1, _PKTINFO_BYTES
+            MAX_QUESTION_BYTES + 1, _PKTINFO_BYTES
         )
         address, source = b"", []
         for level, kind, info in controls:

@@ -6,8 +6,6 @@ from dataclasses import replace
 
 from aiohttp import web
 
-from registry.api.messages.warnings import bounded
-from registry.api.mounts import Route
 from registry.errors import (
     NoLeader,
     NotFound,
@@ -16,6 +14,8 @@ from registry.errors import (
     ServiceIdTaken,
     Unauthenticated,
 )
+from registry.http.mounts import Route
+from registry.http.warnings import bounded
 from registry.protocols.plain_errors import plain_error
 from registry.services.discovery import Discovery
 

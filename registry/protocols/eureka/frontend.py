@@ -1,6 +1,6 @@
 """Wires the parts of Eureka's HTTP API."""
 
-from registry.api.mounts import Hold, Mount
+from registry.http.mounts import Hold, Mount
 from registry.protocols.eureka import conventions
 from registry.protocols.eureka.reading.paths import Reads
 from registry.protocols.eureka.writing.endpoints import Writes

@@ -8,12 +8,12 @@ import asyncio
 import re
 from collections.abc import Callable, Sequence
 
-from registry.api.access.grants import EVERY
 from registry.catalog.commands import Key
 from registry.catalog.machine import Listener
 from registry.catalog.policy import DEFAULT, Policy
 from registry.catalog.records import PolicyRecord
 from registry.catalog.views import Catalog
+from registry.http.access.grants import EVERY
 from registry.protocols.catalog_scan import CatalogScan
 from registry.protocols.host_addresses import HostAddresses
 from registry.protocols.spellings import Spellings

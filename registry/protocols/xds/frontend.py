@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from registry.api.connections.open_files import for_xds, read_limit
-from registry.api.mounts import Hold, Mount
 from registry.config.settings import Config
+from registry.http.connections.open_files import for_xds, read_limit
+from registry.http.mounts import Hold, Mount
 from registry.protocols.frontend import CannotListen, Frontend, UseCases
 from registry.protocols.xds.rejections import Rejections
 from registry.protocols.xds.resource_cache import ResourceCache
@@ -37,7 +37,7 @@ class XdsFrontend(Frontend):
         self.port = 0
         uses.metrics.register_families(self._rejections.families)
         if uses.config.xds.bind_address is not None:
-            self.most_connections = for_xds(read_limit()[0])
+            self.max_connections = for_xds(read_limit()[0])
 
     def mount(self, hold: Hold) -> Mount:
         rest = RestDiscovery(self._uses, self._cache, self._rejections, hold).mount()
@@ -56,7 +56,7 @@ class XdsFrontend(Frontend):
         discovery = await asyncio.to_thread(_import_grpc)
         self._grpc = discovery(self._uses, self._cache, self._rejections, self._bounds)
         self.port = await self._grpc.server.listen(
-            where, most_connections=self.most_connections
+            where, max_connections=self.max_connections
         )
         tls = self._uses.config.tls
         log.info(

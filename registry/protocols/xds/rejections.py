@@ -11,9 +11,9 @@ from registry.texts.visible import visible
 MAX_REASON_CHARS = 1_000
 MAX_NAME_CHARS = 200
 # Rejections that are remembered, so that a repeat is neither logged nor counted.
-MOST_REMEMBERED = 4_096
+MAX_REMEMBERED = 4_096
 # A whole fleet rejects the same thing at once. The next line says how many are missing.
-MOST_LINES_PER_S = 10
+MAX_LINES_PER_S = 10
 
 log = structlog.get_logger()
 
@@ -35,13 +35,13 @@ class Rejections:
             self._seen.move_to_end(key)
             return
         self._seen[key] = None
-        if len(self._seen) > MOST_REMEMBERED:
+        if len(self._seen) > MAX_REMEMBERED:
             self._seen.popitem(last=False)
         self._counts[kind] += 1
         if (second := int(monotonic())) != self._second:
             self._second, self._lines = second, 0
         self._lines += 1
-        if self._lines > MOST_LINES_PER_S:
+        if self._lines > MAX_LINES_PER_S:
             self._left_out += 1
             return
         more = {"left_out": self._left_out} if self._left_out else {}

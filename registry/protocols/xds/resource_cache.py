@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from hashlib import sha256
 from itertools import count
 
-from registry.api.access.grants import EVERY
+from registry.http.access.grants import EVERY
 from registry.protocols.frontend import UseCases
 from registry.protocols.xds import clusters, routes
 from registry.protocols.xds.changes import Changes, OnChange

@@ -8,18 +8,18 @@ from functools import partial
 
 from aiohttp import web
 
-from registry.api.access.grants import EVERY, Right
-from registry.api.access.guard import judged_grant, permit
-from registry.api.access.rules import Rule
-from registry.api.connections.middleware import WAS_HELD
-from registry.api.connections.request_queue import Priority
-from registry.api.messages import parse
-from registry.api.messages.problems import error_response
-from registry.api.messages.render import AGE_HEADER
-from registry.api.messages.service_lists import pieces_response
-from registry.api.mounts import Hold, Mount, Route
 from registry.errors import BodyTooLarge, NoLeader, NotFound, RegistryError
+from registry.http.access.grants import EVERY, Right
+from registry.http.access.guard import judged_grant, permit
+from registry.http.access.rules import Rule
+from registry.http.connections.middleware import WAS_HELD
+from registry.http.connections.request_queue import Priority
+from registry.http.mounts import Hold, Mount, Route
+from registry.http.problems import error_response
+from registry.http.reading import parse
 from registry.protocols.frontend import UseCases
+from registry.protocols.native.messages.render import AGE_HEADER
+from registry.protocols.native.messages.service_lists import pieces_response
 from registry.protocols.xds import rest_requests
 from registry.protocols.xds.rejections import Rejections
 from registry.protocols.xds.resource_cache import ResourceCache

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 
-from registry.api.access.grants import EVERY, Grant, Right
+from registry.http.access.grants import EVERY, Grant, Right
 from registry.protocols.xds.resource_cache import ResourceCache
 from registry.protocols.xds.resources import (
     END,
@@ -25,7 +25,7 @@ from registry.protocols.xds.rest_order import Order
 
 # The resources and names in all answers that no request uses. Beyond it, those that
 # were not used for longest are dropped.
-MOST_IDLE_RESOURCES = 50_000
+MAX_IDLE_RESOURCES = 50_000
 # An answer that nobody has asked for in this time is dropped with the next request.
 IDLE_S = 60.0
 _PIECE_RESOURCES = 50
@@ -221,7 +221,7 @@ class Answers:
         self._idle_size += answer.size
         while len(self._idle) > 1:
             oldest, (size, used_s) = next(iter(self._idle.items()))
-            if self._idle_size <= MOST_IDLE_RESOURCES and now_s - used_s < IDLE_S:
+            if self._idle_size <= MAX_IDLE_RESOURCES and now_s - used_s < IDLE_S:
                 break
             self._idle_size -= size
             del self._idle[oldest], self._answers[oldest.question]

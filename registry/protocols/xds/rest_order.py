@@ -19,7 +19,7 @@ from registry.protocols.xds.subsets import usable_routes
 ROUTES_DELAY_S = 0.8
 FORMER_CLUSTERS_KEPT_S = 5.0
 # Beyond it, the clusters of a former policy end at once.
-MOST_FORMER_POLICIES = 100
+MAX_FORMER_POLICIES = 100
 
 
 class Order:
@@ -38,7 +38,7 @@ class Order:
         loop = asyncio.get_running_loop()
         if policy.routes:
             self.routes_due_s = loop.time() + ROUTES_DELAY_S
-        if former.routes and len(self._former) < MOST_FORMER_POLICIES:
+        if former.routes and len(self._former) < MAX_FORMER_POLICIES:
             routes = usable_routes(service, former)
             self._former.append([name for _, names in routes for name in names])
             loop.call_later(FORMER_CLUSTERS_KEPT_S, self._expire)

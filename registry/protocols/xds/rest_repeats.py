@@ -14,7 +14,7 @@ from registry.protocols.xds.rest_requests import DiscoveryRequest
 
 SENT_UNTIL_REJECTED = 3
 # Subscriptions. Those that were not sent anything for longest are forgotten.
-MOST_REMEMBERED = 10_000
+MAX_REMEMBERED = 10_000
 _SENDS_REMEMBERED = 12
 
 
@@ -43,7 +43,7 @@ class Repeats:
             subscription = hash((asked.node_id, answer.question))
             sends = (*self._sent.pop(subscription, ()), _send(request, asked, answer))
             self._sent[subscription] = sends[-_SENDS_REMEMBERED:]
-            if len(self._sent) > MOST_REMEMBERED:
+            if len(self._sent) > MAX_REMEMBERED:
                 self._sent.popitem(last=False)
 
 

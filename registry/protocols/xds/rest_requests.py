@@ -12,7 +12,7 @@ from registry.catalog import limits
 from registry.errors import InvalidField, InvalidJson
 from registry.protocols.xds.resources import Caller, Client, Kind
 
-MOST_NAMES = 2_000
+MAX_NAMES = 2_000
 MAX_NAME_CHARS = 256
 # In ``node.metadata``: the Envoy's own cluster for the registry.
 CLUSTER_KEY = "registry_cluster"
@@ -88,10 +88,9 @@ def read(body: bytes, kind: Kind, host: str) -> DiscoveryRequest:
     if (snake.type_url or camel.type_url or kind) != kind:
         raise InvalidField(f"type_url must be {kind} at this path", field="type_url")
     names = snake.resource_names or camel.resource_names or ["*"]
-    if len(names) > MOST_NAMES or max(map(len, names)) > MAX_NAME_CHARS:
+    if len(names) > MAX_NAMES or max(map(len, names)) > MAX_NAME_CHARS:
         raise InvalidField(
-            f"resource_names may hold {MOST_NAMES} names"
-            f" of {MAX_NAME_CHARS} characters",
+            f"resource_names may hold {MAX_NAMES} names of {MAX_NAME_CHARS} characters",
             field="resource_names",
         )
     node = snake.node or _Node()

@@ -29,7 +29,7 @@ UNKNOWN_HOST: Document = {
 # Splits are exact to a thousandth of a percent.
 _WEIGHT_PER_PCT = 1_000
 # gRPC makes no more, and logs an error if it is asked to.
-_MOST_GRPC_ATTEMPTS = 5
+_MAX_GRPC_ATTEMPTS = 5
 _IS_IDEMPOTENT = {
     "name": ":method",
     "string_match": {"safe_regex": {"regex": "GET|HEAD|OPTIONS|PUT|DELETE|TRACE"}},
@@ -131,7 +131,7 @@ def _grpc_retries(retry: Retry) -> Document:
     is_wanted = not {"connect_error", "reset", "503", "5xx"}.isdisjoint(retry.on)
     if retry.idempotent_only or retry.attempts == 1 or not is_wanted:
         return {}
-    retries = min(retry.attempts, _MOST_GRPC_ATTEMPTS) - 1
+    retries = min(retry.attempts, _MAX_GRPC_ATTEMPTS) - 1
     return {"retry_policy": {"retry_on": "unavailable", "num_retries": retries}}
 
 

@@ -47,8 +47,8 @@ from registry.routing.breakers.transitions import Step
 # and until the duties have started.
 UNJUDGED_S = 1.0
 # Beyond it the oldest reports are dropped. Calls that keep failing are reported again.
-MOST_UNJUDGED = 64
-MOST_UNREAD = 4_096
+MAX_UNJUDGED = 64
+MAX_UNREAD = 4_096
 
 # Proposals in flight, at most one for each instance.
 IN_FLIGHT = 256
@@ -56,7 +56,7 @@ IN_FLIGHT = 256
 PER_TURN = 200
 # Closed breakers to keep counts for, at 1 to 7 kB. Beyond it, the counts of the
 # instance that was reported longest ago are dropped.
-MOST_CLOSED = 100_000
+MAX_CLOSED = 100_000
 
 PROPOSE_S = 5.0
 # After a proposal that failed or has an unknown outcome.
@@ -104,7 +104,7 @@ class OutlierDetection(Listener):
         self.propagation_s = 0.0
         self._leadership: _Leadership | None = None
         # Reports that came while this replica did not lead, and when.
-        self._unjudged: deque[tuple[float, Outcomes]] = deque(maxlen=MOST_UNJUDGED)
+        self._unjudged: deque[tuple[float, Outcomes]] = deque(maxlen=MAX_UNJUDGED)
 
     def changed(self, keys: list[Key]) -> None:
         if self._leadership is not None:
@@ -190,12 +190,12 @@ class JudgedInstances:
     """Instances with reported calls, or with a breaker that is not closed.
 
     Invariant: ``_closed`` holds the closed ones, the one reported longest ago first,
-    and at most ``most_closed``. The others are never dropped for lack of room, as their
+    and at most ``max_closed``. The others are never dropped for lack of room, as their
     breakers would stay open for ever; there are no more of them than instances.
     """
 
-    def __init__(self, most_closed: int = MOST_CLOSED) -> None:
-        self._most_closed = most_closed
+    def __init__(self, max_closed: int = MAX_CLOSED) -> None:
+        self._max_closed = max_closed
         self._all: dict[Key, Judged] = {}
         self._closed: OrderedDict[Key, None] = OrderedDict()
 
@@ -214,7 +214,7 @@ class JudgedInstances:
             return None
         self._closed[key] = None
         self._closed.move_to_end(key)
-        if len(self._closed) <= self._most_closed:
+        if len(self._closed) <= self._max_closed:
             return None
         oldest, _none = self._closed.popitem(last=False)
         del self._all[oldest]
@@ -236,7 +236,7 @@ class _Leadership:
         self._of = detection
         self._instances = JudgedInstances()
         self._changed: dict[Key, None] = {}
-        self._heard: deque[Outcomes] = deque(maxlen=MOST_UNREAD)
+        self._heard: deque[Outcomes] = deque(maxlen=MAX_UNREAD)
         self._passed: dict[Key, None] = {}
         self._ready: dict[Key, None] = {}
         self._due: Deadlines[Key] = Deadlines()

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from registry.catalog.commands import Counts
 from registry.catalog.policy import Window, WindowType
 
-MOST_REPORTERS = 16
+MAX_REPORTERS = 16
 # All further reporters together have this name.
 OTHERS = "others"
 # The largest reporter counts for at most this share of all others' calls. With 1.0, a
@@ -95,7 +95,7 @@ class SlidingWindow:
         if not added.calls:
             return
         self._expire(now_s)
-        if reporter not in self._sums and len(self._sums) >= MOST_REPORTERS:
+        if reporter not in self._sums and len(self._sums) >= MAX_REPORTERS:
             reporter = OTHERS
         bucket = self._bucket(now_s)
         bucket.calls += added.calls

@@ -52,7 +52,7 @@ END_EACH_S = 0.05
 SHORTEST_WAIT_S = 0.001
 # Ends of leases that other replicas have reported: one for each lease. Beyond it they
 # are dropped, and the leases end by their time.
-MOST_ENDED = 100_000
+MAX_ENDED = 100_000
 
 # The reporter of trial calls without a report.
 NO_REPORTER = ""
@@ -173,7 +173,7 @@ class OutcomeGatherer(Listener):
                 self._send_soon.set()
         for pick in command.picks:
             if self._leases.holds(pick.pick) and (
-                len(self._ended_elsewhere) < MOST_ENDED
+                len(self._ended_elsewhere) < MAX_ENDED
             ):
                 self._ended_elsewhere.append((command.replica, pick))
                 self._end_soon.set()

@@ -13,7 +13,7 @@ from registry.catalog.commands import Counts, Key
 from registry.catalog.policy import BreakerMode, BreakerSettings
 
 # Instances with failures to connect. Beyond it, the oldest failure is dropped.
-MOST = 10_000
+MAX_SKIPS = 10_000
 
 
 @dataclass(slots=True, eq=False)
@@ -27,7 +27,7 @@ class _Run:
 
 
 class LocalSkips:
-    def __init__(self, most: int = MOST) -> None:
+    def __init__(self, most: int = MAX_SKIPS) -> None:
         self._most = most
         self._runs: OrderedDict[Key, _Run] = OrderedDict()
 

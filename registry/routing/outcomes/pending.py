@@ -22,13 +22,13 @@ from registry.catalog.commands import Counts, Heard, Key, PickReport
 from registry.catalog.policy import Window, WindowType
 from registry.routing.outcomes.counting import Tally, calls, fails
 
-MOST_INSTANCES = 100_000
+MAX_INSTANCES = 100_000
 # In all windows together, some hundred bytes each.
-MOST_TALLIES = 400_000
+MAX_TALLIES = 400_000
 # Reports for the replicas that picked. Beyond it, the oldest is dropped.
-MOST_PICKS = 10_000
+MAX_PICKS = 10_000
 # In one window. All further reporters together are counted as OTHERS.
-MOST_REPORTERS = 8
+MAX_REPORTERS = 8
 OTHERS = "others"
 
 # In one command:
@@ -56,7 +56,7 @@ class Bucket:
 class PendingWindow:
     """The pending calls of one instance, for one epoch of its breaker and one policy.
 
-    Invariant: all buckets together have at most ``MOST_REPORTERS`` names and OTHERS.
+    Invariant: all buckets together have at most ``MAX_REPORTERS`` names and OTHERS.
     """
 
     __slots__ = (
@@ -104,7 +104,7 @@ class PendingWindow:
             self._buckets.append(bucket)
             self._reporters = set(self._names())
         if reporter not in self._reporters:
-            if len(self._reporters) < MOST_REPORTERS:
+            if len(self._reporters) < MAX_REPORTERS:
                 self._reporters.add(reporter)
             else:
                 reporter = OTHERS
@@ -190,9 +190,9 @@ class PendingWindow:
         tallies = [t for b in self._buckets for t in b.tallies.values()]
         self._failing = [tally for tally in tallies if tally.trailing]
         names = self._names()
-        self._reporters = set(names[:MOST_REPORTERS])
+        self._reporters = set(names[:MAX_REPORTERS])
         for bucket in self._buckets:
-            for name in names[MOST_REPORTERS:]:
+            for name in names[MAX_REPORTERS:]:
                 if (extra := bucket.tallies.pop(name, None)) is not None:
                     bucket.tallies.setdefault(OTHERS, Tally()).add(extra)
 
@@ -242,11 +242,11 @@ class PendingOutcomes:
     def __init__(
         self,
         *,
-        most_instances: int = MOST_INSTANCES,
-        most_tallies: int = MOST_TALLIES,
+        max_instances: int = MAX_INSTANCES,
+        max_tallies: int = MAX_TALLIES,
     ) -> None:
-        self._most_instances = most_instances
-        self._most_tallies = most_tallies
+        self._max_instances = max_instances
+        self._max_tallies = max_tallies
         # The instance without calls for the longest time comes first.
         self._windows: OrderedDict[Key, PendingWindow] = OrderedDict()
         self._tallies = 0
@@ -309,7 +309,7 @@ class PendingOutcomes:
     def forward(self, report: PickReport, now_s: float) -> None:
         """Add a report for the replica that picked."""
         self._picks.append(report)
-        if len(self._picks) > MOST_PICKS:
+        if len(self._picks) > MAX_PICKS:
             self._picks.popleft()
             self.dropped += 1
         self.due_s = min(self.due_s, now_s)
@@ -359,7 +359,7 @@ class PendingOutcomes:
     def give_back(self, batch: Batch, now_s: float) -> None:
         """Put back a batch that the log has certainly not taken. It is due at once."""
         for pick in reversed(batch.picks):
-            if len(self._picks) < MOST_PICKS:
+            if len(self._picks) < MAX_PICKS:
                 self._picks.appendleft(pick)
             else:
                 self.dropped += 1
@@ -379,7 +379,7 @@ class PendingOutcomes:
 
     def _make_room(self) -> None:
         while len(self._windows) > 1 and (
-            len(self._windows) > self._most_instances
-            or self._tallies > self._most_tallies
+            len(self._windows) > self._max_instances
+            or self._tallies > self._max_tallies
         ):
             self.dropped += self.drop(next(iter(self._windows)))

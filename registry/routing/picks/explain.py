@@ -24,7 +24,7 @@ from registry.routing.picks.selection import (
     subset_of,
 )
 
-MOST_EXPLAINED = 1_000
+MAX_EXPLAINED = 1_000
 # For people, the reasons that do not explain themselves behind a number of instances.
 IN_WORDS = {
     SUBSET: "outside the subset that a route of the policy asks for",
@@ -55,7 +55,7 @@ def verdicts(
     found = []
     for number, instance in enumerate(service.instances):
         key = key_of(instance.registration)
-        if number >= MOST_EXPLAINED and key != chosen:
+        if number >= MAX_EXPLAINED and key != chosen:
             continue
         place = places.get(key)
         if key == chosen:

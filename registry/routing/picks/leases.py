@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from registry.catalog.commands import Key
 from registry.errors import Overloaded
 
-MOST = 100_000
+MAX_LEASES = 100_000
 # Ids of reported calls to remember.
 ENDED_KEPT = 10_000
 # Entries of ended leases that may stay in the heap, beside one for each lease.
@@ -53,7 +53,7 @@ class PickLeases:
         node_id: str,
         incarnation: str,
         released: Callable[[Key], None],
-        most: int = MOST,
+        most: int = MAX_LEASES,
     ) -> None:
         """``incarnation``: differs in each process, and contains no dot or colon.
 

@@ -38,16 +38,16 @@ from registry.routing.picks.selection import (
 )
 from registry.routing.picks.slow_start import SlowStart
 
-MOST_POOLS = 20_000
+MAX_POOLS = 20_000
 # In all pools together. Beyond it, the pools of the service that was picked from
 # longest ago are dropped.
-MOST_CANDIDATES = 300_000
+MAX_CANDIDATES = 300_000
 # Pools of one service. Beyond it, the one that was used longest ago is dropped.
-MOST_OF_SERVICE = 64
+MAX_OF_SERVICE = 64
 # Balancers of one service: fewer if the service is large, ...
-MOST_BALANCERS, LEAST_BALANCERS = 256, 8
+MAX_BALANCERS, LEAST_BALANCERS = 256, 8
 # ... as each of them remembers each instance.
-MOST_REMEMBERED = 64_000
+MAX_REMEMBERED = 64_000
 # Up to this size, a service is looked at again after each change.
 SMALL = 200
 # For each instance of a larger service, before it is looked at again: a look costs 2 to
@@ -242,7 +242,7 @@ class ServicePools:
 
     def _add(self, key: PoolKey, now_s: float) -> PickPool | None:
         pool = self._pools[key] = self._build(key, now_s)
-        if len(self._pools) > MOST_OF_SERVICE:
+        if len(self._pools) > MAX_OF_SERVICE:
             _, oldest = self._pools.popitem(last=False)
             self._resized(-1, -_size(oldest))
         self._resized(1, _size(pool))
@@ -261,7 +261,7 @@ class ServicePools:
         place = (side.key, side.is_far, policy if name == policy else f"{policy}*")
         balancer = self._balancers.get(place)
         if balancer is None:
-            if len(self._balancers) >= self._most_balancers():
+            if len(self._balancers) >= self._max_balancers():
                 self._drop_balancers()
             balancer = self._balancers[place] = POLICIES[name](self._random)
         if balancer.needs_key:
@@ -271,9 +271,9 @@ class ServicePools:
         found = side.balancers[policy] = (balancer, candidates)
         return found
 
-    def _most_balancers(self) -> int:
-        most = MOST_REMEMBERED // max(1, len(self.instances))
-        return min(MOST_BALANCERS, max(LEAST_BALANCERS, most))
+    def _max_balancers(self) -> int:
+        most = MAX_REMEMBERED // max(1, len(self.instances))
+        return min(MAX_BALANCERS, max(LEAST_BALANCERS, most))
 
     def _drop_balancers(self) -> None:
         # All of them, as any single one may be in use by a pool.
@@ -350,16 +350,16 @@ class Pools:
         slow_start: SlowStart,
         random: Callable[[], float],
         load: Callable[[str, str], int],
-        most_pools: int = MOST_POOLS,
-        most_candidates: int = MOST_CANDIDATES,
+        max_pools: int = MAX_POOLS,
+        max_candidates: int = MAX_CANDIDATES,
     ) -> None:
         """``load(name, address)``: the calls to an instance that are in flight."""
         self._catalog = catalog
         self._slow_start = slow_start
         self._random = random
         self._load = load
-        self._most_pools = most_pools
-        self._most_candidates = most_candidates
+        self._max_pools = max_pools
+        self._max_candidates = max_candidates
         self._services: OrderedDict[str, ServicePools] = OrderedDict()
         self.pools = 0
         self.candidates = 0
@@ -412,7 +412,7 @@ class Pools:
         self.pools += pools
         self.candidates += candidates
         while len(self._services) > 1 and (
-            self.pools > self._most_pools or self.candidates > self._most_candidates
+            self.pools > self._max_pools or self.candidates > self._max_candidates
         ):
             _, oldest = self._services.popitem(last=False)
             oldest.clear()

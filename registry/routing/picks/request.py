@@ -11,7 +11,7 @@ from registry.routing.picks.leases import PickLease
 from registry.services.discovery import has_metadata, has_tags
 
 # Instances in one answer, the one to call among them.
-MOST_PICKED = 10
+MAX_PICKED = 10
 
 
 @dataclass(frozen=True, slots=True)

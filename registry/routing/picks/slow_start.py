@@ -16,7 +16,7 @@ from registry.model import ServiceName, Status
 from registry.ports import Clock
 
 # The longest slow start; older times are not needed.
-MOST_S = 3_600.0
+MAX_S = 3_600.0
 # Old times are dropped each time that this many new ones have been added.
 CLEAN_EACH = 1_000
 
@@ -80,7 +80,7 @@ class SlowStart(Listener):
                 if is_new:
                     self._since[key] = self._clock.now_s()
         if len(self._since) > self._clean_at:
-            self._drop_old(self._clock.now_s() - MOST_S)
+            self._drop_old(self._clock.now_s() - MAX_S)
 
     def _starts_slowly(self, name: ServiceName) -> bool:
         record = self._catalog.policy(name)

@@ -14,8 +14,8 @@ from registry.telemetry.sinks.spool import Mark, Spool
 
 # The spool shares its disk with the log of the cluster.
 SYNC_EACH_S = 1.0
-MOST_IN_MEMORY = 10_000
-MOST_BYTES_IN_MEMORY = 8 * 1024 * 1024
+MAX_IN_MEMORY = 10_000
+MAX_BYTES_IN_MEMORY = 8 * 1024 * 1024
 BROUGHT_AT_ONCE = 100
 
 
@@ -75,15 +75,15 @@ class Backlog:
             self.disk_error = error.strerror or type(error).__name__
         return is_on_disk and not self.disk_error
 
-    def read(self, most: int, most_bytes: int) -> list[bytes]:
+    def read(self, most: int, max_bytes: int) -> list[bytes]:
         """Return the oldest lines, at least one if there is any."""
         if self._kept and not self.disk_error:
             self._bring_to_disk()
-        records = self._spool.read(most, most_bytes)
+        records = self._spool.read(most, max_bytes)
         self._ends = [record.end for record in records]
         if records:
             return [record.data for record in records]
-        return self._read_kept(most, most_bytes)
+        return self._read_kept(most, max_bytes)
 
     def _bring_to_disk(self) -> None:
         """Move the lines in memory to the disk, which works again."""
@@ -101,12 +101,12 @@ class Backlog:
                     self._kept.popleft()
                     self._kept_bytes -= len(line)
 
-    def _read_kept(self, most: int, most_bytes: int) -> list[bytes]:
+    def _read_kept(self, most: int, max_bytes: int) -> list[bytes]:
         found: list[bytes] = []
         with self._lock:
             for line in self._kept:
-                most_bytes -= len(line)
-                if found and (len(found) >= most or most_bytes < 0):
+                max_bytes -= len(line)
+                if found and (len(found) >= most or max_bytes < 0):
                     break
                 found.append(line)
         return found
@@ -127,8 +127,8 @@ class Backlog:
     def _keep(self, lines: Sequence[bytes]) -> None:
         with self._lock:
             for line in lines:
-                full = self._kept_bytes + len(line) > MOST_BYTES_IN_MEMORY
-                if full or len(self._kept) >= MOST_IN_MEMORY:
+                full = self._kept_bytes + len(line) > MAX_BYTES_IN_MEMORY
+                if full or len(self._kept) >= MAX_IN_MEMORY:
                     self._dropped += 1
                     continue
                 self._kept.append(line)

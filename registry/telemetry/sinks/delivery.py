@@ -45,11 +45,9 @@ class DeadLetters:
     A full file replaces the one before it, so the size is bounded.
     """
 
-    def __init__(
-        self, directory: Path, *, most_bytes: int = DEAD_LETTERS_BYTES
-    ) -> None:
+    def __init__(self, directory: Path, *, max_bytes: int = DEAD_LETTERS_BYTES) -> None:
         self._path = directory / DEAD_LETTERS_FILE
-        self._most_bytes = most_bytes
+        self._max_bytes = max_bytes
 
     def bury(self, entry: LogEntry, reason: str) -> None:
         """Write one entry. If the disk fails it is lost here, but stdout had it."""
@@ -58,7 +56,7 @@ class DeadLetters:
             self._path.parent.mkdir(mode=0o700, exist_ok=True)
             with self._path.open("ab") as file:
                 file.write(line + b"\n")
-                is_full = file.tell() >= self._most_bytes
+                is_full = file.tell() >= self._max_bytes
             if is_full:
                 self._path.replace(self._path.with_name(f"{DEAD_LETTERS_FILE}.old"))
 
@@ -68,8 +66,8 @@ def _fields(entry: LogEntry) -> dict[str, object]:
 
 
 FIRST_ENTRIES = 50
-MOST_ENTRIES = 500
-MOST_BYTES = 256 * 1024
+MAX_ENTRIES = 500
+MAX_BYTES = 256 * 1024
 # The pause after a batch that is not full: a request costs as much as many lines.
 GATHER_S = 0.2
 FIRST_PAUSE_S = 0.1
@@ -143,7 +141,7 @@ class Delivery:
     def step(self) -> Next:
         """Send one batch, if there are lines. Errors of the sink are handled here."""
         # At least two, because a refused entry is compared with another one.
-        lines = self._backlog.read(max(2, self._most), MOST_BYTES)
+        lines = self._backlog.read(max(2, self._most), MAX_BYTES)
         entries = [read(line) for line in lines]
         self.oldest = entries[0].timestamp if entries else ""
         if not entries:
@@ -161,7 +159,7 @@ class Delivery:
         except SinkError as error:
             self._most = max(1, len(batch) // 2)
             return self._failed(error)
-        is_full = len(lines) >= self._most or sum(map(len, lines)) > MOST_BYTES // 2
+        is_full = len(lines) >= self._most or sum(map(len, lines)) > MAX_BYTES // 2
         self._accepted(len(batch))
         return Next(0.0 if is_full or len(batch) < len(lines) else GATHER_S)
 
@@ -177,7 +175,7 @@ class Delivery:
         self._blamed = 0
         self._suspects = max(0, self._suspects - count)
         # Slowly, so that only few batches are larger than the sink accepts.
-        self._most = min(MOST_ENTRIES, self._most + self._most // 8 + 1)
+        self._most = min(MAX_ENTRIES, self._most + self._most // 8 + 1)
         self._works()
 
     def _works(self) -> None:

@@ -10,7 +10,7 @@ import msgspec
 import orjson
 
 # In UTF-16 units, as HANA and JavaScript count.
-MOST_CHARS = {
+MAX_CHARS = {
     "event_id": 36,
     "level": 16,
     "service": 64,
@@ -73,7 +73,7 @@ def _text(fields: dict[str, object], name: str, column: str = "") -> str | None:
     value = fields.pop(name, None)
     if value is None:
         return None
-    return cut(str(value), MOST_CHARS[column or name])
+    return cut(str(value), MAX_CHARS[column or name])
 
 
 def cut(text: str, most: int) -> str:
@@ -85,7 +85,7 @@ def cut(text: str, most: int) -> str:
 
 def _attributes(fields: Mapping[str, object]) -> str:
     whole = orjson.dumps(fields).decode()
-    most = MOST_CHARS["attributes"]
+    most = MAX_CHARS["attributes"]
     if units(whole) <= most:
         return whole
     # Short fields are kept whole. The long ones share the remaining space.

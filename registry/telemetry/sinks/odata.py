@@ -33,7 +33,7 @@ from registry.telemetry.sinks.odata_model import ACTION, Model, parse
 from registry.telemetry.sinks.sink import Rejected, Target, Unavailable
 
 DEADLINE_S = 10.0
-MOST_ANSWER_BYTES = 8 * 1024 * 1024
+MAX_ANSWER_BYTES = 8 * 1024 * 1024
 _TOKEN = "x-csrf-token"
 # OData prefers PATCH, and PUT is optional. But CAP creates an entry only by PUT, unless
 # its setting patch_as_upsert is on.
@@ -205,8 +205,8 @@ class ODataSink:
             size, chunks = 0, []
             async for chunk in response.content.iter_any():
                 size += len(chunk)
-                if size > MOST_ANSWER_BYTES:
-                    raise Unavailable(f"its answer has over {MOST_ANSWER_BYTES} bytes")
+                if size > MAX_ANSWER_BYTES:
+                    raise Unavailable(f"its answer has over {MAX_ANSWER_BYTES} bytes")
                 chunks.append(chunk)
             token = response.headers.get(_TOKEN, "")
             kind = response.headers.get("content-type", "")

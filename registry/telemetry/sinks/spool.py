@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 SEGMENT_BYTES = 1024 * 1024
-MOST_BYTES = 64 * 1024 * 1024
+MAX_BYTES = 64 * 1024 * 1024
 
 _NAME = re.compile(r"[0-9]{12}\.log")
 _FRAME = struct.Struct("<II")
@@ -55,7 +55,7 @@ class Spool:
         directory: Path,
         *,
         segment_bytes: int = SEGMENT_BYTES,
-        most_bytes: int = MOST_BYTES,
+        max_bytes: int = MAX_BYTES,
         write: Callable[[int, bytes], None] | None = None,
     ) -> None:
         """Read the directory. Files are only created for the first record.
@@ -65,7 +65,7 @@ class Spool:
         self._write = write or write_all
         self._directory = directory
         self._segment_bytes = segment_bytes
-        self._most_bytes = most_bytes
+        self._max_bytes = max_bytes
         self._lock = threading.Lock()
         self._file: int | None = None
         self._is_dirty = False
@@ -111,7 +111,7 @@ class Spool:
                 self._is_dirty = False
                 os.fsync(self._file)
 
-    def read(self, most: int, most_bytes: int) -> list[Record]:
+    def read(self, most: int, max_bytes: int) -> list[Record]:
         """Return the oldest undelivered records, at least one if there is any."""
         with self._lock:
             while self._sizes:
@@ -119,7 +119,7 @@ class Spool:
                 offset = self._sent.offset if self._sent.segment == segment else 0
                 records = self._records(segment, offset, size)
                 try:
-                    found = _some(records, most, most_bytes)
+                    found = _some(records, most, max_bytes)
                 except OSError:  # The segment is damaged: at least one record is lost.
                     self.dropped += 1
                     self._remove(segment)
@@ -179,7 +179,7 @@ class Spool:
             self._close_segment()
 
     def _make_room(self, wanted: int) -> None:
-        while self._sizes and sum(self._sizes.values()) + wanted > self._most_bytes:
+        while self._sizes and sum(self._sizes.values()) + wanted > self._max_bytes:
             segment, size = next(iter(self._sizes.items()))
             offset = self._sent.offset if self._sent.segment == segment else 0
             with suppress(OSError):
@@ -243,12 +243,12 @@ def _sizes_in(directory: Path) -> dict[int, int]:
     return {int(name[:12]): (directory / name).stat().st_size for name in names}
 
 
-def _some(records: Iterator[Record], most: int, most_bytes: int) -> list[Record]:
+def _some(records: Iterator[Record], most: int, max_bytes: int) -> list[Record]:
     found: list[Record] = []
     size = 0
     for record in records:
         size += len(record.data)
-        if found and (len(found) >= most or size > most_bytes):
+        if found and (len(found) >= most or size > max_bytes):
             break
         found.append(record)
     return found

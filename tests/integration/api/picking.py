@@ -7,14 +7,14 @@ import orjson
 from aiohttp import ClientSession, ClientTimeout, web
 from multidict import CIMultiDict
 
-from registry.api.connections.middleware import outermost
-from registry.api.endpoints.route import RouteApi, RouteDependencies
-from registry.api.messages.problems import MAX_BODY_BYTES
 from registry.catalog.commands import SetBreaker, SetPolicy
 from registry.catalog.outcomes import Code
 from registry.catalog.policy import Policy
+from registry.http.connections.middleware import outermost
+from registry.http.problems import MAX_BODY_BYTES
 from registry.model import BreakerState, ServiceId, ServiceName
 from registry.ports import Clock
+from registry.protocols.native.endpoints.route import RouteApi, RouteDependencies
 from tests.support.api.harness import Answer
 from tests.support.api.use_cases import UseCases
 from tests.support.catalog_driver import T0_MS

@@ -12,14 +12,14 @@ from click.testing import CliRunner, Result
 from multidict import CIMultiDict
 from structlog.testing import capture_logs
 
-from registry.api.connections.middleware import outermost
-from registry.api.endpoints.breakers import BreakerApi, BreakerDependencies
-from registry.api.endpoints.policies import PolicyApi, PolicyDependencies
-from registry.api.messages.problems import MAX_BODY_BYTES
 from registry.catalog.commands import SetBreaker
 from registry.catalog.machine import CatalogMachine
 from registry.commands.root import root
+from registry.http.connections.middleware import outermost
+from registry.http.problems import MAX_BODY_BYTES
 from registry.model import BreakerState, ServiceName
+from registry.protocols.native.endpoints.breakers import BreakerApi, BreakerDependencies
+from registry.protocols.native.endpoints.policies import PolicyApi, PolicyDependencies
 from registry.routing.breakers.control import BreakerControl
 from registry.routing.policies.policies import Policies
 from tests.support.api.harness import LOOPBACK, Answer

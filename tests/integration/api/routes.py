@@ -1,6 +1,6 @@
 """The routes that a server has."""
 
-from registry.api.app import create_api
+from registry.protocols.native.frontend import create_api
 from tests.support.api.surface import dependencies
 from tests.support.api.use_cases import UseCases
 from tests.support.fakes.clock import LoopClock

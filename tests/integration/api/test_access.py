@@ -8,9 +8,9 @@ import pytest
 from aiohttp import ClientSession, UnixConnector, web
 from aiohttp.test_utils import make_mocked_request
 
-from registry.api.access.gate import Caller
-from registry.api.access.guard import caller_of
-from registry.api.access.rules import OPEN, RULES
+from registry.http.access.gate import Caller
+from registry.http.access.guard import caller_of
+from registry.http.access.rules import OPEN, RULES
 from registry.ports import PartlyReachable
 from tests.integration.api.routes import paths
 from tests.support.api.harness import Answer, Harness, running

@@ -8,10 +8,10 @@ import pytest
 from click.testing import CliRunner, Result
 from structlog.testing import capture_logs
 
-from registry.api.access import token_file
-from registry.api.access.gate import Gate
-from registry.api.access.grants import Right
 from registry.commands.root import root
+from registry.http.access import token_file
+from registry.http.access.gate import Gate
+from registry.http.access.grants import Right
 from tests.support.api.harness import Harness, running
 
 WEB = {"name": "web", "host": "10.0.0.1", "port": 80, "service_id": "web-1"}

@@ -12,8 +12,8 @@ import orjson
 import pytest
 from structlog.testing import capture_logs
 
-from registry.api.access import token_file
-from registry.api.access.grants import Right
+from registry.http.access import token_file
+from registry.http.access.grants import Right
 from registry.services.registration import Settings
 from registry.telemetry.log_format import LineRenderer
 from tests.support.api.harness import LOOPBACK, Answer, Harness, running

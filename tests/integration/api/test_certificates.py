@@ -13,10 +13,10 @@ import uvloop
 from aiohttp import ClientSession, TCPConnector
 from structlog.testing import capture_logs
 
-from registry.api.access import token_file
-from registry.api.access.certificates import Certificates, TlsFiles
-from registry.api.access.gate import Gate
-from registry.api.server import HANDSHAKE_S
+from registry.http.access import token_file
+from registry.http.access.certificates import Certificates, TlsFiles
+from registry.http.access.gate import Gate
+from registry.http.server import HANDSHAKE_S
 from tests.integration.links.certificates import DAY, Authority
 from tests.support.api.harness import LOOPBACK
 from tests.support.api.tls import files_of, serving

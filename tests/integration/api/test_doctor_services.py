@@ -2,12 +2,12 @@
 
 import asyncio
 
-from registry.api.access import token_file
-from registry.api.access.gate import Gate
-from registry.api.access.grants import Right
 from registry.commands.all_replicas import ClusterState, Replica
 from registry.commands.findings import services
 from registry.commands.findings.services import OLD_LISTS, Services, services_of
+from registry.http.access import token_file
+from registry.http.access.gate import Gate
+from registry.http.access.grants import Right
 from tests.support.api.harness import Harness, running
 from tests.support.fakes.cluster_documents import status
 
@@ -67,7 +67,7 @@ async def test_services_without_healthy_instances_are_described_by_urgency() -> 
 
 
 async def test_of_very_many_services_only_some_are_named() -> None:
-    total = services.MOST_EXAMINED + 10
+    total = services.MAX_EXAMINED + 10
     async with running() as harness:
         for n in range(total):
             await register(harness, f"s{n:02}", n + 1)
@@ -76,8 +76,8 @@ async def test_of_very_many_services_only_some_are_named() -> None:
 
     (note,) = found.notes
     assert note.finding.text == f"{total} of {total} services have no healthy instance"
-    assert len(note.lines) == services.MOST_DESCRIBED + 1
-    left_out = total - services.MOST_DESCRIBED - services.MOST_NAMED
+    assert len(note.lines) == services.MAX_DESCRIBED + 1
+    left_out = total - services.MAX_DESCRIBED - services.MAX_NAMED
     assert note.lines[-1].startswith("also s")
     assert note.lines[-1].endswith(f" and {left_out} more")
 

@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from registry.api.connections.request_queue import SHARES, Priority
-from registry.api.connections.turn_queue import Share
+from registry.http.connections.request_queue import SHARES, Priority
+from registry.http.connections.turn_queue import Share
 from tests.support.api.harness import LOOPBACK, reset, running
 from tests.support.api.http_bytes import get, register, request
 

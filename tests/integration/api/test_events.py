@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from registry.api.stream.event_source import EventSource
+from registry.protocols.native.stream.event_source import EventSource
 from tests.support.api.harness import LOOPBACK, Harness, running
 from tests.support.oracles.event_picture import EventPicture
 

@@ -14,8 +14,8 @@ import pytest
 from hypothesis import given
 from structlog.testing import capture_logs
 
-from registry.api.connections.connection import MAX_HEADERS, MAX_LINE_BYTES
 from registry.errors import NoLeader, OutcomeUnknown, Overloaded, Stopping
+from registry.http.connections.connection import MAX_HEADERS, MAX_LINE_BYTES
 from tests.support.api.differential import Manner, Side, both
 from tests.support.api.http_bytes import (
     bytewise,

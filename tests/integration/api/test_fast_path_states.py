@@ -13,9 +13,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from registry.api.fast.cache_period import CHECK_EVERY_S
-from registry.api.fast.fast_path import SHARE
 from registry.catalog.commands import Deregister
+from registry.http.fast.cache_period import CHECK_EVERY_S
+from registry.http.fast.fast_path import SHARE
 from registry.model import MetadataValue, ServiceId, Status
 from tests.support.api.differential import USUAL, Both, Manner, Settings, Side, both
 from tests.support.api.http_bytes import (
@@ -463,7 +463,7 @@ async def _flood(side: Side, chunks: list[bytes]) -> tuple[Wire, int]:
 
     Return the largest number of bytes that waited for it.
     """
-    wire, waiting, most_bytes = side.connect(), deque(chunks), 0
+    wire, waiting, max_bytes = side.connect(), deque(chunks), 0
     wire.stall()
     while waiting or wire.unsent_bytes:
         if waiting and not wire.is_reading_paused:
@@ -471,8 +471,8 @@ async def _flood(side: Side, chunks: list[bytes]) -> tuple[Wire, int]:
         else:
             wire.drain()
         await side.settled(wire)
-        most_bytes = max(most_bytes, wire.unsent_bytes)
-    return wire, most_bytes
+        max_bytes = max(max_bytes, wire.unsent_bytes)
+    return wire, max_bytes
 
 
 @pytest.mark.parametrize("kind", FLOODS)

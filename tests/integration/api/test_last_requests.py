@@ -12,8 +12,8 @@ import pytest
 import uvloop
 from structlog.testing import capture_logs
 
-from registry.api.access.certificates import Certificates
-from registry.api.server import ApiServer
+from registry.http.access.certificates import Certificates
+from registry.http.server import ApiServer
 from tests.integration.links.certificates import Authority
 from tests.support.api.harness import LOOPBACK, Harness, running
 from tests.support.api.http_bytes import chunked, get, heartbeat, register, request

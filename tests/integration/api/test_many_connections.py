@@ -9,7 +9,7 @@ import pytest
 import uvloop
 from structlog.testing import capture_logs
 
-from registry.api.server import ApiServer
+from registry.http.server import ApiServer
 from tests.support.api.harness import LOOPBACK, Harness, running
 
 LARGE = "/services/large"

@@ -7,13 +7,13 @@ import msgspec
 import pytest
 from click.testing import CliRunner
 
-from registry.api.openapi import answers
 from registry.commands.root import root
 from registry.commands.why import answer_lines
 from registry.model import (
     CheckState,
     NamedCheck,
 )
+from registry.protocols.native.openapi import answers
 from tests.integration.api.named_checks import ALIVE, ID, _soon, register, report
 from tests.support.api.harness import Harness, running
 

@@ -9,7 +9,7 @@ from aiohttp import ClientSession
 from aiohttp.test_utils import make_mocked_request
 from yarl import URL
 
-from registry.api.openapi.nearly_right import corrected
+from registry.protocols.native.hints.nearly_right import corrected
 from tests.support.api.harness import Answer, Harness, running
 from tests.support.examples import examples
 

@@ -13,9 +13,9 @@ from typing import Any, NamedTuple
 import orjson
 import pytest
 
-from registry.api.access import token_file
-from registry.api.access.gate import Gate
-from registry.api.access.grants import Right
+from registry.http.access import token_file
+from registry.http.access.gate import Gate
+from registry.http.access.grants import Right
 from registry.model import ServiceId
 from registry.protocols.consul.frontend import ConsulFrontend
 from registry.protocols.consul.writing.ids import Client, private_id

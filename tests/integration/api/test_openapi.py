@@ -6,9 +6,9 @@ import orjson
 import pytest
 import schemathesis
 
-from registry.api.openapi.document import document, text
-from registry.api.openapi.problems import leaves
 from registry.errors import BadRequest, RegistryError
+from registry.protocols.native.openapi.document import document, text
+from registry.protocols.native.openapi.problems import leaves
 from tests.integration.api.routes import paths
 from tests.support.api.harness import running
 

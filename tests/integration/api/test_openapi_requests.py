@@ -18,8 +18,8 @@ from schemathesis.core.result import Ok
 from schemathesis.generation import GenerationMode
 from schemathesis.specs.openapi import checks
 
-from registry.api.openapi.document import text
-from registry.api.openapi.operations import OPERATIONS
+from registry.protocols.native.openapi.document import text
+from registry.protocols.native.openapi.operations import OPERATIONS
 from tests.support.api.harness import running
 from tests.support.examples import examples
 

@@ -25,7 +25,7 @@ async def test_the_page_loads_its_own_files_and_nothing_else() -> None:
                     names = IMPORTED.findall(answer.body)
                     wanted += [urljoin(path, name.decode()) for name in names]
 
-    assets = resources.files("registry.api") / "assets"
+    assets = resources.files("registry.console") / "assets"
     files = {f"/{name}" for name in ("page.js", "page.css", "stream.js")}
     for folder in ("page", "libraries"):
         files |= {f"/page/{file.name}" for file in (assets / folder).iterdir()}

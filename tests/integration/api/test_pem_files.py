@@ -7,7 +7,7 @@ import pytest
 
 from cluster.errors import ConfigError
 from cluster.links.tls import server_context
-from registry.api.access.certificates import Certificates, TlsFiles
+from registry.http.access.certificates import Certificates, TlsFiles
 from registry.texts.pem_files import CERTIFICATE, KEY, require_pem
 from tests.integration.links.certificates import Authority
 

@@ -6,9 +6,9 @@ from collections import Counter
 import orjson
 import pytest
 
-from registry.api.endpoints import prometheus
-from registry.api.endpoints.prometheus import target
 from registry.model import Instance, ServiceId, Status
+from registry.protocols.native.endpoints import prometheus
+from registry.protocols.native.endpoints.prometheus import target
 from tests.support.api.harness import Harness, running
 
 FULL = {
@@ -89,7 +89,7 @@ async def test_services_and_filters_narrow_the_list() -> None:
 async def test_a_list_of_targets_is_complete_or_an_error(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(prometheus, "MOST_TARGETS", 2)
+    monkeypatch.setattr(prometheus, "MAX_TARGETS", 2)
     async with running(request_deadline_s=0.05) as harness:
         for port in (1, 2, 3):
             await harness.register({"name": f"web-{port}", "host": "a", "port": port})
@@ -113,7 +113,7 @@ async def test_too_many_targets_are_refused_before_any_is_rendered(
         return target(instance)
 
     monkeypatch.setattr(prometheus, "target", noted)
-    monkeypatch.setattr(prometheus, "MOST_TARGETS", 20)
+    monkeypatch.setattr(prometheus, "MAX_TARGETS", 20)
     async with running() as harness:
         for port in range(1, 22):
             await harness.cases.register(port=port)
@@ -163,7 +163,7 @@ async def test_one_list_is_built_at_once(
 async def test_a_request_that_waits_too_long_is_refused(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(prometheus, "MOST_AT_ONCE", 0)
+    monkeypatch.setattr(prometheus, "MAX_AT_ONCE", 0)
     async with running(request_deadline_s=0.05) as harness:
         answer = await harness.get("/sd/prometheus")
 

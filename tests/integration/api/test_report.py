@@ -9,10 +9,10 @@ import pytest
 from aiohttp import ClientSession, web
 from multidict import CIMultiDict
 
-from registry.api.connections.middleware import outermost
-from registry.api.endpoints.report import ReportApi, ReportDependencies
-from registry.api.messages.problems import MAX_BODY_BYTES
 from registry.errors import RegistryError
+from registry.http.connections.middleware import outermost
+from registry.http.problems import MAX_BODY_BYTES
+from registry.protocols.native.endpoints.report import ReportApi, ReportDependencies
 from registry.services.discovery import Discovery
 from tests.support.api.harness import LOOPBACK, Answer
 from tests.support.fakes.clock import LoopClock

@@ -10,8 +10,8 @@ import orjson
 import pytest
 from aiohttp import ClientSession
 
-from registry.api.access import token_file
-from registry.api.access.rules import RULES
+from registry.http.access import token_file
+from registry.http.access.rules import RULES
 from tests.support.api.harness import Harness, running
 from tests.support.api.tokens import ENTRIES, TOKENS, by, gate_of
 

@@ -14,14 +14,14 @@ from aiohttp.test_utils import make_mocked_request
 from click.testing import CliRunner, Result
 from structlog.testing import capture_logs
 
-from registry.api.endpoints.snapshot import (
+from registry.commands.root import root
+from registry.protocols.native.endpoints.snapshot import (
     COMMAND_AGENT,
     CONFIRMED_SINCE_SCHEMA,
-    MOST_AT_ONCE,
+    MAX_AT_ONCE,
     SnapshotApi,
     SnapshotDependencies,
 )
-from registry.commands.root import root
 from registry.replication.backups import name_at
 from tests.support.api.harness import LOOPBACK, Harness, reset, running
 from tests.support.fakes.clock import START_WALL_MS, FakeClock
@@ -118,7 +118,7 @@ async def test_at_most_two_snapshots_at_once() -> None:
         await harness.register()
         gate = asyncio.Event()
         harness.consensus.after_piece = gate.wait
-        under_way = [await begin(harness) for _ in range(MOST_AT_ONCE)]
+        under_way = [await begin(harness) for _ in range(MAX_AT_ONCE)]
         refused = await harness.get("/snapshot")
         for _, writer in under_way:
             writer.close()
@@ -127,7 +127,7 @@ async def test_at_most_two_snapshots_at_once() -> None:
             while (again := await harness.get("/snapshot")).status != 200:
                 await asyncio.sleep(0.01)
 
-    assert [line for line, _ in under_way] == [b"HTTP/1.1 200 OK\r\n"] * MOST_AT_ONCE
+    assert [line for line, _ in under_way] == [b"HTTP/1.1 200 OK\r\n"] * MAX_AT_ONCE
     assert (refused.status, refused.code) == (503, "overloaded")
     assert again.headers["Content-Type"] == "application/octet-stream"
 

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 import uvloop
 
-from registry.api.access.certificates import Certificates
-from registry.api.connections.tls_queue import QueuedHandshake
-from registry.api.connections.turn_queue import Share, TurnQueue
-from registry.api.server import ApiServer
+from registry.http.access.certificates import Certificates
+from registry.http.connections.tls_queue import QueuedHandshake
+from registry.http.connections.turn_queue import Share, TurnQueue
+from registry.http.server import ApiServer
 from tests.integration.links.certificates import Authority
 from tests.support.api.harness import LOOPBACK
 from tests.support.api.http_bytes import register

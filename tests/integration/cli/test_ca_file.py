@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from registry.api.access.certificates import Certificates
 from registry.client import AsyncRegistry, Unavailable
 from registry.commands.root import root
+from registry.http.access.certificates import Certificates
 from tests.integration.cli.own_replica import run
 from tests.integration.links.certificates import Authority
 from tests.support.api.tls import files_of, serving

@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from registry.api.access.certificates import Certificates
 from registry.client.asking.addresses import URL_SETTING
 from registry.client.credentials import FILE_SETTING, TOKEN_SETTING
 from registry.commands.all_replicas import EACH_TIMEOUT_S, Place, replica_at
 from registry.commands.replicas import authorization_for
+from registry.http.access.certificates import Certificates
 from tests.integration.cli.own_replica import CERTIFICATE, run
 from tests.integration.links.certificates import Authority
 from tests.support.api.harness import LOOPBACK, running

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from registry.api.access.certificates import Certificates
 from registry.client.asking.addresses import DEFAULT_URL
+from registry.http.access.certificates import Certificates
 from tests.integration.cli.own_replica import CERTIFICATE, KEY, run
 from tests.integration.links.certificates import Authority
 from tests.support.api.harness import running

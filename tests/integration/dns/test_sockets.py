@@ -35,7 +35,7 @@ async def serving(
 ) -> AsyncIterator[tcp.TcpServer]:
     datagrams, listener = await sockets.listen(Address(LOOPBACK, port))
     over_udp = udp.UdpServer(datagrams, respond)
-    over_tcp = tcp.TcpServer(listener, respond, most_connections=most, idle_s=idle_s)
+    over_tcp = tcp.TcpServer(listener, respond, max_connections=most, idle_s=idle_s)
     try:
         yield over_tcp
     finally:
@@ -78,7 +78,7 @@ async def test_a_truncated_answer_is_whole_over_tcp(
     bed = DnsBed()
     bed.add_many(100)
     async with bed.running():
-        await bed.server.listen(Address(bind, port), most_connections=1)
+        await bed.server.listen(Address(bind, port), max_connections=1)
 
         answer, by_tcp = await dns.asyncquery.udp_with_fallback(
             QUERY, asked, WAIT_S, port

@@ -2,10 +2,10 @@
 
 import pytest
 
-from registry.api.access import token_file
-from registry.api.access.gate import Gate
-from registry.api.access.grants import Right
-from registry.api.access.token_file import read
+from registry.http.access import token_file
+from registry.http.access.gate import Gate
+from registry.http.access.grants import Right
+from registry.http.access.token_file import read
 from tests.support.api.harness import Harness, running
 from tests.support.api.tokens import BILLING, ENTRIES, SHOP, TOKENS, by, gate_of
 from tests.support.machine.browser import Page, browsing

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from registry.api.server import ApiServer
+from registry.http.server import ApiServer
 from registry.texts.visible import visible
 from tests.support.api.harness import LOOPBACK, Harness, running
 from tests.support.api.surface import dependencies

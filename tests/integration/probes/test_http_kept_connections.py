@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from registry.health.probes.http import MOST_USES
+from registry.health.probes.http import MAX_USES
 from tests.integration.probes import servers
 from tests.integration.probes.servers import OK, Reader, Writer
 
@@ -62,10 +62,10 @@ async def test_kept_connection_hides_a_closed_port_only_for_a_few_checks() -> No
         running.listener.close()
         causes = [
             (await prober.probe(servers.target(running.port))).cause
-            for _ in range(MOST_USES)
+            for _ in range(MAX_USES)
         ]
 
-    assert causes == ["200"] * (MOST_USES - 1) + ["connect refused"]
+    assert causes == ["200"] * (MAX_USES - 1) + ["connect refused"]
 
 
 async def test_connection_is_closed_after_its_last_use() -> None:
@@ -81,7 +81,7 @@ async def test_connection_is_closed_after_its_last_use() -> None:
             open_ones.remove(writer)
 
     async with servers.serving(answer) as running, servers.prober() as prober:
-        for _ in range(3 * MOST_USES + 1):
+        for _ in range(3 * MAX_USES + 1):
             assert (await prober.probe(servers.target(running.port))).passed
 
         assert running.connections == 4

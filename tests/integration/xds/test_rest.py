@@ -10,7 +10,7 @@ import orjson
 import pytest
 from structlog.testing import capture_logs
 
-from registry.api.mounts import Hold, Mount
+from registry.http.mounts import Hold, Mount
 from registry.protocols.frontend import Frontend
 from registry.protocols.xds import rest, rest_answers, rest_order
 from registry.protocols.xds.rejections import Rejections
@@ -124,7 +124,7 @@ async def test_nothing_new_is_a_304_and_waiting_is_no_latency() -> None:
 async def test_shared_answers_stay_equal_to_new_ones(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(rest_answers, "MOST_IDLE_RESOURCES", 20)
+    monkeypatch.setattr(rest_answers, "MAX_IDLE_RESOURCES", 20)
     monkeypatch.setattr(rest_order, "FORMER_CLUSTERS_KEPT_S", 3600.0)
     random = Random(26)
     async with running_envoy() as envoy:

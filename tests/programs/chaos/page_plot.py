@@ -24,7 +24,7 @@ CHARACTER = 6.0
 TICKS_S = (5, 10, 15, 30, 60, 120, 300, 600, 1800, 3600)
 TICK_PX = 90
 LATENCIES_MS = (1.0, 10.0, 100.0, 1_000.0)
-MOST_MARKS = 200
+MAX_MARKS = 200
 
 # Faults that share a colour.
 KINDS = {
@@ -210,7 +210,7 @@ class _Plot:
         return tag("path", d=" ".join(path), class_=f"line {kind}")
 
     def _marks(self) -> Iterator[Markup]:
-        for number, finding in enumerate(self._findings[:MOST_MARKS], 1):
+        for number, finding in enumerate(self._findings[:MAX_MARKS], 1):
             at_s = finding.at_s - self._from_s if finding.at_s else self._took_s
             x = self._x(at_s)
             title = tag("title", f"{number}. {finding.checker}: {finding.text}")

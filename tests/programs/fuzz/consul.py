@@ -4,14 +4,14 @@ import math
 
 import msgspec
 
-from registry.api.messages.checks import INTERVAL_S, TIMEOUT_S
-from registry.api.messages.fields import NAME, SERVICE_ID
-from registry.api.messages.hosts import is_endpoint, is_host
-from registry.api.messages.warnings import ignore
 from registry.catalog import limits
+from registry.http.reading.fields import NAME, SERVICE_ID
+from registry.http.reading.hosts import is_endpoint, is_host
+from registry.http.warnings import ignore
 from registry.model import NamedCheck, RegistrationRequest
 from registry.protocols.consul.writing import changes, ids, services, spelling
 from registry.protocols.consul.writing.document import Document, go_seconds
+from registry.protocols.registrations.checks import INTERVAL_S, TIMEOUT_S
 
 AGENT = (
     b'{"ID":"eu/web@1","Name":"web","Tags":["a",""],"Address":"fd00::a","Port":80,'

@@ -7,7 +7,7 @@ import dns.edns
 import dns.exception
 import dns.message
 
-from registry.protocols.dns.questions import MOST_UDP_BYTES
+from registry.protocols.dns.questions import MAX_UDP_BYTES
 from registry.protocols.dns.responder import Responder
 from tests.support.dns_bed import OWN_ADDRESS, DnsBed
 
@@ -39,7 +39,7 @@ def compare(packet: bytes) -> None:
         assert packet not in SAMPLES
         return
     answer = dns.message.from_wire(wire)
-    assert len(wire) <= MOST_UDP_BYTES
+    assert len(wire) <= MAX_UDP_BYTES
     # It also checks the options of EDNS, which we ignore.
     with suppress(dns.exception.DNSException):
         query = dns.message.from_wire(packet)

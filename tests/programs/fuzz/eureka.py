@@ -4,9 +4,9 @@ import gzip
 
 import msgspec
 
-from registry.api.messages.fields import NAME, SERVICE_ID
-from registry.api.messages.hosts import is_endpoint, is_host
 from registry.catalog import limits
+from registry.http.reading.fields import NAME, SERVICE_ID
+from registry.http.reading.hosts import is_endpoint, is_host
 from registry.model import RegistrationRequest
 from registry.protocols.eureka.stored import original_of
 from registry.protocols.eureka.writing import bodies

@@ -3,8 +3,8 @@
 from collections.abc import Callable, Sequence
 from random import Random
 
-MOST_CHANGES = 6
-MOST_REPEATED = 2_000
+MAX_CHANGES = 6
+MAX_REPEATED = 2_000
 # What parsers have stumbled over before.
 AWKWARD = (
     b"\x00",
@@ -34,7 +34,7 @@ Change = Callable[[Random, bytes, Sequence[bytes]], bytes]
 def mutated(random: Random, samples: Sequence[bytes]) -> bytes:
     """Return one of the samples after some changes."""
     data = random.choice(samples)
-    for _ in range(random.randint(1, MOST_CHANGES)):
+    for _ in range(random.randint(1, MAX_CHANGES)):
         data = random.choice(CHANGES)(random, data, samples)
     return data
 
@@ -64,7 +64,7 @@ def _end(random: Random, data: bytes, _: Sequence[bytes]) -> bytes:
 
 def _repeat(random: Random, data: bytes, _: Sequence[bytes]) -> bytes:
     start, end = _span(random, data)
-    times = min(int(random.paretovariate(0.5)), MOST_REPEATED // (end - start + 1))
+    times = min(int(random.paretovariate(0.5)), MAX_REPEATED // (end - start + 1))
     return data[:end] + data[start:end] * times + data[end:]
 
 

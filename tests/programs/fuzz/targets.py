@@ -22,17 +22,18 @@ from cluster.raft import hello
 from cluster.raft import wire as raft_wire
 from cluster.storage.snapshots import SnapshotStore
 from cluster.storage.wal import Wal
-from registry.api.access import token_file
-from registry.api.access.gate import Caller, Gate
-from registry.api.access.grants import Right
-from registry.api.messages import heartbeat, registration, report_rules, route_options
-from registry.api.messages.json_body import json_object
 from registry.catalog.commands import UnknownCommandError, decode
 from registry.catalog.machine import CatalogMachine
 from registry.config.load import load
 from registry.config.settings import ConfigMistakes
 from registry.errors import RegistryError, Unauthenticated
+from registry.http.access import token_file
+from registry.http.access.gate import Caller, Gate
+from registry.http.access.grants import Right
+from registry.http.reading.json_body import json_object
 from registry.model import ServiceName
+from registry.protocols.native.messages import heartbeat, report_rules, route_options
+from registry.protocols.registrations import registration
 from registry.routing.policies.policies import parsed
 from tests.formats.catalog_samples import FOLDER, HISTORY, SNAPSHOT, path_of
 from tests.programs.fuzz import (

@@ -23,7 +23,7 @@ from tests.programs.simulation.clients import Caller
 from tests.programs.simulation.duty_replica import Scene
 from tests.programs.simulation.lease_clients import (
     GIVES_UP_S,
-    MOST_OF_A_TRACE,
+    MAX_OF_A_TRACE,
     REQUEST_S,
     T0_MS,
 )
@@ -154,7 +154,7 @@ class CallWays:
             except (RegistryError, ClusterError) as error:
                 self.judge.counts[f"refused:{type(error).__name__}"] += 1
             except Exception as error:
-                why = traceback.format_exc()[-MOST_OF_A_TRACE:]
+                why = traceback.format_exc()[-MAX_OF_A_TRACE:]
                 self.judge.violated(f"{node.node_id} answers {error!r} {why}")
             return None
 
@@ -192,6 +192,6 @@ class CallWays:
         loop = asyncio.get_running_loop()
         is_dead = isinstance(loop, NodeLoop) and loop.dead
         if level in ("error", "exception", "critical") and not is_dead:
-            why = traceback.format_exc()[-MOST_OF_A_TRACE:]
+            why = traceback.format_exc()[-MAX_OF_A_TRACE:]
             self.judge.violated(f"logged as {level}: {event} {why}")
         raise structlog.DropEvent

@@ -13,13 +13,13 @@ from cluster.config import ClusterConfig
 from cluster.ports import Surroundings
 from cluster.replica import Replica
 from cluster.state_machine import Applied, StateMachine
-from registry.api.stream.catch_up import Feed
 from registry.catalog.outcomes import Code
 from registry.errors import NotReplicated
 from registry.health.plan import CheckSettings
 from registry.model import ServiceId
 from registry.node.leader_duties import Duties
 from registry.ports import ProbeResult, Target
+from registry.protocols.native.stream.catch_up import Feed
 from registry.replication.consensus import ReplicaConsensus
 from registry.replication.proposals import Proposals
 from registry.services.discovery import Discovery

@@ -50,7 +50,7 @@ CANARY = ServiceId("a-canary")
 REQUEST_S = 2.0
 GIVES_UP_S = 3.0
 WALL_STEPS_S = 6 * 3600
-MOST_OF_A_TRACE = 2_000
+MAX_OF_A_TRACE = 2_000
 T0_MS = 1_700_000_000_000
 
 
@@ -290,6 +290,6 @@ class LeaseWorkload:
         loop = asyncio.get_running_loop()
         is_dead = isinstance(loop, NodeLoop) and loop.dead
         if level in ("error", "exception", "critical") and not is_dead:
-            why = traceback.format_exc()[-MOST_OF_A_TRACE:]
+            why = traceback.format_exc()[-MAX_OF_A_TRACE:]
             self.caller.judge.violated(f"logged as {level}: {event} {why}")
         raise structlog.DropEvent

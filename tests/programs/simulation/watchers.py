@@ -9,8 +9,8 @@ from collections.abc import Sequence
 from random import Random
 
 from cluster.errors import ClusterError
-from registry.api.stream.client_stream import Stream
 from registry.errors import RegistryError
+from registry.protocols.native.stream.client_stream import Stream
 from registry.services.discovery import PLAIN
 from tests.programs.simulation.clients import Caller
 from tests.programs.simulation.duty_replica import DutyReplica

@@ -15,10 +15,10 @@ from dataclasses import dataclass, replace
 
 from aiohttp import web
 
-from registry.api.app import create_api
-from registry.api.connections.connection import ApiProtocol, ConnectionSettings
-from registry.api.fast.protocol import FastProtocol
-from registry.api.server import refusing_as_problems
+from registry.http.connections.connection import ApiProtocol, ConnectionSettings
+from registry.http.fast.protocol import FastProtocol
+from registry.http.server import refusing_as_problems
+from registry.protocols.native.frontend import create_api
 from tests.support.api.http_bytes import WARM, get
 from tests.support.api.surface import dependencies
 from tests.support.api.use_cases import UseCases

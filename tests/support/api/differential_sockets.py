@@ -7,7 +7,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from typing import Self
 
-from registry.api.server import ApiServer
+from registry.http.server import ApiServer
 from tests.support.api.harness import LOOPBACK
 from tests.support.api.http_bytes import WARM, get
 from tests.support.api.surface import dependencies
@@ -83,11 +83,11 @@ class Client:
         """Announce that nothing more will be sent."""
         self._wire.shutdown(socket.SHUT_WR)
 
-    async def receive(self, most_bytes: int = 65_536) -> bytes:
+    async def receive(self, max_bytes: int = 65_536) -> bytes:
         """Return what comes next; nothing at the end."""
         async with asyncio.timeout(DEADLINE_S):
             try:
-                return await self._loop.sock_recv(self._wire, most_bytes)
+                return await self._loop.sock_recv(self._wire, max_bytes)
             except ConnectionResetError:
                 return b""
 
@@ -100,10 +100,10 @@ class Client:
             got += more
         return got
 
-    async def rest(self, most_bytes: int = 65_536) -> bytes:
+    async def rest(self, max_bytes: int = 65_536) -> bytes:
         """Return what comes until the server hangs up."""
         got = bytearray()
-        while more := await self.receive(most_bytes):
+        while more := await self.receive(max_bytes):
             got += more
         return bytes(got)
 

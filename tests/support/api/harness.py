@@ -12,12 +12,12 @@ import orjson
 from aiohttp import ClientSession, ClientTimeout
 from multidict import CIMultiDict
 
-from registry.api.access.gate import Gate
-from registry.api.app import ApiDependencies
-from registry.api.connections.request_queue import SHARES, Priority
-from registry.api.connections.turn_queue import Share
-from registry.api.server import ApiServer
+from registry.http.access.gate import Gate
+from registry.http.connections.request_queue import SHARES, Priority
+from registry.http.connections.turn_queue import Share
+from registry.http.server import ApiServer
 from registry.protocols.frontend import Frontend
+from registry.protocols.native.frontend import ApiDependencies
 from registry.services.registration import Settings
 from tests.support.api.surface import dependencies
 from tests.support.api.use_cases import UseCases

@@ -5,8 +5,8 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Any
 
-from registry.api.access.gate import Gate
 from registry.config.settings import Config
+from registry.http.access.gate import Gate
 from registry.protocols import frontend
 from registry.protocols.host_addresses import HostAddresses
 from tests.support.api.harness import Harness, running

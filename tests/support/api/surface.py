@@ -2,10 +2,10 @@
 
 from collections.abc import Mapping
 
-from registry.api.access.gate import Gate
-from registry.api.app import ApiDependencies
-from registry.api.connections.request_queue import SHARES, Priority
-from registry.api.connections.turn_queue import Share
+from registry.http.access.gate import Gate
+from registry.http.connections.request_queue import SHARES, Priority
+from registry.http.connections.turn_queue import Share
+from registry.protocols.native.frontend import ApiDependencies
 from tests.support.api.use_cases import UseCases
 
 

@@ -3,9 +3,9 @@
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from registry.api.access.certificates import Certificates, TlsFiles
-from registry.api.access.gate import Gate
-from registry.api.server import ApiServer
+from registry.http.access.certificates import Certificates, TlsFiles
+from registry.http.access.gate import Gate
+from registry.http.server import ApiServer
 from tests.integration.links.certificates import Authority
 from tests.support.api.harness import LOOPBACK
 from tests.support.api.surface import dependencies

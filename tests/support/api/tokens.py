@@ -1,8 +1,8 @@
 """Clients with tokens, for tests of permissions."""
 
-from registry.api.access import token_file
-from registry.api.access.gate import Gate
-from registry.api.access.grants import Right
+from registry.http.access import token_file
+from registry.http.access.gate import Gate
+from registry.http.access.grants import Right
 
 TOKENS = {name: token_file.mint() for name in ("shop", "guest", "policy", "ops")}
 ENTRIES = {

@@ -51,16 +51,16 @@ class Now:
 class Graves:
     """Registrations that are no more, oldest first, so many and so heavy at most."""
 
-    def __init__(self, *, most: int, most_bytes: int) -> None:
+    def __init__(self, *, most: int, max_bytes: int) -> None:
         self._most = most
-        self._most_bytes = most_bytes
+        self._max_bytes = max_bytes
         self.all: list[Gone] = []
 
     def bury(self, gone: Gone) -> None:
         """Remember one that goes now."""
         self.all.append(gone)
         self.all = self.all[-self._most :]
-        while sum(g.size_bytes for g in self.all) > self._most_bytes:
+        while sum(g.size_bytes for g in self.all) > self._max_bytes:
             self.all.pop(0)
 
     def find(self, service_id: str) -> Gone | None:
@@ -101,9 +101,9 @@ def gone_now(
 class Diary:
     """What was seen to change, oldest first."""
 
-    def __init__(self, *, most: int, most_of_service: int) -> None:
+    def __init__(self, *, most: int, max_of_service: int) -> None:
         self._most = most
-        self._most_of_service = most_of_service
+        self._max_of_service = max_of_service
         self._seen: dict[Address, tuple[str, str]] = {}
         self._lines: list[tuple[str, Transition]] = []
         # All there ever was.
@@ -144,6 +144,6 @@ class Diary:
         )
         self._lines.append((name, line))
         self.written.append((name, line))
-        if len(self.of(name)) > self._most_of_service:
+        if len(self.of(name)) > self._max_of_service:
             self._lines.remove((name, self.of(name)[0]))
         self._lines = self._lines[-self._most :]

@@ -40,13 +40,13 @@ class NaiveState:
         self._status: dict[Address, tuple[Status, str]] = {}
         self._since: dict[Address, int] = {}
         self._touched: dict[str, int] = {}
-        self._gone = Graves(most=limits.gone, most_bytes=limits.gone_bytes)
-        self._ended = Graves(most=limits.ended, most_bytes=limits.ended_bytes)
+        self._gone = Graves(most=limits.gone, max_bytes=limits.gone_bytes)
+        self._ended = Graves(most=limits.ended, max_bytes=limits.ended_bytes)
         self._drains: list[tuple[Address, Drain]] = []
         self._breakers: dict[Address, Breaker] = {}
         self._policies: list[tuple[str, PolicyRecord]] = []
         self._diary = Diary(
-            most=limits.history, most_of_service=limits.history_of_service
+            most=limits.history, max_of_service=limits.history_of_service
         )
         self._now = Now(0, 0)
         self._told: list[Told] = []

@@ -20,8 +20,8 @@ from tempfile import gettempdir
 
 # Bytes of the temporary folder's path: the fork server listens in there, and the path
 # of a socket has 107 at most.
-MOST_FOLDER = 70
-IS_POSSIBLE = sys.platform == "linux" and len(gettempdir()) <= MOST_FOLDER
+MAX_FOLDER = 70
+IS_POSSIBLE = sys.platform == "linux" and len(gettempdir()) <= MAX_FOLDER
 _IMPORTED = [
     "registry.commands.root",
     "registry.commands.serve",

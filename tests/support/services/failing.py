@@ -44,7 +44,7 @@ class Counted(msgspec.Struct, frozen=True):
     calls: int
     probes: int
     # Calls, since its mood was set last.
-    most_at_once: int
+    max_at_once: int
 
 
 class _Order(msgspec.Struct, frozen=True):
@@ -134,15 +134,15 @@ class _Served:
         self._mood = Mood.FINE
         self._server: asyncio.Server | None = None
         self._open: set[asyncio.StreamWriter] = set()
-        self._calls = self._probes = self._at_once = self._most_at_once = 0
+        self._calls = self._probes = self._at_once = self._max_at_once = 0
 
     @property
     def counted(self) -> Counted:
-        return Counted(self._calls, self._probes, self._most_at_once)
+        return Counted(self._calls, self._probes, self._max_at_once)
 
     async def become(self, mood: Mood) -> None:
         """Listen, or stop; what is connected already is broken by a refusal."""
-        self._mood, self._most_at_once = mood, self._at_once
+        self._mood, self._max_at_once = mood, self._at_once
         if mood is not Mood.REFUSING:
             if self._server is None:
                 listening = self._socket(self.port)
@@ -185,7 +185,7 @@ class _Served:
     ) -> None:
         self._calls += 1
         self._at_once += 1
-        self._most_at_once = max(self._most_at_once, self._at_once)
+        self._max_at_once = max(self._max_at_once, self._at_once)
         try:
             await self._answer(reader, writer)
         finally:

@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 
 import orjson
 
-from registry.telemetry.sinks.entry import MOST_CHARS, LogEntry, units
+from registry.telemetry.sinks.entry import MAX_CHARS, LogEntry, units
 from registry.telemetry.sinks.sink import Rejected, SinkError, TooLarge
 from registry.telemetry.sinks.spool import write_all
 
@@ -63,7 +63,7 @@ class FakeSink:
         for entry in entries:
             if entry.message == "poison":
                 raise Rejected("a poisoned entry")
-            for name, most in MOST_CHARS.items():
+            for name, most in MAX_CHARS.items():
                 assert units(getattr(entry, name) or "") <= most
         fault = self.fault(entries)
         if fault is not None:

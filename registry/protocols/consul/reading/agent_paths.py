@@ -15,14 +15,13 @@ from time import perf_counter
 import orjson
 from aiohttp import web
 
-from registry.api.access.grants import Right
-from registry.api.access.guard import may
-from registry.api.access.rules import KNOWN
-from registry.api.connections.request_queue import Priority
-from registry.api.messages.service_lists import pieces_response
-from registry.api.mounts import Hold, Route
 from registry.catalog.records import key_of
 from registry.errors import Overloaded, UnknownService, UnknownServiceId
+from registry.http.access.grants import Right
+from registry.http.access.guard import may
+from registry.http.access.rules import KNOWN
+from registry.http.connections.request_queue import Priority
+from registry.http.mounts import Hold, Route
 from registry.model import Registration
 from registry.protocols.consul import annotations
 from registry.protocols.consul.conventions import json_response
@@ -43,6 +42,7 @@ from registry.protocols.consul.writing.ids import (
 )
 from registry.protocols.consul.writing.origin import origin_of
 from registry.protocols.frontend import UseCases
+from registry.protocols.native.messages.service_lists import pieces_response
 from registry.protocols.plain_errors import shown
 from registry.protocols.scope import Scope
 from registry.services.discovery import PLAIN

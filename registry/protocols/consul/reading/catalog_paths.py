@@ -7,12 +7,11 @@ from functools import partial
 
 from aiohttp import web
 
-from registry.api.access.grants import Right
-from registry.api.access.rules import KNOWN, Rule
-from registry.api.connections.request_queue import Priority
-from registry.api.messages.service_lists import pieces_response
-from registry.api.mounts import Hold, Route
 from registry.errors import IndexUnknownHistory, InvalidField
+from registry.http.access.grants import Right
+from registry.http.access.rules import KNOWN, Rule
+from registry.http.connections.request_queue import Priority
+from registry.http.mounts import Hold, Route
 from registry.protocols.consul.conventions import query_headers
 from registry.protocols.consul.reading import options, queries
 from registry.protocols.consul.reading.checks import CRITICAL, PASSING, WARNING
@@ -20,6 +19,7 @@ from registry.protocols.consul.reading.live_query import FIRST_INDEX, Answer, Li
 from registry.protocols.consul.reading.queries import Listing, Query
 from registry.protocols.consul.reading.query_cache import QueryCache
 from registry.protocols.frontend import UseCases
+from registry.protocols.native.messages.service_lists import pieces_response
 from registry.protocols.plain_errors import shown
 from registry.services.discovery import Consistency
 from registry.services.watch import LATE_WAIT_S

@@ -7,8 +7,8 @@ from urllib.parse import urlsplit
 from aiohttp import web
 
 from registry.addresses import host_port
-from registry.api.access.rules import KNOWN, OPEN
-from registry.api.mounts import Route
+from registry.http.access.rules import KNOWN, OPEN
+from registry.http.mounts import Route
 from registry.ports import ClusterView, MemberView
 from registry.protocols.consul.conventions import json_response
 from registry.protocols.consul.reading.documents import Document, node_id

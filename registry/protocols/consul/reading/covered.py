@@ -7,7 +7,7 @@ from registry.protocols.consul.reading.queries import Query
 from registry.protocols.spellings import Spellings
 
 # Of one name.
-MOST_SPELLINGS = 100
+MAX_SPELLINGS = 100
 
 
 class CoveredServices:
@@ -32,7 +32,7 @@ class CoveredServices:
             self._spellings = Spellings(self._catalog)
             self.changed(self._catalog.names())
         found = sorted(filter(query.may_see, self._spellings.of(name.lower())))
-        return tuple(found[:MOST_SPELLINGS]) or (name,)
+        return tuple(found[:MAX_SPELLINGS]) or (name,)
 
     def changed(self, names: Iterable[str]) -> None:
         """These services may have come or gone."""

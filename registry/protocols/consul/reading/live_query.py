@@ -35,7 +35,7 @@ from registry.protocols.consul.reading.queries import Query
 # Consul's clients take 0 for an error. The log's first entry is never a command.
 FIRST_INDEX = 1
 # Changes that wait to be applied. With more, the query is loaded again.
-MOST_PENDING = 50_000
+MAX_PENDING = 50_000
 # Items in one piece of a body.
 PIECE = 250
 # The output of a passing check changes without notice, so it must be looked for. With
@@ -108,7 +108,7 @@ class LiveQuery:
         self._ceiling = max(self._ceiling, index)
         self._pending.append((index, changes))
         self._pending_count += len(changes)
-        if self._pending_count > MOST_PENDING:
+        if self._pending_count > MAX_PENDING:
             self.reload(self.names)
 
     def reload(self, names: Sequence[str] | None) -> None:

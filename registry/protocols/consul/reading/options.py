@@ -5,9 +5,9 @@ from dataclasses import dataclass
 
 from aiohttp import web
 
-from registry.api.access.grants import EVERY, Right
-from registry.api.access.guard import judged_grant
 from registry.errors import InvalidField
+from registry.http.access.grants import EVERY, Right
+from registry.http.access.guard import judged_grant
 from registry.protocols.consul.reading.filtering.expressions import Filter, parse_filter
 from registry.protocols.consul.reading.filtering.selectors import Fields
 from registry.protocols.consul.writing.document import go_seconds

@@ -10,7 +10,7 @@ from functools import cached_property
 
 import orjson
 
-from registry.api.access.grants import Grant, Right
+from registry.http.access.grants import Grant, Right
 from registry.model import Registration
 from registry.protocols.consul import annotations
 from registry.protocols.consul.reading import documents

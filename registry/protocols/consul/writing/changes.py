@@ -10,10 +10,10 @@ import msgspec
 from msgspec.structs import replace
 
 from registry.addresses import canonical_host
-from registry.api.messages.fields import invalid
 from registry.catalog import limits
 from registry.catalog.cause_texts import REPORTED
 from registry.catalog.records import Slot
+from registry.http.reading.fields import invalid
 from registry.model import (
     COPY_MARK,
     CheckState,
@@ -30,7 +30,7 @@ from registry.protocols.consul.writing.services import Service
 from registry.protocols.scope import annotations_for
 
 # Enough for the machines of a rolling move that have not stopped yet.
-MOST_FORMER_ORIGINS = 8
+MAX_FORMER_ORIGINS = 8
 
 _OF_NODE = (annotations.NODE, annotations.NODE_ADDRESS, annotations.NODE_META)
 _OF_CLIENTS = (annotations.ORIGIN, annotations.FORMER_ORIGINS)
@@ -127,7 +127,7 @@ def is_same(request: RegistrationRequest, before: Registration) -> bool:
 def _other_origins(holder: Registration, client: Client) -> str:
     origins = [o for key in _OF_CLIENTS for o in annotations.text(holder, key).split()]
     others = [origin for origin in origins if origin != client.origin]
-    return " ".join(others[:MOST_FORMER_ORIGINS])
+    return " ".join(others[:MAX_FORMER_ORIGINS])
 
 
 def _kept_checks(

@@ -5,13 +5,13 @@ from urllib.parse import SplitResult
 
 from msgspec.structs import replace
 
-from registry.api.messages.checks import INTERVAL_S, MAX_TIMES, TIMEOUT_S
-from registry.api.messages.fields import remark
-from registry.api.messages.hosts import HOST_RULE, is_host
 from registry.catalog import limits
+from registry.http.reading.fields import remark
+from registry.http.reading.hosts import HOST_RULE, is_host
 from registry.model import REPORTED_KIND, CheckState, Finding, NamedCheck
 from registry.protocols.consul.writing.document import Document
 from registry.protocols.probe_urls import Address, aimed, requesting, target_of
+from registry.protocols.registrations.checks import INTERVAL_S, MAX_TIMES, TIMEOUT_S
 
 # Consul's own. Its users rely on the last: they ask for removal after a few seconds,
 # which would end a service that is still starting.

@@ -9,9 +9,9 @@ import re
 from collections.abc import Iterable
 from typing import Self
 
-from registry.api.messages import fields
-from registry.api.messages.json_body import Fields, json_object, kind_of
 from registry.errors import InvalidField
+from registry.http.reading import fields
+from registry.http.reading.json_body import Fields, json_object, kind_of
 from registry.texts import scalars
 from registry.texts.visible import visible
 

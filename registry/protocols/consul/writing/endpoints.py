@@ -7,15 +7,15 @@ from functools import partial
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
-from registry.api.access.grants import Right
-from registry.api.access.rules import Rule
-from registry.api.connections.request_queue import Priority
-from registry.api.messages import parse
-from registry.api.messages.fields import invalid, remark
-from registry.api.messages.warnings import Warn, warn
-from registry.api.mounts import Route
 from registry.catalog import limits
 from registry.errors import NotFound, UnknownCheck, UnknownServiceId
+from registry.http.access.grants import Right
+from registry.http.access.rules import Rule
+from registry.http.connections.request_queue import Priority
+from registry.http.mounts import Route
+from registry.http.reading import parse
+from registry.http.reading.fields import invalid, remark
+from registry.http.warnings import Warn, warn
 from registry.model import CheckState, Finding, NamedCheck, Registration
 from registry.protocols.consul.conventions import PREFIX
 from registry.protocols.consul.writing import changes, checks, services, spelling

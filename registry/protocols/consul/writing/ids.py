@@ -20,11 +20,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from registry.addresses import canonical_host
-from registry.api.messages.fields import SERVICE_ID
 from registry.catalog.cause_texts import DEREGISTERED
 from registry.catalog.commands import Key
 from registry.catalog.records import key_of
 from registry.catalog.views import Catalog
+from registry.http.reading.fields import SERVICE_ID
 from registry.model import Registration, ServiceId
 from registry.protocols.consul import annotations
 from registry.protocols.consul.writing.checks import ID_PREFIX

@@ -12,9 +12,9 @@ from urllib.parse import urlsplit
 from aiohttp import web
 
 from registry.addresses import canonical_host, is_loopback, is_wildcard, split_host_port
-from registry.api.messages.hosts import is_host
 from registry.catalog.limits import MAX_HOST_LENGTH
 from registry.config.settings import Config
+from registry.http.reading.hosts import is_host
 
 # Of a client of `admin.sock`.
 SOCKET = "socket"

@@ -10,8 +10,8 @@ import orjson
 from msgspec.structs import replace
 
 from registry.addresses import is_wildcard
-from registry.api.messages.hosts import HOST_RULE, is_host
 from registry.catalog import limits
+from registry.http.reading.hosts import HOST_RULE, is_host
 from registry.model import Finding, MetadataValue, NamedCheck, RegistrationRequest
 from registry.protocols.consul import annotations
 from registry.protocols.consul.writing import checks

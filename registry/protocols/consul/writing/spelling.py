@@ -8,10 +8,10 @@ The lists follow Consul 1.21 and its clients. Clients send back what they have r
 the fields of answers are among the ignored ones.
 """
 
-from registry.api.messages.warnings import Warn
 from registry.catalog import limits
+from registry.http.warnings import Warn
 from registry.protocols.consul.writing.document import Document
-from registry.texts.spelling import MOST_SEARCHED, Names
+from registry.texts.spelling import MAX_SEARCHED, Names
 
 _IGNORED_EVERYWHERE = """
     CreateIndex Datacenter Locality ModifyIndex Namespace Partition PeerName Token
@@ -27,7 +27,7 @@ class _Fields:
         self._names = Names(self._known)
 
     def judge(self, sent: Document, warn: Warn) -> None:
-        for key in sent.keys_beside(self._known)[:MOST_SEARCHED]:
+        for key in sent.keys_beside(self._known)[:MAX_SEARCHED]:
             if (likely := self._names.nearest(key)) is not None:
                 raise sent.invalid(key, f"is an unknown field: did you mean {likely}?")
             warn(f"{sent.name(key)} is an unknown field, so it has no effect")

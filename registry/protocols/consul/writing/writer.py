@@ -14,14 +14,14 @@ from contextlib import suppress
 from msgspec.structs import replace
 
 from registry.addresses import canonical_host
-from registry.api.messages.fields import invalid
-from registry.api.messages.warnings import Warn
 from registry.catalog.records import key_of
 from registry.errors import (
     Overloaded,
     UnknownCheck,
     UnknownServiceId,
 )
+from registry.http.reading.fields import invalid
+from registry.http.warnings import Warn
 from registry.model import (
     CheckState,
     Finding,
@@ -41,7 +41,7 @@ from registry.protocols.writes import Rights, repeated
 from registry.services.discovery import Consistency
 
 # Registrations that one request for a whole node ends.
-MOST_OF_A_NODE = 1_000
+MAX_OF_A_NODE = 1_000
 # Instances that a search for a node looks at in one turn of the loop.
 SEARCHED_AT_ONCE = 1_000
 
@@ -200,13 +200,13 @@ class Writer:
         self._rights.permit_any()
         await self._catch_up()
         found = await self._on_node()
-        ends = [self._end_if_there(one) for one in found[:MOST_OF_A_NODE]]
+        ends = [self._end_if_there(one) for one in found[:MAX_OF_A_NODE]]
         for result in await asyncio.gather(*ends, return_exceptions=True):
             if result is not None:
                 raise result
-        if len(found) > MOST_OF_A_NODE:
+        if len(found) > MAX_OF_A_NODE:
             raise Overloaded(
-                f"{MOST_OF_A_NODE} services of the node were deregistered: send the"
+                f"{MAX_OF_A_NODE} services of the node were deregistered: send the"
                 " request again for the others"
             )
 
@@ -217,7 +217,7 @@ class Writer:
         for count, key in enumerate(catalog.keys(), 1):
             if self._scope.covers(key[0]):
                 found += filter(self._client.owns, ids.registrations_at(catalog, key))
-            if len(found) > MOST_OF_A_NODE:
+            if len(found) > MAX_OF_A_NODE:
                 break
             if count % SEARCHED_AT_ONCE == 0:
                 await asyncio.sleep(0)

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from functools import cache
 from time import perf_counter
 
-from registry.api.access.grants import Grant, Right
 from registry.errors import Overloaded
+from registry.http.access.grants import Grant, Right
 from registry.ports import Clock
 from registry.protocols.cache import Cache
 from registry.protocols.eureka.reading import documents
@@ -16,14 +16,14 @@ from registry.protocols.eureka.reading.documents import Format
 from registry.protocols.eureka.reading.lists import Listing, MayRead, Steps
 from registry.protocols.eureka.reading.mirror import By, Mirror, State, Term
 
-MOST_KEPT_BYTES = 256 * 1024**2
+MAX_KEPT_BYTES = 256 * 1024**2
 # Different answers that are in the making or wait for it.
-MOST_RENDERINGS = 1_000
+MAX_RENDERINGS = 1_000
 # An answer that is made of more instances is large. It is still sent for ``REUSE_S``
-# after a change, and only ``MOST_LARGE`` of them are made at once.
+# after a change, and only ``MAX_LARGE`` of them are made at once.
 LARGE = 2_000
 REUSE_S = 0.5
-MOST_LARGE = 2
+MAX_LARGE = 2
 # Old changes leave a delta in steps of this time.
 DELTA_STEP_S = 10.0
 SLICE_S = 0.002
@@ -66,10 +66,10 @@ class Answers:
     def __init__(self, mirror: Mirror, clock: Clock) -> None:
         self._mirror = mirror
         self._clock = clock
-        self._kept: Cache[Answer] = Cache(MOST_KEPT_BYTES)
+        self._kept: Cache[Answer] = Cache(MAX_KEPT_BYTES)
         self._renderings: dict[Query, asyncio.Task[Answer]] = {}
         self._turn = asyncio.Lock()
-        self._large = asyncio.Semaphore(MOST_LARGE)
+        self._large = asyncio.Semaphore(MAX_LARGE)
 
     async def get(self, query: Query) -> Answer:
         """Return the answer as of now. The caller sets a deadline.
@@ -105,9 +105,9 @@ class Answers:
         return stamp, self._mirror.is_complete, self._clock.now_s() // DELTA_STEP_S
 
     def _begin(self, query: Query) -> asyncio.Task[Answer]:
-        if len(self._renderings) >= MOST_RENDERINGS:
+        if len(self._renderings) >= MAX_RENDERINGS:
             raise Overloaded(
-                f"this replica is rendering {MOST_RENDERINGS} different lists; ask"
+                f"this replica is rendering {MAX_RENDERINGS} different lists; ask"
                 " another one"
             )
         task = self._renderings[query] = asyncio.create_task(self._make(query))

@@ -31,9 +31,9 @@ from registry.services.watch import Watch
 
 # How long a change stays in the delta, as in Netflix's server.
 DELTA_S = 180.0
-MOST_DELETED = 20_000
+MAX_DELETED = 20_000
 # Changes that wait to be mirrored. With more, the mirror reads the catalog again.
-MOST_WAITING = 100_000
+MAX_WAITING = 100_000
 # Instances in one turn of the loop: a few milliseconds.
 PER_TURN = 100
 # How far back the catalog's history is searched for deleted instances. Its times come
@@ -74,12 +74,12 @@ class Mirror(Listener):
         catalog: Catalog,
         watch: Watch,
         clock: Clock,
-        most_deleted: int = MOST_DELETED,
+        max_deleted: int = MAX_DELETED,
     ) -> None:
         self._catalog = catalog
         self._watch = watch
         self._clock = clock
-        self._most_deleted = most_deleted
+        self._max_deleted = max_deleted
         self._is_used = False
         self._entries: dict[Key, Entry] = {}
         # By term and revision, the oldest first. With a tuple as their key the garbage
@@ -144,7 +144,7 @@ class Mirror(Listener):
         catalog = self._catalog
         # The watch adds the instances that are listed, or no longer, because of panic.
         since = self._watch.since(catalog.index - 1)
-        if since is None or len(self._waiting) > MOST_WAITING:
+        if since is None or len(self._waiting) > MAX_WAITING:
             self.restored()
             return
         distinct = dict.fromkeys(key for _, key in since)
@@ -286,7 +286,7 @@ class Mirror(Listener):
         # Two for each new one, so that the old ones go without a long turn.
         for _ in range(2):
             oldest = next(iter(deleted.values()))
-            if len(deleted) > self._most_deleted or oldest.changed_s < now_s - DELTA_S:
+            if len(deleted) > self._max_deleted or oldest.changed_s < now_s - DELTA_S:
                 del deleted[oldest.names]
                 self._known_since_s = max(self._known_since_s, oldest.changed_s)
 

@@ -8,20 +8,20 @@ from functools import partial
 
 from aiohttp import web
 
-from registry.api.access.grants import EVERY, Right
-from registry.api.access.guard import judged_grant, may
-from registry.api.access.rules import KNOWN
-from registry.api.connections.request_queue import Priority
-from registry.api.messages.service_lists import pieces_response
-from registry.api.mounts import Route
 from registry.catalog.records import key_of
 from registry.errors import NotFound, Overloaded
+from registry.http.access.grants import EVERY, Right
+from registry.http.access.guard import judged_grant, may
+from registry.http.access.rules import KNOWN
+from registry.http.connections.request_queue import Priority
+from registry.http.mounts import Route
 from registry.protocols.eureka.conventions import refuse_if_cut_off
 from registry.protocols.eureka.reading import documents, lists
 from registry.protocols.eureka.reading.answers import Answers, Query
 from registry.protocols.eureka.reading.documents import JSON, XML, Format
-from registry.protocols.eureka.reading.mirror import MOST_DELETED, By, Mirror, term_of
+from registry.protocols.eureka.reading.mirror import MAX_DELETED, By, Mirror, term_of
 from registry.protocols.frontend import UseCases
+from registry.protocols.native.messages.service_lists import pieces_response
 from registry.services.discovery import PLAIN
 from registry.texts.visible import visible
 
@@ -37,9 +37,9 @@ Handler = Callable[[web.Request], Awaitable[web.Response]]
 class Reads:
     """It must be run, and be told of each snapshot."""
 
-    def __init__(self, uses: UseCases, most_deleted: int = MOST_DELETED) -> None:
+    def __init__(self, uses: UseCases, max_deleted: int = MAX_DELETED) -> None:
         self._uses = uses
-        self._mirror = Mirror(uses.catalog, uses.watch, uses.clock, most_deleted)
+        self._mirror = Mirror(uses.catalog, uses.watch, uses.clock, max_deleted)
         self._answers = Answers(self._mirror, uses.clock)
         uses.listen(self._mirror)
 

@@ -10,9 +10,9 @@ from codecs import BOM_UTF8
 from typing import NoReturn
 from xml.parsers import expat
 
-from registry.api.messages.json_body import Fields, json_object
-from registry.api.messages.problems import MAX_BODY_BYTES, body_too_large
 from registry.errors import EncodedBody, MalformedRequest
+from registry.http.problems import MAX_BODY_BYTES, body_too_large
+from registry.http.reading.json_body import Fields, json_object
 
 # An instance with all the metadata that we take has about 150.
 MAX_XML_ELEMENTS = 1_000

@@ -4,13 +4,13 @@ from functools import partial
 
 from aiohttp import web
 
-from registry.api.access.grants import Right
-from registry.api.access.rules import Rule
-from registry.api.connections.request_queue import Priority
-from registry.api.messages import parse
-from registry.api.messages.warnings import warn
-from registry.api.mounts import Route
 from registry.errors import EncodedBody
+from registry.http.access.grants import Right
+from registry.http.access.rules import Rule
+from registry.http.connections.request_queue import Priority
+from registry.http.mounts import Route
+from registry.http.reading import parse
+from registry.http.warnings import warn
 from registry.protocols.eureka import stored
 from registry.protocols.eureka.conventions import refuse_if_cut_off
 from registry.protocols.eureka.stored import EurekaStatus

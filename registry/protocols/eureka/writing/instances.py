@@ -9,9 +9,9 @@ from dataclasses import dataclass
 
 import orjson
 
-from registry.api.messages.fields import invalid, printable, whole_number
-from registry.api.messages.json_body import Fields, kind_of
 from registry.catalog import limits
+from registry.http.reading.fields import invalid, printable, whole_number
+from registry.http.reading.json_body import Fields, kind_of
 from registry.protocols.eureka.stored import EurekaStatus, Original
 from registry.protocols.plain_errors import shown
 from registry.texts import scalars

@@ -10,9 +10,9 @@ from collections.abc import Mapping
 import msgspec
 
 from registry.addresses import is_wildcard
-from registry.api.messages.fields import invalid
-from registry.api.messages.hosts import HOST_RULE, is_host
 from registry.catalog import limits
+from registry.http.reading.fields import invalid
+from registry.http.reading.hosts import HOST_RULE, is_host
 from registry.model import REPORTED_KIND, NamedCheck, RegistrationRequest, Status
 from registry.protocols.eureka import stored
 from registry.protocols.eureka.stored import EurekaStatus, Original

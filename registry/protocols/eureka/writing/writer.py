@@ -16,11 +16,11 @@ from dataclasses import replace
 
 from msgspec import structs
 
-from registry.api.messages.fields import invalid
-from registry.api.messages.warnings import Warn
 from registry.catalog.named_checks import NOT_REPORTED
 from registry.catalog.records import key_of
 from registry.errors import RegistrationChanged, UnknownCheck, UnknownServiceId
+from registry.http.reading.fields import invalid
+from registry.http.warnings import Warn
 from registry.model import (
     CheckState,
     Finding,

@@ -2,10 +2,10 @@
 
 from math import ceil
 
-from registry.api.access.audit import Audit
-from registry.api.access.gate import Caller, Gate
-from registry.api.access.grants import Grant, Right
 from registry.errors import NotPermitted, RegistryError, TooManyRequests
+from registry.http.access.audit import Audit
+from registry.http.access.gate import Caller, Gate
+from registry.http.access.grants import Grant, Right
 
 
 class Access:

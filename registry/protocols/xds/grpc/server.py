@@ -11,10 +11,10 @@ import grpc
 import structlog
 
 from registry.addresses import canonical_host
-from registry.api.access.certificates import Certificates, Pem
-from registry.api.access.gate import Caller
 from registry.config.settings import Address
 from registry.errors import RegistryError, TooManyWatchers
+from registry.http.access.certificates import Certificates, Pem
+from registry.http.access.gate import Caller
 from registry.protocols import listening
 from registry.protocols.frontend import CannotListen
 from registry.protocols.xds.grpc.stream import Call
@@ -22,19 +22,19 @@ from registry.protocols.xds.grpc.streams import Streams
 from registry.protocols.xds.resources import Kind
 
 VARIABLE = "SERVICE_REGISTRY_XDS_BIND"
-MOST_REQUEST_BYTES = 4 * 1024 * 1024
+MAX_REQUEST_BYTES = 4 * 1024 * 1024
 STOP_WITHIN_S = 1.0
 # With streams that were cut off: gRPC keeps them until their client has read the end.
-MOST_CALLS = 20_000
+MAX_CALLS = 20_000
 OPTIONS = {
     # Otherwise two replicas could share the port, and each would get half the clients.
     "grpc.so_reuseport": 0,
-    "grpc.max_receive_message_length": MOST_REQUEST_BYTES,
+    "grpc.max_receive_message_length": MAX_REQUEST_BYTES,
     "grpc.server_handshake_timeout_ms": 10_000,
     "grpc.max_connection_idle_ms": 60_000,
     # After a restart all clients come at once. By default 1,000 of them may wait.
-    "grpc.server.max_pending_requests": MOST_CALLS,
-    "grpc.server.max_pending_requests_hard_limit": MOST_CALLS,
+    "grpc.server.max_pending_requests": MAX_CALLS,
+    "grpc.server.max_pending_requests_hard_limit": MAX_CALLS,
     # Finds clients that have vanished.
     "grpc.keepalive_time_ms": 30_000,
     "grpc.keepalive_timeout_ms": 20_000,
@@ -73,11 +73,11 @@ class Server:
         self._open_again: Callable[[], Awaitable[int]] | None = None
         self._changing = asyncio.Lock()
 
-    async def listen(self, where: Address, *, most_connections: int) -> int:
+    async def listen(self, where: Address, *, max_connections: int) -> int:
         """Return the port. Raises CannotListen."""
-        port = await self._open(where, most_connections)
+        port = await self._open(where, max_connections)
         self._open_again = partial(
-            self._open, Address(where.host, port), most_connections
+            self._open, Address(where.host, port), max_connections
         )
         return port
 
@@ -98,18 +98,18 @@ class Server:
         self._open_again = None
         await self.pause()
 
-    async def _open(self, where: Address, most_connections: int) -> int:
+    async def _open(self, where: Address, max_connections: int) -> int:
         with listening.explained(where, VARIABLE, usual_port=18000):
             family, address = await listening.look_up(where)
             # gRPC does not say why it cannot bind.
             with socket.socket(family) as trial:
                 trial.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
                 trial.bind(address)
-        options = {**OPTIONS, "grpc.max_allowed_incoming_connections": most_connections}
+        options = {**OPTIONS, "grpc.max_allowed_incoming_connections": max_connections}
         server = grpc.aio.server(
             handlers=self._handlers(),
             options=[*options.items()],
-            maximum_concurrent_rpcs=MOST_CALLS,
+            maximum_concurrent_rpcs=MAX_CALLS,
         )
         target = str(Address(address[0], where.port))
         try:

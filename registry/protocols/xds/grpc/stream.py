@@ -14,10 +14,10 @@ from envoy.service.discovery.v3.discovery_pb2 import (
 )
 from google.protobuf.message import DecodeError
 
-from registry.api.access.audit import Audit
-from registry.api.access.gate import Caller
-from registry.api.access.grants import EVERY
 from registry.errors import BadRequest, BodyTimeout, NotCaughtUp, TooManyWatchers
+from registry.http.access.audit import Audit
+from registry.http.access.gate import Caller
+from registry.http.access.grants import EVERY
 from registry.protocols.frontend import UseCases
 from registry.protocols.xds import resources
 from registry.protocols.xds.endpoints import without_endpoints
@@ -32,7 +32,7 @@ from registry.protocols.xds.subsets import is_cluster_name
 from registry.replication.readiness import answer_age_ms
 
 _KINDS = {kind.value: kind for kind in Kind}
-_MOST_UNKNOWN_TYPES = 32
+_MAX_UNKNOWN_TYPES = 32
 _SHOWN_CHARS = 200
 CUT_OFF = "this replica has lost its leader; ask another one"
 
@@ -278,7 +278,7 @@ class Stream:
             return _KINDS[type_url]
         # No response: an empty one would be false, and an error would end the others.
         shown = type_url[:_SHOWN_CHARS]
-        if shown not in seen and len(seen) < _MOST_UNKNOWN_TYPES:
+        if shown not in seen and len(seen) < _MAX_UNKNOWN_TYPES:
             seen.add(shown)
             log.warning(
                 "An xDS client asks for a type that is not served",

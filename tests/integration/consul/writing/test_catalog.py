@@ -1,7 +1,7 @@
 """The paths of external registrators."""
 
 from registry.protocols.consul import annotations
-from registry.protocols.consul.writing.writer import MOST_OF_A_NODE
+from registry.protocols.consul.writing.writer import MAX_OF_A_NODE
 from tests.integration.consul.writing.machines import TTL, consul_api
 
 REGISTER, DEREGISTER = "catalog/register", "catalog/deregister"
@@ -102,7 +102,7 @@ async def test_wrong_entries_change_nothing() -> None:
 
 async def test_a_very_large_node_takes_several_requests() -> None:
     async with consul_api() as consul:
-        for port in range(1, MOST_OF_A_NODE + 2):
+        for port in range(1, MAX_OF_A_NODE + 2):
             await consul.api.cases.register(port=port)
 
         assert (await consul.put(DEREGISTER, {"Node": ONE})).status == 503

@@ -263,7 +263,7 @@ async def test_a_replica_catches_up_before_it_ends_a_clients_registration() -> N
 
 
 async def test_only_the_last_machines_that_had_an_id_are_remembered() -> None:
-    count = changes.MOST_FORMER_ORIGINS + 2
+    count = changes.MAX_FORMER_ORIGINS + 2
     machines = [{"X-Real-IP": f"10.0.1.{number}"} for number in range(count)]
     async with consul_api() as consul:
         for machine in machines:

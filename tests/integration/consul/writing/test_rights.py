@@ -2,9 +2,9 @@
 
 from structlog.testing import capture_logs
 
-from registry.api.access import token_file
-from registry.api.access.gate import Gate
-from registry.api.access.grants import Right
+from registry.http.access import token_file
+from registry.http.access.gate import Gate
+from registry.http.access.grants import Right
 from registry.services.registration import Settings
 from tests.integration.consul.writing.machines import TTL, A, consul_api
 from tests.support.api.tokens import ENTRIES, TOKENS, by, gate_of

@@ -14,7 +14,7 @@ from registry.model import ServiceId, ServiceName
 from registry.protocols.eureka.reading import lists
 from registry.protocols.eureka.reading.answers import Answers, Query
 from registry.protocols.eureka.reading.documents import JSON
-from registry.protocols.eureka.reading.mirror import MOST_DELETED, Mirror
+from registry.protocols.eureka.reading.mirror import MAX_DELETED, Mirror
 from registry.services.watch import Watch
 from tests.support.catalog_driver import CatalogDriver
 from tests.support.fakes.clock import FakeClock
@@ -45,8 +45,8 @@ class Cluster:
         self.watch = Watch(machine, FakeConsensus(machine, self.clock), self.clock)
         self.tasks: list[asyncio.Task[None]] = []
 
-    def replica(self, most_deleted: int = MOST_DELETED) -> Replica:
-        mirror = Mirror(self.catalog, self.watch, self.clock, most_deleted)
+    def replica(self, max_deleted: int = MAX_DELETED) -> Replica:
+        mirror = Mirror(self.catalog, self.watch, self.clock, max_deleted)
         self.listeners.append(mirror)
         self.tasks.append(asyncio.create_task(mirror.run()))
         return Replica(mirror, self.clock)

@@ -83,7 +83,7 @@ async def test_delta_of_a_new_replica_has_all_instances_for_three_minutes() -> N
 async def test_delta_has_all_instances_once_a_deletion_is_forgotten() -> None:
     async with cluster() as world:
         world.register("old", "web", "old")
-        replica = await following(world, most_deleted=2)
+        replica = await following(world, max_deleted=2)
         for own, has_all in (("a", False), ("b", False), ("c", True)):
             world.register(own, "web", own)
             world.deregister(own)
@@ -101,7 +101,7 @@ async def test_mirror_that_falls_behind_reads_the_catalog_again(
         world.register("old", "web", "old")
         replica = await following(world)
         monkeypatch.setattr(mirror, "PER_TURN", 1)
-        monkeypatch.setattr(mirror, "MOST_WAITING", 2)
+        monkeypatch.setattr(mirror, "MAX_WAITING", 2)
         for own in "abcdef":
             world.register(own, "web", own)
         delta = await replica.read(DELTA)
@@ -163,7 +163,7 @@ async def test_large_answer_is_sent_for_half_a_second_after_a_change(
 async def test_too_many_different_lists_at_once_are_refused(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(answers, "MOST_RENDERINGS", 1)
+    monkeypatch.setattr(answers, "MAX_RENDERINGS", 1)
     async with cluster() as world:
         replica = world.replica()
         reads = replica.read(WHOLE), replica.read(DELTA)

@@ -8,9 +8,9 @@ from typing import Any
 
 import grpc
 
-from registry.api.access.certificates import Certificates
-from registry.api.access.gate import Gate
 from registry.config.settings import Address, Config, XdsConfig
+from registry.http.access.certificates import Certificates
+from registry.http.access.gate import Gate
 from registry.protocols.frontend import Frontend
 from registry.protocols.host_addresses import HostAddresses, NameResolver
 from registry.protocols.xds.frontend import XdsFrontend
@@ -44,7 +44,7 @@ def frontend_of(
     port: int = 0,
     gate: Gate | None = None,
     certificates: Certificates | None = None,
-    most_connections: int = 100,
+    max_connections: int = 100,
     hosts: HostAddresses | None = None,
     **bounds: Any,
 ) -> XdsFrontend:
@@ -53,7 +53,7 @@ def frontend_of(
         uses_of(cases, config, hosts), gate=gate or Gate(), certificates=certificates
     )
     frontend = XdsFrontend(uses, Bounds(check_every_s=0.01, **bounds))
-    frontend.most_connections = most_connections
+    frontend.max_connections = max_connections
     return frontend
 
 

@@ -9,9 +9,9 @@ import grpc
 import pytest
 from structlog.testing import capture_logs
 
-from registry.api.access import token_file
-from registry.api.access.certificates import Certificates, TlsFiles
-from registry.api.access.gate import Gate
+from registry.http.access import token_file
+from registry.http.access.certificates import Certificates, TlsFiles
+from registry.http.access.gate import Gate
 from registry.protocols.xds.resources import ALL_ROUTES, Kind
 from tests.integration.links.certificates import Authority
 from tests.integration.xds.grpc.serving import Served, serving

@@ -209,7 +209,7 @@ async def test_wrong_request_ends_its_stream(message: bytes, code: str) -> None:
 
 
 async def test_connection_beyond_the_limit_is_closed() -> None:
-    async with serving(most_connections=1) as xds:
+    async with serving(max_connections=1) as xds:
         first = xds.stream()
         await first.ask(Kind.CLUSTER)
         await first.take()

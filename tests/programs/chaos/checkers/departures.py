@@ -19,7 +19,7 @@ HEALTHY = "healthy"
 # So long after it was acknowledged a change has reached every replica.
 SETTLED_S = 1.0
 # So many changes of a service are remembered.
-MOST_LINES = 50
+MAX_LINES = 50
 
 
 def seen_to_leave(
@@ -102,7 +102,7 @@ def unexplained(
     ]
     left = Counter(service_id for service_id, _ in lines)
     since_s = -math.inf
-    if len(history) >= MOST_LINES:
+    if len(history) >= MAX_LINES:
         # What certainly was a departure and is not shown is older than what is.
         older = (_last(seen.get(i, []), left[i] + 1) for i in by_id)
         since_s = max(older, default=since_s)

@@ -26,7 +26,7 @@ from tests.programs.chaos.evidence import DONE, REFUSED, UNKNOWN, Call, Evidence
 from tests.programs.chaos.findings import Finding
 
 NAME = "linearizable"
-MOST_STATES = 5_000
+MAX_STATES = 5_000
 
 # An op and an id.
 Effect = tuple[str, str]
@@ -53,7 +53,7 @@ def check_linearizable(evidence: Evidence) -> list[Finding]:
 
 
 def check_service(
-    service: str, calls: list[Call], *, most_states: int = MOST_STATES
+    service: str, calls: list[Call], *, most_states: int = MAX_STATES
 ) -> Finding | None:
     """Return the first call that cannot be placed, if there is one."""
     moments = sorted(

@@ -9,7 +9,7 @@ SERVICES = tuple(f"kept-{number}" for number in range(4))
 PERIOD_S = 1 / 25
 LEAVE_EACH = 3
 # Of each client: beyond it, as many leave as come. Lists stay small in long runs.
-MOST = 20
+MAX_KEPT = 20
 
 
 async def keep(client: Client, number: int) -> None:
@@ -22,7 +22,7 @@ async def keep(client: Client, number: int) -> None:
     while not client.is_over:
         writes += 1
         replica = client.replicas[at % len(client.replicas)]
-        if own and (writes % LEAVE_EACH == 0 or len(own) > MOST):
+        if own and (writes % LEAVE_EACH == 0 or len(own) > MAX_KEPT):
             leaving = client.random.choice(own)
             call = await client.deregister(replica, leaving)
             # One with an unknown outcome is left alone, as it may still take effect.

@@ -1,6 +1,6 @@
 """The history of a service: which changes it shows, and how many are kept."""
 
-from registry.catalog.history import MOST_TRIES, History
+from registry.catalog.history import MAX_TRIES, History
 from registry.catalog.limits import Limits
 from registry.model import ServiceId, ServiceName, Status, Transition
 from tests.support.catalog_driver import CHECK, T0_MS, CatalogDriver
@@ -130,7 +130,7 @@ class Counting(dict[int, tuple[ServiceName, Transition]]):
 
 
 def test_the_oldest_transition_is_found_quickly() -> None:
-    history = History(most=40, most_of_service=3)
+    history = History(most=40, max_of_service=3)
     history.entries = entries = Counting()
     busy, names = ServiceName("busy"), [ServiceName(f"s-{n}") for n in range(40)]
     transition = Transition(1, T0_MS, ServiceId("a"), "10.0.0.1", 80, "", "healthy", "")
@@ -139,7 +139,7 @@ def test_the_oldest_transition_is_found_quickly() -> None:
     for name in names:
         history.add(name, transition)
 
-    assert entries.looks < 2 * MOST_TRIES
+    assert entries.looks < 2 * MAX_TRIES
     assert history.names() == tuple(names)
     assert len(history) == 40
 

@@ -1,7 +1,7 @@
 """Renew: leases, `last_heartbeat`, and the revival of expired registrations."""
 
 from registry.catalog.commands import Renew
-from registry.catalog.handlers import MOST_UNSHOWN
+from registry.catalog.handlers import MAX_UNSHOWN
 from registry.catalog.limits import Limits
 from registry.catalog.outcomes import Code
 from registry.model import ServiceId, Status
@@ -169,7 +169,7 @@ def test_a_renewal_that_nobody_has_read_ends_with_its_registration() -> None:
 
 def test_a_reader_finds_a_bounded_number_of_renewals_to_show() -> None:
     log = CatalogDriver()
-    ids = [f"id-{port}" for port in range(1, MOST_UNSHOWN + 3)]
+    ids = [f"id-{port}" for port in range(1, MAX_UNSHOWN + 3)]
     for port, service_id in enumerate(ids, 1):
         log.register(service_id, port=port)
     log.renew(*ids, at_ms=T0_MS + 5)

@@ -11,7 +11,7 @@ from tests.unit.registry.client.instances import instances
 
 PICKS = 50_000
 # Its 16 probes of the ring are dear; all others keep to 5 us.
-MOST_US = {"consistent_hash": 20.0}
+MAX_US = {"consistent_hash": 20.0}
 
 
 @pytest.mark.soak
@@ -29,4 +29,4 @@ async def test_pick_takes_microseconds(
     with capsys.disabled():
         print(f"\n  {policy}: {cost_us:.1f} us")  # noqa: T201
 
-    assert cost_us <= MOST_US.get(policy, 5.0)
+    assert cost_us <= MAX_US.get(policy, 5.0)

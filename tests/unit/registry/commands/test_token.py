@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from registry.api.access.grants import Right
-from registry.api.access.token_file import read_tokens
 from registry.commands.root import root
+from registry.http.access.grants import Right
+from registry.http.access.token_file import read_tokens
 
 OTHER_USER = 12_345
 

@@ -4,16 +4,16 @@ import resource
 
 import pytest
 
-from registry.api.connections.open_files import (
+from registry.health.probes.prober import MAX_KEPT
+from registry.health.scheduler import MAX_AT_ONCE
+from registry.health.second_opinion import MAX_PROBES
+from registry.http.connections.open_files import (
     MAX_DESCRIPTORS,
     RESERVED_DESCRIPTORS,
     connections_allowed,
     for_checks,
     raise_limit,
 )
-from registry.health.probes.prober import MAX_KEPT
-from registry.health.scheduler import MOST_AT_ONCE
-from registry.health.second_opinion import MOST_PROBES
 
 ANY = resource.RLIM_INFINITY
 
@@ -61,4 +61,4 @@ def test_shares_add_up_to_the_limit(limit: int) -> None:
 
 
 def test_all_checks_at_once_find_descriptors() -> None:
-    assert for_checks(20_000) >= MAX_KEPT + MOST_AT_ONCE + MOST_PROBES
+    assert for_checks(20_000) >= MAX_KEPT + MAX_AT_ONCE + MAX_PROBES

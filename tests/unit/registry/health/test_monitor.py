@@ -340,7 +340,7 @@ async def test_instances_that_cannot_be_checked_are_reported() -> None:
 
 @virtually
 async def test_late_checks_are_reported() -> None:
-    world = World(most_at_once=1)
+    world = World(max_at_once=1)
     for port in range(80, 120):
         world.prober.delays_s[port] = 1.5
         await world.register(port)

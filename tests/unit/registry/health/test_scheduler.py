@@ -20,7 +20,7 @@ def _key(port: int) -> Key:
 class Checks:
     """An owner that notes results, and enters again after ``again_s``."""
 
-    def __init__(self, *, most_at_once: int = 1_024, again_s: float = 0.0) -> None:
+    def __init__(self, *, max_at_once: int = 1_024, again_s: float = 0.0) -> None:
         self.prober = FakeProber()
         self.clock = VirtualClock()
         self.results: list[tuple[float, int, str]] = []
@@ -28,7 +28,7 @@ class Checks:
             owner=self,
             prober=self.prober,
             clock=self.clock,
-            most_at_once=most_at_once,
+            max_at_once=max_at_once,
         )
         self._again_s = again_s
 
@@ -129,7 +129,7 @@ async def test_entering_again_cancels_the_probe_in_flight() -> None:
 
 @virtually
 async def test_number_of_probes_in_flight_is_limited() -> None:
-    checks = Checks(most_at_once=10)
+    checks = Checks(max_at_once=10)
     for port in range(100):
         checks.prober.delays_s[port] = 1.0
         checks.enter(port, 0.0)
@@ -138,7 +138,7 @@ async def test_number_of_probes_in_flight_is_limited() -> None:
         counters = checks.scheduler.counters()
         await asyncio.sleep(10.0)
 
-    assert checks.prober.most_under_way == 10
+    assert checks.prober.max_under_way == 10
     assert len(checks.results) == 100
     assert counters["registry_health_checks_under_way"] == 10
     assert counters["registry_health_checks_scheduled"] == 50
@@ -147,7 +147,7 @@ async def test_number_of_probes_in_flight_is_limited() -> None:
 
 @virtually
 async def test_ailing_instances_leave_an_eighth_of_the_room_to_others() -> None:
-    checks = Checks(most_at_once=16)
+    checks = Checks(max_at_once=16)
     for port in range(100):
         checks.prober.delays_s[port] = 5.0
         checks.enter(port, 0.0, is_ailing=True)
@@ -177,7 +177,7 @@ async def test_many_due_instances_do_not_block_the_loop() -> None:
 @virtually
 async def test_random_operations_lose_no_instance() -> None:
     random = Random(7)
-    checks = Checks(most_at_once=8)
+    checks = Checks(max_at_once=8)
     due: dict[int, float] = {}
     async with checks.running():
         for _ in range(3_000):
@@ -198,12 +198,12 @@ async def test_random_operations_lose_no_instance() -> None:
     last = {port: at_s for at_s, port, _ in checks.results}
     assert all(last[port] >= round(entered_s, 2) for port, entered_s in due.items())
     assert set(checks.scheduler.counters().values()) == {0.0}
-    assert checks.prober.most_under_way <= 8
+    assert checks.prober.max_under_way <= 8
 
 
 @virtually
 async def test_dropped_probe_makes_room_for_another() -> None:
-    checks = Checks(most_at_once=1)
+    checks = Checks(max_at_once=1)
     async with checks.running():
         for port in range(5):
             checks.prober.delays_s[port] = 100.0

@@ -53,7 +53,7 @@ class FakeProber:
         self.breaks: Exception | None = None
         self.asked: list[tuple[float, int]] = []
         self.under_way = 0
-        self.most_under_way = 0
+        self.max_under_way = 0
 
     def times(self, port: int) -> list[float]:
         """Return when a port was probed, to a tenth of a second."""
@@ -62,7 +62,7 @@ class FakeProber:
     async def probe(self, target: Target) -> ProbeResult:
         self.asked.append((asyncio.get_running_loop().time(), target.port))
         self.under_way += 1
-        self.most_under_way = max(self.most_under_way, self.under_way)
+        self.max_under_way = max(self.max_under_way, self.under_way)
         try:
             await asyncio.sleep(self.delays_s.get(target.port, 0.0))
         finally:
@@ -119,7 +119,7 @@ class World:
         others: tuple[str, ...] = (),
         settings: CheckSettings | None = None,
         random: Callable[[], float] = lambda: 0.0,
-        most_at_once: int = 1_024,
+        max_at_once: int = 1_024,
     ) -> None:
         self.settings = settings or CheckSettings()
         self.clock = VirtualClock()
@@ -140,7 +140,7 @@ class World:
                 settings=self.settings,
                 observer=self.observer,
                 random=random,
-                most_at_once=most_at_once,
+                max_at_once=max_at_once,
             )
         )
         self.probers = {name: FakeProber() for name in others}

@@ -1,6 +1,6 @@
 """When the growing catalog is taken out of garbage collections."""
 
-from registry.node.garbage import LEAST_GROWTH, MOST_GROWTH, Freezer
+from registry.node.garbage import LEAST_GROWTH, MAX_GROWTH, Freezer
 
 
 class Growing:
@@ -31,7 +31,7 @@ def test_catalog_is_frozen_after_growing_by_a_tenth() -> None:
 def test_large_catalog_is_frozen_earlier() -> None:
     assert Growing().becomes(10**6, 10**6 + 3_999, 10**6 + 4_000) == [
         10**6,
-        10**6 + MOST_GROWTH,
+        10**6 + MAX_GROWTH,
     ]
 
 

@@ -10,8 +10,6 @@ from structlog.testing import capture_logs
 
 from cluster.links.lifetimes import lifetime_in
 from cluster.links.settings import Tls
-from registry.api.access import token_file
-from registry.api.access.gate import Caller
 from registry.config.settings import (
     Address,
     AuthConfig,
@@ -20,6 +18,8 @@ from registry.config.settings import (
     TlsConfig,
 )
 from registry.errors import UnknownToken
+from registry.http.access import token_file
+from registry.http.access.gate import Caller
 from registry.node.tls_and_tokens import TLS_INVALID, TOKENS_INVALID, Protection
 from tests.integration.links.certificates import DAY, Authority
 

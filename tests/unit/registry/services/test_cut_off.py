@@ -1,8 +1,8 @@
 """Instances that are cut off are listed only on request, or if no others are left."""
 
-from registry.api.messages.render import instance_fields
 from registry.catalog.commands import Key
 from registry.model import BreakerState, ServiceName
+from registry.protocols.native.messages.render import instance_fields
 from registry.services.discovery import EVERY, HEALTHY, Discovery, InstanceFilter
 from tests.support.catalog_driver import CatalogDriver
 from tests.support.fakes.clock import FakeClock

@@ -126,7 +126,7 @@ async def test_a_watcher_that_comes_during_a_stop_waits_for_a_moment() -> None:
 
 async def test_changes_before_the_floor_are_not_known() -> None:
     cases = UseCases()
-    watch = Watch(cases.machine, cases.consensus, cases.clock, most_remembered=2)
+    watch = Watch(cases.machine, cases.consensus, cases.clock, max_remembered=2)
     for port in (80, 81, 82):
         await cases.register("web", port=port)
 

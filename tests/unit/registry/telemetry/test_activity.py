@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from registry.telemetry.activity import EVERY_S, MOST_SAMPLES, Activity, Sample
+from registry.telemetry.activity import EVERY_S, MAX_SAMPLES, Activity, Sample
 from registry.telemetry.counters import SampledLatencies
 from tests.support.api.use_cases import UseCases
 from tests.support.fakes.clock import START_WALL_MS
@@ -122,11 +122,11 @@ def test_a_jump_of_the_wall_clock_moves_only_the_time_shown() -> None:
 
 def test_only_the_last_minutes_are_kept() -> None:
     world = World()
-    for _ in range(MOST_SAMPLES + 5):
+    for _ in range(MAX_SAMPLES + 5):
         world.after(EVERY_S)
-    assert list(world.activity.samples) == [QUIET] * MOST_SAMPLES
+    assert list(world.activity.samples) == [QUIET] * MAX_SAMPLES
 
-    assert world.after(10.0**6) == [MISSED] * MOST_SAMPLES
+    assert world.after(10.0**6) == [MISSED] * MAX_SAMPLES
 
 
 async def test_the_sampler_waits_for_the_end_of_the_next_sample() -> None:

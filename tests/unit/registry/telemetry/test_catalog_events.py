@@ -20,8 +20,8 @@ from registry.model import BreakerState, ServiceId, ServiceName
 from registry.replication.proposals import Proposals
 from registry.telemetry import catalog_events, logs
 from registry.telemetry.catalog_events import (
+    MAX_UNSAFE,
     MESSAGES,
-    MOST_UNSAFE,
     CatalogEventLogger,
     write_event,
 )
@@ -145,7 +145,7 @@ async def test_many_old_events_are_made_safe_while_they_are_written() -> None:
     world = World()
     async with world.leading():
         world.is_safe = False
-    count = MOST_UNSAFE * 2
+    count = MAX_UNSAFE * 2
     for number in range(count):
         await world.register(str(number))
     world.is_safe = True
@@ -165,7 +165,7 @@ async def test_events_beyond_the_queue_are_dropped_and_counted_in_the_log() -> N
         for number in range(5):
             await world.register(str(number))
         with pytest.MonkeyPatch.context() as patch, capture_logs() as lines:
-            patch.setattr(catalog_events, "MOST_WAITING", 3)
+            patch.setattr(catalog_events, "MAX_WAITING", 3)
             take(events)
             await asyncio.sleep(0.01)
 

@@ -3,8 +3,8 @@
 import re
 from math import inf
 
-from registry.api.connections.request_queue import SHARES
 from registry.errors import OutcomeUnknown
+from registry.http.connections.request_queue import SHARES
 from registry.protocols.xds.frontend import XdsFrontend
 from registry.telemetry.metric_table import COUNTER, KNOWN_VALUES, METRICS, labels_of
 from tests.support.api.protocols import uses_of

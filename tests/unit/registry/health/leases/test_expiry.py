@@ -15,7 +15,7 @@ from registry.catalog.commands import (
     needing,
 )
 from registry.errors import NoLeader
-from registry.health.leases.expiry import MOST_IN_FLIGHT, TIME_IS_OVER, LeaseExpiry
+from registry.health.leases.expiry import MAX_IN_FLIGHT, TIME_IS_OVER, LeaseExpiry
 from registry.health.plan import CheckSettings
 from registry.model import Check, ServiceId, Status
 from registry.replication.readiness import EVICTIONS_HELD
@@ -260,7 +260,7 @@ def _apply_elsewhere(world: World, command: AnyCommand) -> None:
 async def _wait_for_room(world: World) -> None:
     """Let the lease of port 80 fall due while hanging drains use up all the room."""
     await world.register(80, ttl_s=30.0)
-    for port in range(81, 81 + MOST_IN_FLIGHT):
+    for port in range(81, 81 + MAX_IN_FLIGHT):
         await world.register(port, ttl_s=0.0)
         key = (KEY_80[0], HOST, port)
         await world.propose(Drain(keys=(key,), reason="", at_ms=0, limit_seconds=29.5))
@@ -329,7 +329,7 @@ async def test_expiry_recovers_after_repeated_unexpected_exceptions() -> None:
         await asyncio.sleep(29.9)
         defect = patch.object(LeaseExpiry, "_sleep_s", side_effect=RuntimeError)
         with defect, patch("registry.health.supervise.log"):
-            await asyncio.sleep(1.5 * MOST_IN_FLIGHT)
+            await asyncio.sleep(1.5 * MAX_IN_FLIGHT)
             assert world.lives()
             assert _expires(world) == 0
         await asyncio.sleep(2.0)

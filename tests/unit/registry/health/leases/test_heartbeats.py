@@ -160,7 +160,7 @@ async def test_too_many_waiting_heartbeats_are_refused() -> None:
     world = World()
     batcher = _batcher(world)
     world.consensus.hold()
-    beats = [_beat(world, batcher, n) for n in range(heartbeats.MOST_WAITING)]
+    beats = [_beat(world, batcher, n) for n in range(heartbeats.MAX_WAITING)]
     await asyncio.sleep(0.1)
     with pytest.raises(Overloaded):
         await _beat(world, batcher, 80)

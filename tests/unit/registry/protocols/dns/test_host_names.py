@@ -5,7 +5,7 @@ import asyncio
 from structlog.testing import capture_logs
 
 from registry.health.probes.causes import NAME_NOT_FOUND, NAME_SERVER_SILENT
-from registry.protocols.host_addresses import MOST_AT_ONCE
+from registry.protocols.host_addresses import MAX_AT_ONCE
 from tests.support.dns_bed import DnsBed, id_of
 from tests.support.until import until
 
@@ -97,11 +97,11 @@ async def test_names_are_forgotten_with_their_last_instance() -> None:
 
 async def test_look_ups_at_once_are_bounded() -> None:
     bed = DnsBed()
-    for number in range(4 * MOST_AT_ONCE):
+    for number in range(4 * MAX_AT_ONCE):
         bed.add(f"web-{number}")
 
     async with bed.running():
-        await until(lambda: bed.resolver.under_way >= 2 * MOST_AT_ONCE)
+        await until(lambda: bed.resolver.under_way >= 2 * MAX_AT_ONCE)
         await asyncio.sleep(0.03)
 
-        assert bed.resolver.under_way == 2 * MOST_AT_ONCE
+        assert bed.resolver.under_way == 2 * MAX_AT_ONCE

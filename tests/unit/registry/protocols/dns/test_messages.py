@@ -8,7 +8,7 @@ import dns.rcode
 import pytest
 
 from registry.protocols.cache import Cache
-from registry.protocols.dns.listings import MOST_INSTANCES
+from registry.protocols.dns.listings import MAX_INSTANCES
 from tests.support.dns_bed import DnsBed, texts
 
 WEB = "web.service.consul"
@@ -135,7 +135,7 @@ def test_addresses_of_targets_that_do_not_fit_are_no_truncation() -> None:
 
 def test_a_service_beyond_any_message_fills_one() -> None:
     bed = DnsBed()
-    bed.add_many(MOST_INSTANCES + 1)
+    bed.add_many(MAX_INSTANCES + 1)
 
     assert len(set(bed.found(WEB))) == 4_093
     assert bed.server.counters()["registry_dns_truncated_total"] == 1
@@ -195,7 +195,7 @@ def test_malformed_packets_and_answers_get_nothing() -> None:
 
 
 def test_the_cache_drops_its_oldest_entries() -> None:
-    cache: Cache[int] = Cache(most_bytes=250_000)
+    cache: Cache[int] = Cache(max_bytes=250_000)
 
     for key in (1, 2, 2, 2, 3):
         cache.put(key, "stamp", key, 100_000)

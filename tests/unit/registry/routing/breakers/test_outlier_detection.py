@@ -428,7 +428,7 @@ def _tried(port: int, state: BreakerState = CLOSED) -> Judged:
 
 
 def test_beyond_the_bound_only_closed_breakers_are_dropped() -> None:
-    tried = JudgedInstances(most_closed=2)
+    tried = JudgedInstances(max_closed=2)
     tried.put(_tried(9, OPEN))
     first = _tried(1)
     tried.put(first)

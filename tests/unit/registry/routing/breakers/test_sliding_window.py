@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from registry.catalog.commands import Counts
 from registry.catalog.policy import Window, WindowType
 from registry.routing.breakers.sliding_window import (
-    MOST_REPORTERS,
+    MAX_REPORTERS,
     SlidingWindow,
     Totals,
 )
@@ -171,13 +171,13 @@ def test_further_reporters_count_together() -> None:
         window.add(f"r{n}", Counts(ok=1), 0.0)
 
     assert window.total(0.0).calls == 1_000
-    assert window.fair_total(0.0).calls == pytest.approx(1.99 * MOST_REPORTERS)
-    assert len(window._sums) == MOST_REPORTERS + 1
+    assert window.fair_total(0.0).calls == pytest.approx(1.99 * MAX_REPORTERS)
+    assert len(window._sums) == MAX_REPORTERS + 1
 
 
 def test_reporters_without_calls_in_the_window_are_dropped() -> None:
     window = SlidingWindow(TIME)
-    for n in range(MOST_REPORTERS):
+    for n in range(MAX_REPORTERS):
         window.add(f"old{n}", Counts(ok=1), 0.0)
     window.add("new", Counts(ok=10), 100.0)
     window.add("newer", Counts(ok=10), 100.0)

@@ -415,11 +415,11 @@ async def test_a_command_is_bounded_in_bytes() -> None:
 @virtually
 async def test_reports_for_other_replicas_are_bounded() -> None:
     world = World(LoopClock())
-    for number in range(pending.MOST_PICKS + 5):
+    for number in range(pending.MAX_PICKS + 5):
         world.gatherer.forward(PickReport(f"b.1.{number}", "error"))
 
     counters = world.gatherer.counters()
-    assert counters["registry_outcomes_waiting"] == float(pending.MOST_PICKS)
+    assert counters["registry_outcomes_waiting"] == float(pending.MAX_PICKS)
     assert counters["registry_outcomes_dropped_total"] == 5.0
 
 

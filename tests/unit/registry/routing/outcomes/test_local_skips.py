@@ -105,4 +105,4 @@ def test_skips_are_bounded() -> None:
         True,
         True,
     ]
-    assert local_skips.MOST >= 10_000
+    assert local_skips.MAX_SKIPS >= 10_000

@@ -9,7 +9,7 @@ from registry.catalog.commands import Counts, Heard
 from registry.catalog.policy import Window, WindowType
 from registry.routing.outcomes.counting import CONNECT_ERROR, ERROR, OK
 from registry.routing.outcomes.pending import (
-    MOST_REPORTERS,
+    MAX_REPORTERS,
     OTHERS,
     PendingOutcomes,
     PendingWindow,
@@ -78,14 +78,14 @@ def test_reporters_beyond_the_bound_are_counted_together() -> None:
         pending.add(f"10.1.0.{number}", OK, 1.0)
 
     items = {item.reporter: item.counts.ok for item in pending.items(KEY)}
-    assert len(items) == MOST_REPORTERS + 1
-    assert items[OTHERS] == 100 - MOST_REPORTERS
-    assert pending.tallies == MOST_REPORTERS + 1
+    assert len(items) == MAX_REPORTERS + 1
+    assert items[OTHERS] == 100 - MAX_REPORTERS
+    assert pending.tallies == MAX_REPORTERS + 1
 
 
 def test_a_reporter_outside_the_window_frees_its_place() -> None:
     pending = PendingWindow(0, TIME)
-    for number in range(MOST_REPORTERS):
+    for number in range(MAX_REPORTERS):
         pending.add(f"10.1.0.{number}", OK, 1.0)
     pending.add("10.9.9.9", OK, 20.0)
 
@@ -131,12 +131,12 @@ def test_returned_buckets_are_merged(window: Window) -> None:
     told = [item.counts for item in pending.items(KEY)]
     assert sum(c.ok for c in told) == 1
     assert sum(c.errors for c in told) == 199
-    assert most <= 10 * (MOST_REPORTERS + 1)
-    assert len(told) <= MOST_REPORTERS + 1
+    assert most <= 10 * (MAX_REPORTERS + 1)
+    assert len(told) <= MAX_REPORTERS + 1
 
 
 def test_beyond_the_bound_the_oldest_instance_is_dropped() -> None:
-    pending = PendingOutcomes(most_instances=2)
+    pending = PendingOutcomes(max_instances=2)
     window = Window()
 
     def add(port: int, counts: Counts) -> None:
@@ -157,7 +157,7 @@ def test_beyond_the_bound_the_oldest_instance_is_dropped() -> None:
 def test_the_number_of_tallies_is_exact(seed: int) -> None:
     chance, pending, now_s = (
         random.Random(seed),
-        PendingOutcomes(most_instances=8),
+        PendingOutcomes(max_instances=8),
         1_000.0,
     )
     batch = None
@@ -190,7 +190,7 @@ def test_the_number_of_tallies_is_exact(seed: int) -> None:
 
 
 def test_tallies_are_bounded_over_all_instances() -> None:
-    pending = PendingOutcomes(most_tallies=10)
+    pending = PendingOutcomes(max_tallies=10)
     for port in range(80, 100):
         for reporter in range(4):
             pending.add(

@@ -8,8 +8,8 @@ from registry.catalog.policy import Route as RouteOf
 from registry.errors import NoAvailableInstance
 from registry.model import BreakerState, Status
 from registry.routing.picks.pools import (
-    MOST_BALANCERS,
-    MOST_OF_SERVICE,
+    MAX_BALANCERS,
+    MAX_OF_SERVICE,
     REST_S,
     Pools,
     ServicePools,
@@ -28,15 +28,15 @@ OLD_S = COUNT * REST_S
 
 
 def _pools(
-    world: World, *, most_pools: int = 100, most_candidates: int = 10_000
+    world: World, *, max_pools: int = 100, max_candidates: int = 10_000
 ) -> Pools:
     return Pools(
         catalog=world.driver.catalog,
         slow_start=world.slow_start,
         random=lambda: 0.0,
         load=world.leases.load,
-        most_pools=most_pools,
-        most_candidates=most_candidates,
+        max_pools=max_pools,
+        max_candidates=max_candidates,
     )
 
 
@@ -82,12 +82,12 @@ def test_the_pools_of_a_service_are_bounded() -> None:
     pools = _pools(world)
     service = _of(pools)
     kept = Filters(version="kept")
-    for number in range(3 * MOST_OF_SERVICE):
+    for number in range(3 * MAX_OF_SERVICE):
         service.pool(WHOLE, kept, "", 0.0)
         service.pool(WHOLE, Filters(tags=(f"t{number}",)), "", 0.0)
         service.pool(WHOLE, NO_FILTERS, f"z{number}", 0.0)
 
-    assert pools.pools == MOST_OF_SERVICE
+    assert pools.pools == MAX_OF_SERVICE
     assert pools.candidates <= 2, "zones that do not exist are no pools"
 
 
@@ -97,7 +97,7 @@ def test_the_pools_of_all_services_are_bounded() -> None:
     for name in names:
         world.add(1, name=name)
     world.add(1, 2, 3, name="large")
-    pools = _pools(world, most_pools=3, most_candidates=5)
+    pools = _pools(world, max_pools=3, max_candidates=5)
     for name in names:
         _of(pools, name).pool(WHOLE, NO_FILTERS, "", 0.0)
         assert pools.pools <= 3
@@ -108,7 +108,7 @@ def test_the_pools_of_all_services_are_bounded() -> None:
 
 def test_balancers_are_bounded_and_those_in_use_hear_of_ended_calls() -> None:
     world = World(strategy="least_connections")
-    tags = tuple(f"t{number}" for number in range(MOST_OF_SERVICE - 1))
+    tags = tuple(f"t{number}" for number in range(MAX_OF_SERVICE - 1))
     world.add(1, 2, tags=tags)
     leases = [world.pick(lease_ms=1_000).lease for _ in range(4)]
     for policy in POLICIES:
@@ -122,7 +122,7 @@ def test_balancers_are_bounded_and_those_in_use_hear_of_ended_calls() -> None:
         if lease.service_id == served:
             world.leases.end(lease.pick)
 
-    assert len(POLICIES) * len(tags) > MOST_BALANCERS
+    assert len(POLICIES) * len(tags) > MAX_BALANCERS
     assert world.pick().instance.registration.service_id == served
 
 

@@ -27,18 +27,18 @@ DOWN = Unavailable("nothing listens there")
 class Stage:
     """A backlog, a sink with faults, and a clock that advances by each pause."""
 
-    def __init__(self, directory: Path, *, most_bytes: int = 64 << 20) -> None:
+    def __init__(self, directory: Path, *, max_bytes: int = 64 << 20) -> None:
         self.clock = FakeClock()
         self.sink = FakeSink()
         self.disk = FullDisk()
         self.directory = directory
-        self.most_bytes = most_bytes
+        self.max_bytes = max_bytes
         self.begin()
 
     def begin(self) -> None:
         """Start, or start again after a crash with the same disk."""
         self.backlog = Backlog(
-            Spool(self.directory, most_bytes=self.most_bytes, write=self.disk.write),
+            Spool(self.directory, max_bytes=self.max_bytes, write=self.disk.write),
             now_s=self.clock.now_s,
         )
         self.delivery = Delivery(
@@ -209,7 +209,7 @@ def test_no_line_is_lost_if_the_spool_folder_is_unusable(tmp_path: Path) -> None
 
 
 def test_the_backlog_respects_its_limits(tmp_path: Path) -> None:
-    stage = Stage(tmp_path / "spool", most_bytes=1 << 20)
+    stage = Stage(tmp_path / "spool", max_bytes=1 << 20)
     stage.sink.fault = lambda entries: DOWN
     stage.put(range(20_000))
     stage.disk.is_full = True

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from registry.telemetry.log_format import LineRenderer
-from registry.telemetry.sinks.entry import MOST_CHARS, LogEntry, read, units
+from registry.telemetry.sinks.entry import MAX_CHARS, LogEntry, read, units
 from tests.support.sinks.fake import log_line
 
 
@@ -35,7 +35,7 @@ def test_a_long_traceback_is_cut_at_its_beginning() -> None:
     entry = read(line.encode())
     attributes = orjson.loads(entry.attributes or "")
 
-    assert units(entry.attributes or "") <= MOST_CHARS["attributes"]
+    assert units(entry.attributes or "") <= MAX_CHARS["attributes"]
     assert attributes["exception"].rstrip().endswith("the end")
     assert attributes["peer"] == "b"
 
@@ -50,7 +50,7 @@ def test_a_long_traceback_is_cut_at_its_beginning() -> None:
 def test_every_value_fits_its_column(fields: dict[str, object]) -> None:
     entry = read(orjson.dumps({**fields, "timestamp": "2026-01-22T23:54:00.000Z"}))
 
-    for name, most in MOST_CHARS.items():
+    for name, most in MAX_CHARS.items():
         assert units(getattr(entry, name) or "") <= most
     if entry.attributes is not None:
         assert isinstance(orjson.loads(entry.attributes), dict)

@@ -75,7 +75,7 @@ def test_a_damaged_record_ends_its_segment_only(tmp_path: Path) -> None:
 
 def test_a_full_spool_drops_and_counts_the_oldest_records(tmp_path: Path) -> None:
     directory = tmp_path / "spool"
-    spool = Spool(directory, segment_bytes=210, most_bytes=1_050)
+    spool = Spool(directory, segment_bytes=210, max_bytes=1_050)
     for number in range(MANY):
         spool.append(records(number, 1))
         assert sum(f.stat().st_size for f in directory.glob("*.log")) <= 1_050
@@ -87,7 +87,7 @@ def test_a_full_spool_drops_and_counts_the_oldest_records(tmp_path: Path) -> Non
 
 
 def test_a_mark_of_a_removed_segment_is_ignored(tmp_path: Path) -> None:
-    spool = Spool(tmp_path / "spool", segment_bytes=42, most_bytes=105)
+    spool = Spool(tmp_path / "spool", segment_bytes=42, max_bytes=105)
     spool.append(records(0, 2))
     batch = spool.read(2, MANY)
     for number in range(2, 10):

@@ -1,0 +1,1 @@
+"""The console: a page that shows the cluster live, and changes it."""

@@ -1,0 +1,301 @@
+// What a person can do to instances: drain, deregister, and set breakers. Each dialog says what will happen, as things are now.
+
+import { address } from "../stream.js";
+import { useAnswer } from "./answer.js";
+import { ask, path } from "./api.js";
+import { catalog, useCatalog } from "./catalog.js";
+import { withoutInstances } from "./consequences.js";
+import { openDialog } from "./dialog.js";
+import { html } from "./dom.js";
+import { may, pageRefusal, session } from "./session.js";
+import { Since, plural, some } from "./words.js";
+
+const MAX_REASON = 200;
+const READ_MS = 1_000; // nobody has read a new text sooner
+const LOOK_EACH_MS = 2_000; // while a dialog is open
+
+// -- who may do what. Empty: this person may.
+
+const denied = (line) => session.access?.tokens
+  ? `Your token does not permit this: its entry needs ${line}.`
+  : "Without tokens, this is only possible on the replica's own machine.";
+
+export const OBSTACLES = {
+  // Without tokens, drains are taken from the replica's own machine only.
+  drain: (name) => pageRefusal() || (may(session.access?.tokens ? "register" : "admin", name) ? "" : denied(`register = ["${name}"]`)),
+  register: (name) => pageRefusal() || (may("register", name) ? "" : denied(`register = ["${name}"]`)),
+  registerAny: () => pageRefusal() || (may("admin") || session.access.register.length ? "" : denied('register = ["NAME"]')),
+  policy: (name) => pageRefusal() || (may("policy", name) ? "" : denied(`policy = ["${name}"]`)),
+  admin: () => pageRefusal() || (may("admin") ? "" : denied("admin = true")),
+};
+
+// A row of buttons: [{ label, act, why, isGrave }]. Those that are not permitted say why, below and to screen readers.
+export function Buttons({ id, of }) {
+  const reasons = [...new Set(of.map((one) => one.why).filter(Boolean))];
+  return html`
+    <div class="actions">${of.map(({ label, act, why }) => html`
+      <button type="button" onClick=${act} disabled=${Boolean(why)} title=${why || undefined}
+        aria-describedby=${why ? (pageRefusal() ? "read-only" : `${id}-why`) : undefined}>${label}</button>`)}</div>
+    ${reasons.length > 0 && !pageRefusal() && html`<p class="dim" id=${`${id}-why`}>${reasons.join(" ")}</p>`}`;
+}
+
+// -- facts of this moment
+
+// What a dialog shows, and since when: a click must not confirm something that nobody has read.
+class Shown {
+  constructor(look) {
+    this.look = look; // (policy, registration) -> facts
+    this.known = []; // the latest policy and registration, as far as they were asked for
+    this.keys = null;
+    this.changedAt = -Infinity;
+    this.hasChanged = false;
+  }
+
+  facts(...known) {
+    this.known = known;
+    const facts = this.look(...known);
+    if (!catalog.picture.isLive) {
+      facts.push({ key: "stale", isBad: true, text: "This page has no live connection to the replica, so this may be out of date." });
+    }
+    const keys = facts.map((one) => one.key).join();
+    if (this.keys !== null && keys !== this.keys) Object.assign(this, { changedAt: performance.now(), hasChanged: true });
+    this.keys = keys;
+    return facts;
+  }
+
+  confirm() {
+    this.facts(...this.known);
+    if (performance.now() - this.changedAt < READ_MS) throw new Error("what will happen has just changed. Read it again, then confirm");
+  }
+}
+
+function Facts({ shown, name, id }) {
+  useCatalog();
+  const { body: policy } = useAnswer(name && path("services", name, "policy"));
+  const { body: registration } = useAnswer(id && path("instances", id), "", LOOK_EACH_MS);
+  const facts = shown.facts(policy, registration);
+  return html`
+    <ul class="facts" id="dialog-facts" role="status">
+      ${shown.hasChanged && html`<li class="changed"><b>Changed since you opened this:</b></li>`}
+      ${facts.map((one) => html`<li key=${one.key} data-level=${one.isBad ? "bad" : "calm"}>${one.text}</li>`)}
+    </ul>`;
+}
+
+// Opens a dialog whose order is refused while its facts change. name: the service whose policy matters; id: the registration
+// that matters.
+function askFirst({ name, id, look, more, run, ...dialog }) {
+  const shown = new Shown(look);
+  openDialog({
+    ...dialog,
+    body: html`<${Facts} shown=${shown} name=${name} id=${id} />${more}`,
+    run: (fields) => {
+      shown.confirm();
+      return run(fields);
+    },
+  });
+}
+
+// -- fields
+
+const Reason = ({ required }) => html`
+  <label>Reason${required ? "" : " (others will read it)"}
+    <input name="reason" maxlength=${MAX_REASON} autocomplete="off" required=${required} /></label>`;
+
+const TIMES = [[900, "15 minutes"], [3_600, "1 hour"], [14_400, "4 hours"], [86_400, "1 day"], [604_800, "7 days"]];
+
+const Duration = ({ name, chosen, forever }) => html`
+  <label>For
+    <select name=${name}>
+      <option value="" selected=${!chosen}>${forever}</option>
+      ${TIMES.map(([seconds, text]) => html`<option value=${seconds} selected=${chosen === seconds}>${text}</option>`)}
+    </select></label>`;
+
+const order = ({ reason, ...limit }) => {
+  const [[name, seconds] = []] = Object.entries(limit);
+  return { ...(reason?.trim() && { reason: reason.trim() }), ...(seconds && { [name]: Number(seconds) }) };
+};
+
+// -- actions. one: an instance of the catalog
+
+export function drain(one) {
+  const name = one.service_name, at = address(one);
+  askFirst({
+    name,
+    title: `Drain ${at}?`,
+    look: (policy) => withoutInstances(name, new Set([at]), policy),
+    more: html`
+      <p class="dim">Calls under way go on. The drain belongs to the address: it also holds for a new process there.</p>
+      <div class="fields"><${Reason} /><${Duration} name="seconds" forever="until somebody ends it" /></div>`,
+    label: "Drain",
+    run: async (fields) => {
+      await ask(path("instances", one.service_id, "drain"), { method: "POST", body: order(fields) });
+      return `${at} is drained.`;
+    },
+  });
+}
+
+export function undrain(one) {
+  const name = one.service_name, at = address(one);
+  const look = () => {
+    const now = catalog.picture.services.get(name)?.get(at);
+    if (!now) return [{ key: "gone", isBad: true, text: `${at} has gone meanwhile.` }];
+    if (!now.drain) return [{ key: "over", isBad: false, text: "It is not drained any more." }];
+    return [{ key: "back", isBad: false, text: `Callers of ${name} get it again at once if it is healthy.` }];
+  };
+  askFirst({
+    title: `End the drain of ${at}?`,
+    look,
+    label: "End the drain",
+    run: async () => {
+      await ask(path("instances", one.service_id, "undrain"), { method: "POST" });
+      return `${at} is no longer drained.`;
+    },
+  });
+}
+
+// told: the answer of GET /instances/{id}.
+export function deregister(told) {
+  const { service_name: name, service_id: id } = told, at = address(told);
+  const look = (policy, now) => {
+    const { status, registrations } = now ?? told;
+    if (status === "gone") return [{ key: "gone", isBad: true, text: `${id} has gone meanwhile.` }];
+    return registrations > 1
+      ? [{ key: "stays", isBad: false, text: `${at} stays registered: ${plural(registrations - 1, "other process has", "other processes have")} registered the same address.` }]
+      : withoutInstances(name, new Set([at]), policy);
+  };
+  askFirst({
+    name,
+    id,
+    title: `Deregister ${id}?`,
+    look,
+    more: told.lease.expired
+      ? html`<p>Its lease has expired. After this, neither a passing check nor a heartbeat brings it back.</p>`
+      : html`<p>This does not stop its process, which gave its last sign of life <${Since} time=${told.last_heartbeat} /> ago. If it
+          sends heartbeats, it will register again at the next one. Stop it first${told.drain ? "" : ", or drain it instead"}.</p>`,
+    label: "Deregister",
+    isGrave: true,
+    run: async () => {
+      await ask(path("deregister", id), { method: "DELETE" });
+      return `${id} is deregistered.`;
+    },
+  });
+}
+
+const setBreaker = (one, action, fields) =>
+  ask(path("breakers", one.service_name, one.service_id, action), { method: "POST", body: order(fields) });
+
+export function forceOpen(one) {
+  const name = one.service_name, at = address(one);
+  askFirst({
+    name,
+    title: `Cut off ${at}?`,
+    look: (policy) => withoutInstances(name, new Set([at]), policy),
+    more: html`
+      <p class="dim">Calls under way go on. If the instance leaves and comes back, its breaker is closed again: a drain keeps it out for longer.</p>
+      <div class="fields"><${Reason} required /><${Duration} name="limit_seconds" chosen=${3_600} forever="until somebody resets it" /></div>`,
+    label: "Force open",
+    run: async (fields) => {
+      await setBreaker(one, "force-open", fields);
+      return `${at} is cut off.`;
+    },
+  });
+}
+
+// What its callers notice when its breaker lets calls through again.
+function opened(one) {
+  const at = address(one), now = catalog.picture.services.get(one.service_name)?.get(at);
+  if (!now) return [{ key: "gone", isBad: true, text: `${at} has gone meanwhile.` }];
+  if (now.status !== "healthy") return [{ key: now.status, text: `It is ${now.status}, so callers do not get it either way.` }];
+  if (now.listed) return [{ key: "listed", text: "Callers get it now, and go on to get it." }];
+  return [{ key: "back", isBad: true, text: `Callers get it again at once, although it was cut off: ${now.breaker_cause}.` }];
+}
+
+export function forceClosed(one) {
+  const at = address(one);
+  askFirst({
+    title: `Never cut off ${at}?`,
+    look: () => opened(one),
+    more: html`
+      <p class="dim">Its breaker is forced closed: however many of its calls fail, it stays in the list while it is healthy.</p>
+      <div class="fields"><${Reason} required /><${Duration} name="limit_seconds" chosen=${3_600} forever="until somebody resets it" /></div>`,
+    label: "Force closed",
+    run: async (fields) => {
+      await setBreaker(one, "force-closed", fields);
+      return `The breaker of ${at} is forced closed.`;
+    },
+  });
+}
+
+export function reset(one) {
+  const at = address(one);
+  askFirst({
+    title: `Reset the breaker of ${at}?`,
+    look: () => opened(one),
+    more: html`<p class="dim">From then on its calls are judged as usual: if they fail, it is cut off again.</p>`,
+    label: "Reset",
+    run: async () => {
+      await setBreaker(one, "reset", {});
+      return `The breaker of ${at} is reset.`;
+    },
+  });
+}
+
+// -- a whole host
+
+// Its instances in the catalog, by service.
+export function onHost(host) {
+  const found = new Map();
+  for (const [name, instances] of catalog.picture.services) {
+    for (const one of instances.values()) {
+      if (one.host === host) found.set(name, [...found.get(name) ?? [], one]);
+    }
+  }
+  return found;
+}
+
+export function drainHost(host) {
+  const look = () => {
+    const found = [...onHost(host)];
+    if (!found.length) return [{ key: "gone", isBad: true, text: `Nothing is registered on ${host} any more.` }];
+    const count = found.reduce((sum, [, instances]) => sum + instances.length, 0);
+    const failing = found.filter(([name, instances]) =>
+      withoutInstances(name, new Set(instances.map(address)), null).some((fact) => fact.key === "last")).map(([name]) => name);
+    const told = [{ key: "count", isBad: false, text: `${plural(count, "instance")} of ${some(found.map(([name]) => name))} will get no new calls.` }];
+    if (failing.length) {
+      told.push({ key: `last ${failing}`, isBad: true, text: `No healthy instance is left of ${some(failing)}: calls to ${failing.length === 1 ? "it" : "them"} will fail.` });
+    } else told.push({ key: "others", isBad: false, text: "No service loses its last healthy instance." });
+    if (catalog.query) told.push({ key: "some", isBad: true, text: "This page follows only some services. Others on this host are drained, too." });
+    return told;
+  };
+  askFirst({
+    title: `Drain all of ${host}?`,
+    look,
+    more: html`
+      <p class="dim">Calls under way go on. What registers there later at a new port is not drained.</p>
+      <div class="fields"><${Reason} /><${Duration} name="seconds" forever="until somebody ends it" /></div>`,
+    label: "Drain the host",
+    run: async (fields) => {
+      const { body } = await ask(path("hosts", host, "drain"), { method: "POST", body: order(fields) });
+      const lost = body.none_healthy ?? [];
+      return `${plural(body.drained, "instance")} on ${host} ${body.drained === 1 ? "is" : "are"} drained.${lost.length
+        ? ` Without a healthy instance now: ${some(lost)}.` : ""}`;
+    },
+  });
+}
+
+export function undrainHost(host) {
+  askFirst({
+    title: `End all drains on ${host}?`,
+    look: () => {
+      const drained = [...onHost(host).values()].flat().filter((one) => one.drain).length;
+      return [{ key: drained ? "back" : "none", isBad: false, text: drained
+        ? `Callers get ${plural(drained, "instance")} again at once if ${drained === 1 ? "it is" : "they are"} healthy.`
+        : `No instance on ${host} is drained now.` }];
+    },
+    label: "End the drains",
+    run: async () => {
+      const { body } = await ask(path("hosts", host, "undrain"), { method: "POST" });
+      return `${plural(body.undrained, "drain")} on ${host} ended.`;
+    },
+  });
+}

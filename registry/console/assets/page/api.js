@@ -1,0 +1,102 @@
+// Requests to this replica, with the token of this tab.
+
+const DEADLINE_MS = 15_000; // the replica answers within request_deadline_seconds, by default 5
+const MAX_TURNS = 4;
+const MAX_RETRY_S = 5;
+const KEPT = "service-registry-token";
+
+// Browsers refuse relative addresses if the page was opened with a password in its own.
+export const here = (path) => new URL(path, location.origin + location.pathname);
+
+export class Refused extends Error {
+  constructor(status, told) {
+    super(told.detail ?? told.title ?? `HTTP ${status}`);
+    const isUnknown = status === 401 || told.code === "token_required" || told.code === "unknown_token";
+    Object.assign(this, { status, code: told.code ?? "", told, isUnknown });
+  }
+}
+
+// The token in an address such as http://me:TOKEN@host/. The browser itself would send it only after a refusal that opens its dialog.
+function addressed() {
+  const { username, password } = new URL(document.baseURI);
+  try {
+    return decodeURIComponent(password || username);
+  } catch { // a lone %
+    return password || username;
+  }
+}
+
+// sessionStorage belongs to this tab. An empty text there: logged out. If it is forbidden, the token is lost with a reload.
+let token = "";
+try {
+  token = sessionStorage.getItem(KEPT) ?? addressed();
+} catch {
+  token = addressed();
+}
+
+export function keepToken(text) {
+  token = text;
+  try {
+    sessionStorage.setItem(KEPT, text);
+  } catch { /* kept in memory */ }
+}
+export const hasToken = () => Boolean(token);
+
+// The header Authorization stays free for a proxy with a login of its own. Headers hold bytes, so other letters go as UTF-8.
+const TOKEN = "X-Registry-Token";
+export const withToken = (text) => ({ [TOKEN]: String.fromCharCode(...new TextEncoder().encode(text)) });
+
+let whenUnknown = () => {};
+export const onUnknownToken = (listener) => { whenUnknown = listener; };
+
+// Like fetch(). The header tells the registry that no dialog of the browser should ask for a password.
+export async function request(path, { headers = {}, ...options } = {}) {
+  const sent = token;
+  const own = { "X-Registry-Page": "1", ...(sent && withToken(sent)) };
+  const answer = await fetch(here(path), { cache: "no-store", ...options, headers: { ...own, ...headers } });
+  if (answer.status === 401 || answer.status === 403) {
+    const refused = await refusal(answer.clone());
+    // Another token may have taken its place meanwhile.
+    if (refused.isUnknown && sent === token && !(TOKEN in headers)) whenUnknown(refused);
+  }
+  return answer;
+}
+
+export async function refusal(answer) {
+  const refused = new Refused(answer.status, await answer.json().catch(() => ({}))); // a proxy's errors are no JSON
+  refused.retryAfterS = Math.min(Number(answer.headers.get("Retry-After")) || 1, MAX_RETRY_S);
+  return refused;
+}
+
+const pause = (seconds) => new Promise((done) => setTimeout(done, seconds * 1_000));
+
+// Returns the answer's body, and its headers: const { body, headers } = await ask("cluster").
+// A token may have a limit per second. What was beyond it had no effect, and is sent again.
+export async function ask(path, options) {
+  for (let turn = 1; ; turn += 1) {
+    try {
+      return await once(path, options);
+    } catch (error) {
+      if (error.status !== 429 || turn === MAX_TURNS) throw error;
+      await pause(error.retryAfterS + Math.random());
+    }
+  }
+}
+
+async function once(path, { method = "GET", body, headers } = {}) {
+  const options = { method, headers, signal: AbortSignal.timeout(DEADLINE_MS) };
+  if (body !== undefined) options.body = JSON.stringify(body);
+  let answer;
+  try {
+    answer = await request(path, options);
+  } catch (error) {
+    const why = error.name === "TimeoutError" ? "this replica did not answer in time" : "this replica cannot be reached";
+    throw new Refused(0, { detail: method === "GET" ? why : `${why}; the change may or may not have been made` });
+  }
+  if (!answer.ok) throw await refusal(answer);
+  const told = await answer.json().catch(() => null);
+  if (told === null) throw new Refused(answer.status, { detail: "something else than the registry answered: a proxy's page?" });
+  return { body: told, headers: answer.headers };
+}
+
+export const path = (...parts) => parts.map(encodeURIComponent).join("/");

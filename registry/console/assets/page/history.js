@@ -1,0 +1,44 @@
+// The last changes of a service or of one of its instances: GET /services/{name}/history.
+
+import { useAnswer } from "./answer.js";
+import { path } from "./api.js";
+import { html, useState } from "./dom.js";
+import { link } from "./router.js";
+import { Mark, Since, address } from "./words.js";
+
+const FIRST = 10;
+const MAX_CHANGES = 50; // the registry keeps so many of a service
+const LEVELS = {
+  healthy: "ok", unhealthy: "bad", starting: "calm", draining: "calm", "": "warn",
+  "breaker:open": "bad", "breaker:half_open": "warn", "breaker:forced_open": "warn", "breaker:closed": "ok",
+};
+
+// [level, words] of what an instance, its breaker or a policy has become.
+export const changeOf = (after) => [LEVELS[after] ?? "calm", after ? after.replace(/[:_]/g, " ") : "gone"];
+
+// state: see useAnswer(). of: which lines; without it all of them.
+export function History({ name, state, of = () => true }) {
+  const { body, refused } = useAnswer(path("services", name, "history"), state);
+  const [isWhole, setWhole] = useState(false);
+  const lines = (body?.history ?? []).filter(of);
+  const isFull = body?.history.length === MAX_CHANGES;
+  return html`
+    <section class="card" aria-label="History">
+      <h2>History</h2>
+      ${refused && html`<p class="refused">The history cannot be shown now: ${refused.message}.</p>`}
+      ${!lines.length && !refused && html`<p class="dim">${!body ? "Loading …" : isFull ? "Nothing among the last 50 changes of the service." : "No change is known."}</p>`}
+      <ol class="history">${lines.slice(0, isWhole ? undefined : FIRST).map((line) => {
+        const [level, word] = changeOf(line.to);
+        return html`
+        <li key=${`${line.index} ${line.service_id} ${line.host} ${line.port} ${line.to}`}>
+          <${Since} time=${line.at} />
+          <${Mark} level=${level}>${word}<//>
+          ${line.service_id && html`<a href=${link(["services", name, line.service_id])}>${address(line)}</a>`}
+          <span class="dim">${line.cause}</span>
+        </li>`;
+      })}</ol>
+      ${lines.length > FIRST && html`
+        <button type="button" onClick=${() => setWhole(!isWhole)}>${isWhole ? "Show less" : `Show all ${lines.length}`}</button>`}
+      ${isWhole && isFull && html`<p class="dim">Older changes are in the logs of the replicas.</p>`}
+    </section>`;
+}

@@ -1,0 +1,186 @@
+// One instance: everything that is known of it, also after it has gone, and what can be done to it.
+
+import { Buttons, OBSTACLES, deregister, drain, drainHost, forceClosed, forceOpen, onHost, reset, undrain, undrainHost } from "./actions.js";
+import { useAnswer } from "./answer.js";
+import { path } from "./api.js";
+import { useBreakers } from "./breakers.js";
+import { useCatalog } from "./catalog.js";
+import { html, useEffect } from "./dom.js";
+import { Explanation } from "./explanation.js";
+import { History } from "./history.js";
+import { link, replace } from "./router.js";
+import { forbidden, stateOf } from "./service.js";
+import { siteOf } from "./site.js";
+import { judge, reason } from "./verdicts.js";
+import { Mark, Since, address, duration, plural, useClock } from "./words.js";
+
+const LOOK_EACH_MS = 5_000; // heartbeats are in no event
+const MAX_NEIGHBOURS = 20;
+// Findings that this view shows in its own words.
+const TOLD = ["none_left", "none_healthy", "gone", "expired", "draining", "breaker_open", "breaker_half_open", "breaker_forced_open", "breaker_disabled", "breaker_monitor"];
+
+function checkText({ kind, path: at, interval_seconds: interval, timeout_seconds: timeout, failures, successes, expected_status: status }) {
+  const what = { tcp: "its port takes connections", grpc: `gRPC health${at ? ` of ${at}` : ""}` }[kind] ?? `GET ${at} answers ${status || "2xx"}`;
+  return `${what}; every ${duration(interval)}, within ${duration(timeout)}. Unhealthy after ${plural(failures, "failure")}, healthy again after ${plural(successes, "pass", "passes")}.`;
+}
+
+function leaseText({ ttl_seconds: ttl, expired }, hasCheck, checks) {
+  if (!ttl) return checks ? "none: its checks decide" : "for ever: it stays until somebody deregisters it";
+  const proof = hasCheck ? "a heartbeat or passing check" : "a heartbeat";
+  return expired ? `ended: ${proof} brings it back` : `ends ${duration(ttl)} after the last sign of life, unless ${proof} comes`;
+}
+
+// Rows of a table: [title, content]; empty ones are left out.
+const Known = ({ rows }) => html`
+  <dl class="known">${rows.filter(([, content]) => content || content === 0).map(([title, content]) => html`<dt>${title}</dt><dd>${content}</dd>`)}</dl>`;
+
+// "in 58 min", with the exact time on hover.
+function Until({ time }) {
+  useClock();
+  const left = (Date.parse(time) - Date.now()) / 1000;
+  return html`<time datetime=${time} title=${time}>${left > 0 ? `in about ${duration(left)}` : "any moment"}</time>`;
+}
+
+const endOf = ({ at, limit_seconds: seconds }) => new Date(Date.parse(at) + seconds * 1000).toISOString();
+
+// The other registrations at the same address.
+function Processes({ told }) {
+  const { body } = useAnswer(`why?q=${encodeURIComponent(told.service_id)}`, String(told.registrations));
+  const ids = (body?.instances[0]?.service_ids ?? []).filter((id) => id !== told.service_id);
+  return html`${told.registrations} have registered this address. They form one instance, which stays until the last of them leaves.
+    ${ids.length > 0 && html` The others: ${ids.map((id, place) => html`${place ? ", " : ""}<a href=${link(["services", told.service_name, id])}>${id}</a>`)}`}`;
+}
+
+const CHECK_LEVELS = { passing: "ok", warning: "warn", failing: "bad" };
+
+const NamedCheck = ({ one: { name, kind, state, output, since } }) => html`
+  <${Mark} level=${CHECK_LEVELS[state]}>${state}<//> ${output}${" "}
+  <span class="dim">${name && `${name} · `}${kind === "reported" ? "reported by the service" : kind} · for <${Since} time=${since} /></span>`;
+
+function Facts({ told }) {
+  const { check, checks, drain: drained, lease, registrations } = told;
+  return html`
+    <section class="card" aria-label="Registration">
+      <h2>Registration</h2>
+      <${Known} rows=${[
+        ["Id", html`<code>${told.service_id}</code>`],
+        ["Last sign of life", html`<${Since} time=${told.last_heartbeat} /> ago`],
+        ["Lease", leaseText(lease, Boolean(check || checks?.some(({ kind }) => kind !== "reported")), checks)],
+        ["Check", check ? checkText(check) : !checks && "none: it lives by its heartbeats"],
+        ["Drained", drained && html`<${Since} time=${drained.at} /> ago: ${drained.reason || "no reason given"}`],
+        ["Drain ends", drained && (drained.limit_seconds ? html`<${Until} time=${endOf(drained)} />` : "when somebody ends it")],
+        ["Zone", told.zone],
+        ["Version", told.version],
+        ["Weight", told.weight],
+        ["Tags", told.tags?.join(", ")],
+        ["Registered", html`<${Since} time=${told.registered_at} /> ago`],
+        ["Processes", registrations > 1 && html`<${Processes} told=${told} />`],
+      ]} />
+      ${checks && html`<h3>Checks</h3><${Known} rows=${checks.map((one) => [one.id, html`<${NamedCheck} one=${one} />`])} />`}
+      ${told.metadata && html`<h3>Metadata</h3><${Known} rows=${Object.entries(told.metadata).map(([key, value]) => [key, String(value)])} />`}
+    </section>`;
+}
+
+const BREAKERS = {
+  open: "It is cut off, because its calls fail.",
+  half_open: "It gets a few trial calls, which decide whether it comes back.",
+  forced_open: "Somebody has cut it off.",
+  disabled: "Forced closed: it is never cut off, however many of its calls fail.",
+  monitor: "Its calls fail. The policy of the service only watches, so it is not cut off.",
+};
+
+function Breaker({ one, found }) {
+  const why = OBSTACLES.admin();
+  return html`
+    <section class="card" aria-label="Circuit breaker">
+      <h2>Circuit breaker</h2>
+      <p>${BREAKERS[one.breaker] ?? "Closed: it gets calls while it is healthy."}</p>
+      ${one.breaker && html`<${Known} rows=${[
+        ["Why", one.breaker_cause],
+        ["Since", found?.since && html`<${Since} time=${found.since} /> ago`],
+        ["Ends", found && (found.until ? html`<${Until} time=${found.until} />` : one.breaker !== "half_open" && "when somebody resets it")],
+        ["Cut off in a row", found?.ejections > 1 && plural(found.ejections, "time")],
+      ]} />`}
+      <${Buttons} id="breaker" of=${[
+        one.breaker !== "forced_open" && { label: "Force open …", act: () => forceOpen(one), why },
+        one.breaker !== "disabled" && { label: "Force closed …", act: () => forceClosed(one), why },
+        one.breaker && { label: "Reset …", act: () => reset(one), why },
+      ].filter(Boolean)} />
+    </section>`;
+}
+
+function Host({ one }) {
+  const all = [...onHost(one.host).values()].flat();
+  const others = all.filter((other) => other.service_name !== one.service_name || other.port !== one.port);
+  if (!others.length) return null;
+  const why = OBSTACLES.admin();
+  return html`
+    <section class="card" aria-label="Host">
+      <h2>Also on ${one.host}</h2>
+      <ul>${others.slice(0, MAX_NEIGHBOURS).map((other) => {
+        const [level, word] = judge(other);
+        return html`<li key=${`${other.service_name} ${other.port}`}>
+          <a href=${link(["services", other.service_name, other.service_id])}>${other.service_name} :${String(other.port)}</a> <${Mark} level=${level}>${word}<//></li>`;
+      })}</ul>
+      ${others.length > MAX_NEIGHBOURS && html`<p><a href=${link(["services"], { text: one.host })}>and ${plural(others.length - MAX_NEIGHBOURS, "more", "more")}</a></p>`}
+      <${Buttons} id="host" of=${[
+        all.some((other) => !other.drain) && { label: "Drain the host …", act: () => drainHost(one.host), why },
+        all.some((other) => other.drain) && { label: "End its drains …", act: () => undrainHost(one.host), why },
+      ].filter(Boolean)} />
+    </section>`;
+}
+
+function Gone({ told, now }) {
+  const isExpired = told.cause.startsWith("lease_expired");
+  return html`
+    <section class="card" aria-label="Registration">
+      <p>${isExpired ? "It went silent. Its next heartbeat brings it back, for about a day."
+        : "It does not come back by itself: its service must register again."}</p>
+      <${Known} rows=${[
+        ["Why", told.cause],
+        ["When", html`<${Since} time=${told.at} /> ago`],
+        ["Last sign of life", html`<${Since} time=${told.last_heartbeat} /> ago`],
+        ["Registered", html`<${Since} time=${told.registered_at} /> ago`],
+        ["At this address now", now && html`<a href=${link(["services", now.service_name, now.service_id])}>${now.service_id}</a>`],
+      ]} />
+    </section>`;
+}
+
+export function Instance({ name, id }) {
+  const catalog = useCatalog();
+  const instances = catalog.picture.services.get(name) ?? new Map();
+  const state = stateOf(instances);
+  const { body: told, refused } = useAnswer(path("instances", id), state, LOOK_EACH_MS);
+  // An id can pass to another service, so a link may name the former one.
+  useEffect(() => {
+    if (told && told.service_name !== name) replace(["services", told.service_name, id]);
+  }, [told, name]);
+  const at = told && address(told);
+  const now = told ? instances.get(at) : catalog.instance(name, id);
+  const isGone = told?.status === "gone";
+  const [level, word] = isGone ? ["warn", "gone"] : now ? judge(now) : ["calm", refused ? "unknown" : "…"];
+  const site = now && !isGone && siteOf(now);
+  const hindrance = forbidden(catalog, name);
+  const breaker = useBreakers(name, state, Boolean(now?.breaker))(now ?? {});
+  const isCut = now && reason(now) !== now.cause;
+  return html`
+    <nav class="up" aria-label="Up"><a href=${link(["services"])}>Services</a> / <a href=${link(["services", name])}>${name}</a></nav>
+    <div class="title">
+      <h1 tabindex="-1">${at ?? (now ? address(now) : id)}</h1>
+      <${Mark} level=${level}>${word}<//>
+      ${site && html`<a href=${site} target="_blank" rel="noreferrer noopener">Open ${site}</a>`}
+    </div>
+    ${hindrance ?? (refused && html`<p class="refused">${refused.status === 404 ? `No registration ${id} is known. Those that ended are remembered for about a day.` : `This cannot be shown now: ${refused.message}.`}</p>`)}
+    ${now && !isGone && html`
+      <p>${now.listed ? `Callers of ${name} get this instance.` : `Callers of ${name} do not get this instance.`}${" "}
+        <span class="dim">${reason(now)} · <${Since} time=${isCut ? breaker?.since : now.since} /> ago</span></p>
+      <${Buttons} id="instance" of=${[
+        now.drain ? { label: "End the drain …", act: () => undrain(now), why: OBSTACLES.drain(name) }
+          : { label: "Drain …", act: () => drain(now), why: OBSTACLES.drain(name) },
+        told && { label: "Deregister …", act: () => deregister(told), why: OBSTACLES.register(name) },
+      ].filter(Boolean)} />`}
+    <${Explanation} query=${id} state=${state} without=${TOLD} />
+    ${told && (isGone ? html`<${Gone} told=${told} now=${now} />` : html`<${Facts} told=${told} />`)}
+    ${now && !isGone && html`<${Breaker} one=${now} found=${breaker} /><${Host} one=${now} />`}
+    <${History} name=${name} state=${state} of=${(line) => line.service_id === id || address(line) === at} />`;
+}

@@ -1,0 +1,1 @@
+"""The HTTP server that all protocols share. It knows no route."""

@@ -1,0 +1,153 @@
+"""TLS certificates of the HTTP port, renewed without a restart.
+
+The listener keeps its first TLS context. Each handshake switches to the newest one,
+which OpenSSL allows in the callback for the client's server name (SNI).
+"""
+
+import ssl
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import cast
+
+from registry.http.access.as_a_client import Flaws, flaws_of
+from registry.texts.pem_files import CERTIFICATE, KEY, require_pem
+
+
+@dataclass(frozen=True, slots=True)
+class TlsFiles:
+    """PEM files. ``client_ca_file`` may be empty: then clients need no certificate."""
+
+    cert_file: str
+    key_file: str
+    client_ca_file: str = ""
+
+    @property
+    def paths(self) -> tuple[Path, ...]:
+        """The files that are set."""
+        given = (self.cert_file, self.key_file, self.client_ca_file)
+        return tuple(Path(file) for file in given if file)
+
+
+@dataclass(frozen=True, slots=True)
+class Pem:
+    """What these files hold, for a library that takes no context of ``ssl``."""
+
+    certificate: bytes
+    key: bytes = field(repr=False)
+    client_ca: bytes | None
+
+
+class Certificates:
+    """Invariant: the context of new connections was read whole, and its files match."""
+
+    def __init__(
+        self, files: TlsFiles, *, are_clients_known_otherwise: bool, host: str = ""
+    ) -> None:
+        """Raises ValueError like ``renew``.
+
+        ``are_clients_known_otherwise``: by tokens, so client certificates are optional.
+        Otherwise every client needs one if there is a ``client_ca_file``. ``host`` is
+        the name under which this replica advertises itself, if there is one.
+        """
+        self._files = files
+        self._is_optional = are_clients_known_otherwise
+        self._host = host
+        self._newest, self._content = self._load()
+        self.pem = self._read_pem()
+        self.context = self._newest
+        self.context.sni_callback = self._switch_context
+
+    def renew(self) -> None:
+        """Read the files again.
+
+        Raises ValueError with the reason; then the former certificates stay in use. So
+        they do if clients would refuse the new one for something that was right before.
+        """
+        context, content = self._load()
+        if content != self._content:
+            new = self._flaws(context, content)
+            if worse := new.worse_than(self.flaws()):
+                file = self._files.cert_file
+                raise ValueError(
+                    f"clients would refuse the certificate {file}: {worse}"
+                )
+        self.pem = self._read_pem()
+        self._newest, self._content = context, content
+
+    def flaws(self) -> Flaws:
+        """Return what clients find wrong with the certificate in use."""
+        return self._flaws(self._newest, self._content)
+
+    def _flaws(self, context: ssl.SSLContext, content: str) -> Flaws:
+        return flaws_of(context, Path(self._files.cert_file), content, self._host)
+
+    def _switch_context(
+        self, connection: ssl.SSLObject, _name: str | None, _context: ssl.SSLContext
+    ) -> None:
+        connection.context = self._newest
+
+    def _read_pem(self) -> Pem:
+        try:
+            certificate, key, *authority = (p.read_bytes() for p in self._files.paths)
+        except OSError as error:
+            raise ValueError(f"{error.filename}: {error.strerror}") from error
+        return Pem(certificate, key, authority[0] if authority else None)
+
+    def _load(self) -> tuple[ssl.SSLContext, str]:
+        """Return the context, and what the file of the certificate holds."""
+        files = self._files
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.minimum_version = ssl.TLSVersion.TLSv1_2
+        context.set_alpn_protocols(["http/1.1"])
+        certificate = f"the certificate {files.cert_file}"
+        _read(lambda: require_pem(files.cert_file, CERTIFICATE), certificate)
+        _read(lambda: require_pem(files.key_file, KEY), f"the key {files.key_file}")
+        _read(
+            lambda: context.load_cert_chain(
+                files.cert_file, files.key_file, _refuse_passphrase
+            ),
+            f"{certificate} and its key {files.key_file}",
+        )
+        if files.client_ca_file:
+            # A resumed session is not verified again: an expired certificate, or one of
+            # a removed authority, would stay valid.
+            context.options |= ssl.OP_NO_TICKET
+            context.num_tickets = 0
+            authority = f"the clients' authority {files.client_ca_file}"
+            _read(
+                lambda: require_pem(files.client_ca_file, CERTIFICATE, is_bundle=True),
+                authority,
+            )
+            _read(
+                lambda: context.load_verify_locations(cafile=files.client_ca_file),
+                authority,
+            )
+            context.verify_mode = (
+                ssl.CERT_OPTIONAL if self._is_optional else ssl.CERT_REQUIRED
+            )
+        return context, Path(files.cert_file).read_text("ascii", "ignore")
+
+
+def names_of(connection: ssl.SSLObject | None) -> tuple[str, ...]:
+    """Return the DNS names and URIs of a verified client certificate."""
+    certificate = None if connection is None else connection.getpeercert()
+    found = (certificate or {}).get("subjectAltName", ())
+    pairs = cast(tuple[tuple[str, str], ...], found)
+    return tuple(value for kind, value in pairs if kind in ("DNS", "URI"))
+
+
+def _refuse_passphrase() -> str:
+    """Without this callback OpenSSL would ask for a passphrase on the terminal."""
+    raise ValueError("is encrypted: use a key without a passphrase")
+
+
+def _read(step: Callable[[], None], what: str) -> None:
+    try:
+        step()
+    except ssl.SSLError as error:
+        raise ValueError(f"{what}: {error.reason or error}") from error
+    except OSError as error:
+        raise ValueError(f"{what}: {error.strerror or error}") from error
+    except ValueError as error:
+        raise ValueError(f"{what} {error}") from error

@@ -1,0 +1,244 @@
+"""The middleware that checks permissions and writes the audit log.
+
+    request -> rule of its path -> gate: which client? -> handler -> audit log
+                                      \\-> 401, 403
+
+If the service is in the body, the handler checks the permission (``permit``), because
+only it can parse the body.
+"""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from math import ceil
+from socket import AF_UNIX
+from typing import Protocol
+
+from aiohttp import web
+from aiohttp.typedefs import Handler, Middleware
+
+from registry.addresses import is_loopback
+from registry.errors import RegistryError, SentByPage, TooManyRequests, UnknownServiceId
+from registry.http.access import pages
+from registry.http.access.audit import Audit
+from registry.http.access.certificates import names_of
+from registry.http.access.gate import Caller, Gate, demand, demand_for_found
+from registry.http.access.grants import Grant, Right
+from registry.http.access.rules import METRICS, OPEN, RULES, Rule, rule_of
+from registry.model import PROBE_HEADER
+from registry.ports import Clock
+from registry.services.discovery import Consistency, Discovery
+
+
+@dataclass(frozen=True, slots=True)
+class Judged:
+    """How a request was permitted."""
+
+    grant: Grant | None
+    # The service of the registration whose id is in the path.
+    service: str = ""
+
+
+_JUDGED = web.RequestKey("judged", Judged)
+_DENIED = frozenset((401, 403, 429))
+# For clients behind a proxy that wants a login of its own in Authorization.
+TOKEN_HEADER = "X-Registry-Token"
+# A proxy or a health check adds these. It may run on this machine while its clients do
+# not.
+_FORWARDED = (
+    "Forwarded",
+    "Via",
+    "X-Forwarded-For",
+    "X-Forwarded-Proto",
+    "X-Real-IP",
+    PROBE_HEADER,
+)
+_CERTAIN = Consistency(consistent=True)
+
+
+class OtherProtocols(Protocol):
+    """Paths beside our own API, whose clients send tokens in other places."""
+
+    @property
+    def rules(self) -> Mapping[str, Rule]:
+        """As ``RULES``."""
+
+    def owns(self, request: web.BaseRequest) -> bool:
+        """Return True if a request is for one of them."""
+
+    def authorization(self, request: web.Request) -> str | None:
+        """Return the token of such a request, in the form of that header."""
+
+
+def _ignore(request: web.Request, grant: Grant) -> None:
+    pass
+
+
+class Guard:
+    """The middleware of one replica."""
+
+    def __init__(
+        self,
+        gate: Gate,
+        discovery: Discovery,
+        clock: Clock,
+        *,
+        others: OtherProtocols,
+        request_deadline_s: float,
+        has_open_metrics: bool = False,
+        learn: Callable[[web.Request, Grant], None] = _ignore,
+    ) -> None:
+        """``learn`` is called for each read that a token permitted."""
+        self._gate = gate
+        self._others = others
+        self._rules = {**others.rules, **RULES}
+        self._learn = learn
+        self._discovery = discovery
+        self._clock = clock
+        self._audit = Audit(clock)
+        self._request_deadline_s = request_deadline_s
+        self._open = (OPEN, METRICS) if has_open_metrics else (OPEN,)
+
+    def middleware(self) -> Middleware:
+        """Return the middleware. It belongs inside the one that answers errors."""
+        gate, others = self._gate, self._others
+
+        @web.middleware
+        async def run(request: web.Request, handler: Handler) -> web.StreamResponse:
+            resource = request.match_info.route.resource
+            if resource is None:
+                return await handler(request)
+            rule = rule_of(request.method, resource.canonical, self._rules)
+            by_page = pages.is_by_page(request)
+            is_free = gate.is_open and not rule.is_local and not by_page
+            if rule in self._open or is_free:
+                return await handler(request)
+            path, client = resource.canonical, ""
+            is_logged = request.method not in pages.READS and not rule.is_routine
+            is_ours = not others.owns(request)
+            try:
+                if by_page and (
+                    why := pages.foreign(request) or page_obstacle(request, gate)
+                ):
+                    raise SentByPage(why)
+                grant = grant_of(request, gate, None if is_ours else others)
+                if grant is not None:
+                    client = grant.name
+                    self._check_rate(grant)
+                await self._judge(request, rule, grant)
+                response = await handler(request)
+            except RegistryError as error:
+                if is_logged or error.status in _DENIED:
+                    self._audit.refused(request, path, client, error.code)
+                raise
+            if is_logged:
+                self._audit.done(request, path, client, response.status)
+            elif grant is not None and is_ours:
+                self._learn(request, grant)
+            return response
+
+        return run
+
+    def _check_rate(self, grant: Grant) -> None:
+        """Raise TooManyRequests if the client has sent too many."""
+        rate_limit = grant.rate_limit
+        wait_s = 0.0 if rate_limit is None else rate_limit.wait_s(self._clock.now_s())
+        if rate_limit is not None and wait_s:
+            raise TooManyRequests(
+                f"{grant.name} may send {rate_limit.per_second:g} requests per second",
+                retry_after_s=ceil(wait_s),
+            )
+
+    async def _judge(
+        self, request: web.Request, rule: Rule, grant: Grant | None
+    ) -> None:
+        """Raise like ``demand`` unless the client may send this request."""
+        assert rule.right is not None
+        if grant is None:  # Without tokens, from another machine.
+            demand(None, rule.right, is_local=rule.is_local)
+        if rule.is_by_id:
+            name = await self._name_of(request.match_info["service_id"])
+            request[_JUDGED] = Judged(grant, name)
+            demand_for_found(grant, rule.right, name)
+        else:
+            request[_JUDGED] = Judged(grant)
+            demand(grant, rule.right, *rule.services(request))
+
+    async def _name_of(self, service_id: str) -> str:
+        """Return the service of a registration.
+
+        An id may be unknown only because this replica is behind, so it first catches up
+        with the log. Raises UnknownServiceId.
+        """
+        name = self._discovery.name_of(service_id)
+        if name is None:
+            deadline_s = self._clock.now_s() + self._request_deadline_s
+            await self._discovery.reach(_CERTAIN, deadline_s=deadline_s)
+            name = self._discovery.name_of(service_id)
+        if name is None:
+            raise UnknownServiceId("no present or recent registration has this id")
+        return name
+
+
+def grant_of(
+    request: web.Request, gate: Gate, owner: OtherProtocols | None = None
+) -> Grant | None:
+    """Return what the client of a request may do. Raises like ``Gate.admit``."""
+    headers = request.headers
+    sent = (
+        headers.get("Authorization") if owner is None else owner.authorization(request)
+    )
+    token = headers.get(TOKEN_HEADER) or sent
+    return gate.admit(caller_of(request), token)
+
+
+def page_obstacle(request: web.Request, gate: Gate) -> str:
+    """Return why our own page may not write if it was opened at the address that this
+    request was sent to; empty: it may, within the rights of its client.
+    """
+    is_known_by_token = not gate.is_open and not caller_of(request).is_by_socket
+    return "" if is_known_by_token else pages.unsafe_address(request)
+
+
+def permit(request: web.Request, right: Right, *services: str) -> None:
+    """Raise NotPermitted unless the client may do this for the services in the body."""
+    if _JUDGED in request:
+        demand(request[_JUDGED].grant, right, *services)
+
+
+def permit_found(request: web.Request, right: Right, *services: str) -> None:
+    """As ``permit``, for services from the catalog, which a refusal must not reveal."""
+    demand_for_found(judged_grant(request), right, *services)
+
+
+def may(request: web.Request, right: Right, service: str) -> bool:
+    """Return True if the client may do this, for answers that depend on it."""
+    grant = judged_grant(request)
+    return grant is None or grant.allows(right, service)
+
+
+def judged_grant(request: web.Request) -> Grant | None:
+    """Return what the client of a permitted request may do; None: no token is used."""
+    return request[_JUDGED].grant if _JUDGED in request else None
+
+
+def judged_service(request: web.Request) -> str:
+    """Return the service for which a request with an id was permitted; empty: none.
+
+    The id may belong to another service by the time that the body has arrived.
+    """
+    return request[_JUDGED].service if _JUDGED in request else ""
+
+
+def caller_of(request: web.Request) -> Caller:
+    """Return what is known of the client from its connection."""
+    remote, transport = request.remote or "", request.transport
+    if transport is None:
+        return Caller(remote)
+    wire = transport.get_extra_info("socket")
+    return Caller(
+        remote,
+        is_local=is_loopback(remote)
+        and not any(name in request.headers for name in _FORWARDED),
+        is_by_socket=wire is not None and wire.family == AF_UNIX,
+        names=names_of(transport.get_extra_info("ssl_object")),
+    )

@@ -1,0 +1,86 @@
+"""How many files and connections this process may have open.
+
+A replica without free descriptors cannot write its log. So some are reserved for the
+log and the other replicas, and some for health checks, which would fail without a
+connection. Clients get the rest.
+
+    all = RESERVED_DESCRIPTORS + for_checks + connections_allowed
+
+Where DNS is served, ``for_dns`` of the connections are its own; likewise ``for_xds``.
+"""
+
+import resource
+from collections.abc import Callable
+
+# Soft and hard.
+Limit = tuple[int, int]
+
+# What Linux allows by default (fs.nr_open). It replaces "no limit".
+MAX_DESCRIPTORS = 1_048_576
+RESERVED_DESCRIPTORS = 256
+# 2,000 connections are kept, and 1,024 probes and 256 opinions run at once. The rest is
+# for second tries on a new connection and for name servers.
+MAX_FOR_CHECKS = 4_096
+MAX_FOR_DNS = 256
+MAX_FOR_XDS = 4_096
+LEAST_CONNECTIONS = 64
+# What a replica without clients has open, with a snapshot under way. If hardly more is
+# allowed, clients get less than LEAST_CONNECTIONS.
+OWN_DESCRIPTORS = 64
+
+
+def read_limit() -> Limit:
+    """Return the limit of this process."""
+    return resource.getrlimit(resource.RLIMIT_NOFILE)
+
+
+def write_limit(limit: Limit) -> None:
+    """Set the limit of this process. Raises OSError or ValueError."""
+    resource.setrlimit(resource.RLIMIT_NOFILE, limit)
+
+
+def raise_limit(
+    read: Callable[[], Limit] = read_limit,
+    write: Callable[[Limit], None] = write_limit,
+) -> str:
+    """Raise the soft limit to the hard one; return why not, or an empty text."""
+    try:
+        soft, hard = read()
+        wanted = _bounded(hard)
+        if _bounded(soft) < wanted:
+            write((wanted, hard))
+    except (OSError, ValueError) as error:
+        return str(error)
+    return ""
+
+
+def for_checks(soft_limit: int) -> int:
+    """Return the descriptors for health checks: at most a quarter of the free ones."""
+    return min(MAX_FOR_CHECKS, _not_reserved(soft_limit) // 4)
+
+
+def connections_allowed(soft_limit: int) -> int:
+    """Return how many clients may be connected at once."""
+    left = _not_reserved(soft_limit) - for_checks(soft_limit)
+    if left >= LEAST_CONNECTIONS:
+        return left
+    return max(1, min(LEAST_CONNECTIONS, (soft_limit - OWN_DESCRIPTORS) // 2))
+
+
+def for_dns(soft_limit: int) -> int:
+    """Return how many of the clients may be those of DNS: at most an eighth."""
+    return max(1, min(MAX_FOR_DNS, connections_allowed(soft_limit) // 8))
+
+
+def for_xds(soft_limit: int) -> int:
+    """Return how many of the clients may be those of xDS: at most a third."""
+    return max(1, min(MAX_FOR_XDS, connections_allowed(soft_limit) // 3))
+
+
+def _not_reserved(soft_limit: int) -> int:
+    return max(0, _bounded(soft_limit) - RESERVED_DESCRIPTORS)
+
+
+def _bounded(limit: int) -> int:
+    unlimited = limit == resource.RLIM_INFINITY
+    return MAX_DESCRIPTORS if unlimited else min(limit, MAX_DESCRIPTORS)

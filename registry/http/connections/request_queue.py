@@ -1,0 +1,129 @@
+"""Which requests wait under overload, and for how long: one queue for each priority.
+
+The shares decide the order in which clients notice an overload: listings are refused
+first, then registrations. Discovery and heartbeats only become slower. The fast path
+answers within microseconds and has a queue of its own (`fast/fast_path.py`); its
+registrations wait here, too.
+"""
+
+from collections.abc import Awaitable, Mapping
+from enum import Enum
+from functools import partial
+from math import inf
+from typing import Protocol, cast
+
+from aiohttp import web
+
+from registry.http.connections.connection import READS, ApiProtocol, CancelWhenLost
+from registry.http.connections.turn_queue import Share, TurnQueue
+from registry.ports import Clock
+
+
+class Priority(Enum):
+    """Under overload; the value is a label of a metric."""
+
+    # Discovery, heartbeats, probes, and all that operators need.
+    FIRST = "urgent"
+    # New streams, and blocking queries that a change has woken. They come by the
+    # thousand, and would be back at once if they were refused.
+    WATCH = "watch"
+    # Picks and reports: one request may hold hundreds.
+    BATCH = "batch"
+    REGISTRATION = "registration"
+    # Answers about many services, for people and tools.
+    COSTLY = "costly"
+
+
+# All other paths are FIRST.
+PRIORITIES: dict[str, Priority] = {
+    "POST /register": Priority.REGISTRATION,
+    "POST /route": Priority.BATCH,
+    "POST /report": Priority.BATCH,
+    "GET /events": Priority.WATCH,
+    "GET /services": Priority.COSTLY,
+    "GET /services/{service_name}/history": Priority.COSTLY,
+    "GET /history": Priority.COSTLY,
+    "GET /sd/prometheus": Priority.COSTLY,
+    "GET /snapshot": Priority.COSTLY,
+    "GET /why": Priority.COSTLY,
+    "GET /refusals": Priority.COSTLY,
+    "GET /breakers": Priority.COSTLY,
+    "GET /docs": Priority.COSTLY,
+    "GET /openapi.json": Priority.COSTLY,
+}
+
+# All of them together leave a turn within some milliseconds, and most turns far below.
+SHARES: dict[Priority, Share] = {
+    Priority.FIRST: Share(8, 1, inf),
+    Priority.WATCH: Share(4, 1, inf),
+    Priority.BATCH: Share(1, 2, 5.0),
+    Priority.REGISTRATION: Share(32, 1, 5.0, small_costs=1 / 4),
+    Priority.COSTLY: Share(1, 8, 2.0),
+}
+
+
+def priority_of(
+    method: str, path: str | None, priorities: Mapping[str, Priority] = PRIORITIES
+) -> Priority:
+    """Return the priority of a path template; None stands for an unknown path."""
+    if path is None:
+        return Priority.COSTLY
+    method = "GET" if method == "HEAD" else method
+    return priorities.get(f"{method} {path}", Priority.FIRST)
+
+
+async def wait_for_turn(queue: TurnQueue, connection: ApiProtocol) -> None:
+    """Return when a read of this connection may start. Raises Overloaded.
+
+    It leaves the queue if its connection is lost. A client that has only stopped
+    sending may still read; it keeps its place, and counts among the connections.
+    """
+    if queue.enter():
+        return
+    waiter = queue.wait()
+    with connection.listened_by(CancelWhenLost(waiter)):
+        await waiter
+
+
+class ShedObserver(Protocol):
+    """Counts requests that were refused because of overload; must not block."""
+
+    def observe_shed(self, kind: str) -> None:
+        """``kind`` is the value of a priority."""
+
+
+class RequestQueues:
+    """One queue for each priority."""
+
+    def __init__(
+        self, shares: Mapping[Priority, Share], clock: Clock, observer: ShedObserver
+    ) -> None:
+        self._priorities = dict(PRIORITIES)
+        self._of = {
+            priority: TurnQueue(
+                share, clock, partial(observer.observe_shed, priority.value)
+            )
+            for priority, share in shares.items()
+        }
+
+    def add_paths(self, priorities: Mapping[str, Priority]) -> None:
+        """Add the priorities of further paths."""
+        self._priorities |= priorities
+
+    def __getitem__(self, priority: Priority) -> TurnQueue:
+        return self._of[priority]
+
+    def enter(self, request: web.Request) -> Awaitable[None] | None:
+        """Return None if a request may start now, else what it must wait for."""
+        resource = request.match_info.route.resource
+        path = None if resource is None else resource.canonical
+        queue = self._of[priority_of(request.method, path, self._priorities)]
+        if queue.enter():
+            return None
+        if request.method not in READS:
+            return queue.wait()  # A write is carried out even if its client has gone.
+        return wait_for_turn(queue, cast(ApiProtocol, request.protocol))
+
+    def counters(self) -> dict[str, float]:
+        """Return the numbers that a scrape shows."""
+        return {"registry_requests_waiting": sum(map(len, self._of.values()))}

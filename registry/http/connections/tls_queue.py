@@ -1,0 +1,113 @@
+"""TLS handshakes wait in a queue: one begins in each turn of the event loop.
+
+    connected --first bytes--> queue --its turn--> the loop's own TLS protocol
+
+A handshake takes milliseconds of processor time, and thousands of clients can ask for
+one in the same moment. All at once they would keep the leader from its followers. A
+client enters the queue with its first bytes, as silent connections cost nothing. It
+leaves the queue when it disconnects, or clients that reconnect again and again would
+fill it.
+"""
+
+import asyncio
+from collections.abc import Callable
+from typing import cast
+
+from registry.http.connections.turn_queue import TurnQueue
+
+# After so many bytes reading pauses: a ClientHello is much smaller.
+MAX_HELLO_BYTES = 64 * 1024
+
+# Makes the protocol that speaks TLS over a transport.
+MakeTls = Callable[[asyncio.Transport], asyncio.BufferedProtocol]
+
+
+class QueuedHandshake(asyncio.Protocol):
+    """A connection before its handshake.
+
+    It ends if its client sends nothing in time.
+    """
+
+    def __init__(
+        self,
+        queue: TurnQueue,
+        make_tls: MakeTls,
+        *,
+        within_s: float,
+    ) -> None:
+        self._queue = queue
+        self._make_tls: MakeTls | None = make_tls
+        self._within_s = within_s
+        self._transport: asyncio.Transport | None = None
+        self._timer: asyncio.TimerHandle | None = None
+        self._waiter: asyncio.Future[None] | None = None
+        self._received = b""
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Wait for the first bytes."""
+        self._transport = cast(asyncio.Transport, transport)
+        loop = asyncio.get_running_loop()
+        self._timer = loop.call_later(self._within_s, self._transport.abort)
+
+    def data_received(self, data: bytes) -> None:
+        """Enter the queue with the first bytes.
+
+        Reading goes on meanwhile: a closed connection would not be noticed otherwise.
+        """
+        assert self._transport is not None
+        assert self._timer is not None
+        self._received += data
+        if self._waiter is not None:
+            if len(self._received) > MAX_HELLO_BYTES:
+                self._transport.pause_reading()
+            return
+        self._timer.cancel()
+        if self._queue.enter():
+            self._begin()
+            return
+        self._waiter = self._queue.wait()
+        self._waiter.add_done_callback(self._leave_queue)
+
+    def connection_lost(self, exc: BaseException | None) -> None:
+        """Leave the queue."""
+        if self._timer is not None:
+            self._timer.cancel()
+        if self._waiter is not None:
+            self._waiter.cancel()
+        self._transport = None
+
+    def _leave_queue(self, waiter: "asyncio.Future[None]") -> None:
+        self._waiter = None
+        if waiter.cancelled():
+            return
+        is_refused = waiter.exception() is not None
+        if self._transport is None:
+            return
+        if is_refused:
+            self._transport.abort()
+        else:
+            self._begin()
+
+    def _begin(self) -> None:
+        """Give the connection to the TLS protocol, with the bytes received so far."""
+        transport, self._transport = self._transport, None
+        assert transport is not None
+        assert self._make_tls is not None
+        if transport.is_closing():
+            return
+        transport.pause_reading()
+        protocol = self._make_tls(transport)
+        # After a failure a traceback keeps this object alive. Without this line that
+        # would also keep a place among the connections.
+        self._make_tls = None
+        transport.set_protocol(protocol)
+        protocol.connection_made(transport)
+        data = self._received
+        while data and not transport.is_closing():
+            room = memoryview(protocol.get_buffer(len(data)))
+            size = min(len(room), len(data))
+            room[:size] = data[:size]
+            protocol.buffer_updated(size)
+            data = data[size:]
+        if not transport.is_closing():
+            transport.resume_reading()

@@ -1,0 +1,137 @@
+"""A queue for work that may use only a part of each turn of the event loop.
+
+    work --room in this turn--> starts at once
+         --no room--> waits --some in each turn--> starts
+                            --waited too long--> Overloaded
+
+Raft runs on the same loop, and followers miss a leader after a few tenths of a second.
+So no number of clients may make a turn long. Waiting costs nothing, while a refused
+client sends its request again at once.
+"""
+
+import asyncio
+from collections import OrderedDict
+from collections.abc import Callable
+from math import inf
+from typing import NamedTuple
+
+from registry.errors import Overloaded
+from registry.ports import Clock
+
+# In one turn: a refusal takes time, too.
+MAX_REFUSED_PER_TURN = 16
+
+
+class Share(NamedTuple):
+    """Of the event loop: ``starts`` pieces of work in every ``turns`` turns."""
+
+    starts: int
+    turns: int
+    # After it, waiting work is refused.
+    max_wait_s: float
+    # How much of a start a small piece of work uses, if it need not wait.
+    small_costs: float = 1
+
+
+class TurnQueue:
+    """First come, first served.
+
+    Invariant: the next period of ``turns`` is scheduled while work waits, or has
+    entered in the present one.
+    """
+
+    def __init__(
+        self, share: Share, clock: Clock, on_refused: Callable[[], None]
+    ) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._clock = clock
+        self._share = share
+        self._on_refused = on_refused
+        # What may still start in this period.
+        self.room: float = share.starts
+        # Until the next period; 0: none is scheduled.
+        self._turns_left = 0
+        # With the time until which each may wait.
+        self._waiting: OrderedDict[asyncio.Future[None] | Callable[[], None], float] = (
+            OrderedDict()
+        )
+
+    def __len__(self) -> int:
+        """Return how many wait."""
+        return len(self._waiting)
+
+    def enter(self, *, is_small: bool = False) -> bool:
+        """Return True if a piece of work may start now."""
+        if self._waiting or self.room <= 0:
+            return False
+        self.room -= self._share.small_costs if is_small else 1
+        if not self._turns_left:
+            self._schedule()
+        return True
+
+    def wait(self) -> "asyncio.Future[None]":
+        """Return a future that is done when a piece of work may start.
+
+        It fails with Overloaded after ``max_wait_s``. Cancel it to leave the queue.
+        """
+        waiter: asyncio.Future[None] = self._loop.create_future()
+        self._waiting[waiter] = self._clock.now_s() + self._share.max_wait_s
+        waiter.add_done_callback(self._remove)
+        self._schedule()
+        return waiter
+
+    # For work so short that a scheduled callback per turn would be noticed. It lowers
+    # ``room`` itself, by as much as it has used.
+
+    def renew(self) -> bool:
+        """Begin a new period if none is scheduled; return whether there is room again.
+
+        Call it when ``room`` is used up. As the loop may not have turned since, up to
+        twice the share can start in one turn.
+        """
+        if self._turns_left:
+            return False
+        self.room = self._share.starts
+        self._schedule()
+        return True
+
+    def call(self, start: Callable[[], None]) -> None:
+        """Call ``start`` as soon as there is room, however long that takes."""
+        self._waiting[start] = inf
+        self._schedule()
+
+    def _remove(self, waiter: "asyncio.Future[None]") -> None:
+        self._waiting.pop(waiter, None)
+
+    def _schedule(self) -> None:
+        if not self._turns_left:
+            self._turns_left = self._share.turns
+            self._loop.call_soon(self._turn)
+
+    def _turn(self) -> None:
+        self._turns_left -= 1
+        if self._turns_left:
+            self._loop.call_soon(self._turn)
+            return
+        self.room = self._share.starts
+        try:
+            self._start_waiting()
+        finally:  # Also after a defect in what was called: the others still wait.
+            if self._waiting or self.room < self._share.starts:
+                self._schedule()
+
+    def _start_waiting(self) -> None:
+        refused, now_s = 0, self._clock.now_s()
+        while self._waiting and self.room > 0 and refused < MAX_REFUSED_PER_TURN:
+            waiter, until_s = self._waiting.popitem(last=False)
+            if not isinstance(waiter, asyncio.Future):
+                waiter()
+            elif waiter.done():
+                continue
+            elif now_s <= until_s:
+                waiter.set_result(None)
+                self.room -= 1
+            else:
+                self._on_refused()
+                waiter.set_exception(Overloaded("too many requests are waiting"))
+                refused += 1

@@ -1,0 +1,132 @@
+"""Turns errors into HTTP answers: RFC 9457 problem documents with a stable code.
+
+The client learns only an id of an unexpected exception. The log has the exception under
+the same id.
+"""
+
+import http
+import uuid
+from collections.abc import Mapping
+from urllib.parse import unquote
+
+import orjson
+import structlog
+from aiohttp import web
+from multidict import CIMultiDict
+
+from registry.errors import (
+    BadRequest,
+    BodyTooLarge,
+    InternalError,
+    InvalidPolicy,
+    MalformedRequest,
+    MethodNotAllowed,
+    NoAvailableInstance,
+    RegistryError,
+    Unauthenticated,
+)
+
+PROBLEM_JSON = "application/problem+json"
+# The registry's own page sends it with each request.
+PAGE_HEADER = "X-Registry-Page"
+
+_log = structlog.stdlib.get_logger()
+
+
+def problem_document(error: RegistryError) -> dict[str, object]:
+    """Return the fields of an error's JSON."""
+    document: dict[str, object] = {
+        "type": f"urn:service-registry:problem:{error.code}",
+        "title": error.title,
+        "status": error.status,
+        "detail": error.detail or error.title,
+        "code": error.code,
+        "retry_safe": error.retry_safe,
+    }
+    if error.field:
+        document["field"] = error.field
+    if isinstance(error, InternalError):
+        document["error_id"] = error.error_id
+    if isinstance(error, NoAvailableInstance):
+        document["reasons"] = error.reasons
+    if isinstance(error, InvalidPolicy):
+        document["mistakes"] = error.mistakes
+    return document
+
+
+def problem_response(
+    error: RegistryError,
+    headers: Mapping[str, str] | None = None,
+    *,
+    asks_itself: bool = False,
+) -> web.Response:
+    """Render an error with its own headers, in addition to the given ones.
+
+    ``asks_itself``: the client asks its user for a token, so the browser must not.
+    """
+    headers = CIMultiDict(headers or {})
+    if isinstance(error, MethodNotAllowed):
+        headers["Allow"] = ", ".join(error.allow)
+    if isinstance(error, Unauthenticated):
+        if not asks_itself:
+            # For browsers: any name, and the token as the password. Chromium only asks
+            # for them if Basic has a header of its own.
+            headers.add("WWW-Authenticate", 'Basic realm="service-registry"')
+        headers.add("WWW-Authenticate", "Bearer")
+    if error.retry_after_s is not None:
+        headers["Retry-After"] = str(error.retry_after_s)
+    return web.Response(
+        status=error.status,
+        body=orjson.dumps(problem_document(error)),
+        content_type=PROBLEM_JSON,
+        headers=headers,
+    )
+
+
+def error_response(request: web.Request, error: RegistryError) -> web.Response:
+    """Render the error of a request to our own API."""
+    return problem_response(error, asks_itself=PAGE_HEADER in request.headers)
+
+
+def from_http(error: web.HTTPException) -> RegistryError:
+    """Translate aiohttp's own errors, but not those for unknown paths and methods."""
+    if isinstance(error, web.HTTPRequestEntityTooLarge):
+        return body_too_large()
+    return from_status(error.status, error.reason)
+
+
+def from_status(status: int, detail: str) -> RegistryError:
+    """Return the error for an HTTP status without an error class of its own."""
+    if status >= http.HTTPStatus.INTERNAL_SERVER_ERROR:
+        return InternalError(_new_error_id())
+    error = MalformedRequest(detail) if status == 400 else BadRequest(detail)
+    error.status = status
+    return error
+
+
+def body_too_large() -> BodyTooLarge:
+    """Return the error for a body beyond the bound."""
+    return BodyTooLarge(f"a body may have at most {MAX_BODY_BYTES} bytes")
+
+
+def unexpected(exc: BaseException | None, method: str, path: str) -> InternalError:
+    """Log an unexpected exception with its traceback; return the client's error."""
+    error = InternalError(_new_error_id())
+    if "token" in unquote(path).partition("?")[2]:  # Other protocols send it there.
+        path = path.partition("?")[0]
+    _log.error(
+        "Request failed unexpectedly",
+        error_id=error.error_id,
+        method=method,
+        path=path[:_LOGGED_PATH_CHARS],
+        exc_info=exc,
+    )
+    return error
+
+
+MAX_BODY_BYTES = 64 * 1024
+_LOGGED_PATH_CHARS = 256
+
+
+def _new_error_id() -> str:
+    return uuid.uuid4().hex[:12]

@@ -1,0 +1,1 @@
+"""Reads bodies, fields and options of requests, for every protocol."""

@@ -1,0 +1,106 @@
+"""Which fields the names in a JSON object mean, and warnings about the others."""
+
+from collections.abc import Callable, Iterable, Mapping
+from typing import TypeVar
+
+from registry.errors import InvalidField
+from registry.http.reading.json_body import Fields
+from registry.http.warnings import Warn, ignore
+from registry.texts.spelling import MAX_SEARCHED, Names
+
+Parsed = TypeVar("Parsed")
+
+# Of a name that is not ours.
+MAX_SHOWN_CHARS = 64
+_NOTHING: Mapping[str, str] = {}
+
+
+class KnownFields:
+    """The fields of one kind of object, and what other names in it mean.
+
+    Newer clients send fields that this version does not know, so those are allowed.
+    """
+
+    def __init__(
+        self,
+        known: Iterable[str],
+        *,
+        also: Mapping[str, str] = _NOTHING,
+        suggested: Mapping[str, str] = _NOTHING,
+    ) -> None:
+        """``also`` maps other words to the field that they certainly mean.
+
+        ``suggested`` are words that may also mean something else, so they only cause a
+        warning.
+        """
+        self._known = frozenset(known)
+        self._names = Names(self._known, also)
+        self._suggested = Names(self._known, suggested)
+
+    def read(
+        self,
+        sent: Fields,
+        parse: Callable[[Fields], Parsed],
+        warn: Warn,
+        path: str = "",
+    ) -> Parsed:
+        """Parse an object with its fields under their documented names.
+
+        ``path`` stands before the names in errors and warnings.
+        """
+        if sent.keys() <= self._known:
+            return parse(sent)  # Nearly always.
+        fields, respelled = self.renamed(sent, warn, path)
+        return parse_leniently(fields, respelled, parse, warn, path)
+
+    def renamed(
+        self, sent: Fields, warn: Warn, path: str = ""
+    ) -> tuple[Fields, dict[str, str]]:
+        """Return the known fields, and for those that were respelled how."""
+        if sent.keys() <= self._known:
+            return sent, {}
+        fields = {name: value for name, value in sent.items() if name in self._known}
+        respelled: dict[str, str] = {}
+        unknown: dict[str, str] = {}
+        searches = 0 if warn is ignore else MAX_SEARCHED
+        for name, value in sent.items():
+            if name in self._known or value is None:
+                continue
+            if (meant := self._names.meant(name)) is not None:
+                if fields.get(meant) is None:
+                    fields[meant], respelled[meant] = value, name
+                elif value != fields[meant]:
+                    warn(f"{path}{meant} was sent twice: {name} does not count")
+            elif searches:
+                searches -= 1
+                nearest = self._suggested.meant(name) or self._names.nearest(name)
+                if nearest is not None:
+                    unknown[name[:MAX_SHOWN_CHARS]] = nearest
+        for shown, nearest in unknown.items():
+            # Beside the field that it resembles, it is one of the client's own.
+            if fields.get(nearest) is None:
+                warn(f"{path}{shown} is unknown: did you mean {path}{nearest}?")
+        return fields, respelled
+
+
+def parse_leniently(
+    fields: Fields,
+    respelled: dict[str, str],
+    parse: Callable[[Fields], Parsed],
+    warn: Warn,
+    path: str = "",
+) -> Parsed:
+    """Parse without the wrong values among the respelled fields, and warn of them.
+
+    ``respelled`` maps documented names to those that were sent. Earlier versions
+    ignored those, so a wrong value is no reason to refuse what they accepted.
+    """
+    while True:
+        try:
+            return parse(fields)
+        except InvalidField as error:
+            field = error.field.removeprefix(path).partition(".")[0]
+            if field not in respelled:
+                raise
+            warn(f"{path}{respelled.pop(field)} does not count: {error.detail}")
+            del fields[field]

@@ -1,0 +1,349 @@
+"""The HTTP server: its sockets, and the limits on its connections."""
+
+import asyncio
+import os
+import socket
+import ssl
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+from pathlib import Path
+
+import structlog
+from aiohttp import web
+from aiohttp.typedefs import Middleware
+
+from registry.http.connections.aiohttp_private import missing_names, tls_protocol
+from registry.http.connections.connection import (
+    ApiProtocol,
+    ConnectionSettings,
+    RefusedConnection,
+)
+from registry.http.connections.half_close import HalfClosingTls
+from registry.http.connections.limits import Connections
+from registry.http.connections.open_files import (
+    LEAST_CONNECTIONS,
+    connections_allowed,
+    read_limit,
+)
+from registry.http.connections.tls_queue import QueuedHandshake
+from registry.http.connections.turn_queue import Share, TurnQueue
+from registry.http.fast.protocol import FastProtocol
+from registry.http.mounts import Mounts
+from registry.protocols.native.frontend import ApiDependencies, create_api
+from registry.protocols.native.hints.nearly_right import corrected
+
+BACKLOG = 1024
+# Connections in one turn of the event loop. It accepts one per listening descriptor.
+# With a single one, clients that connect for each request would wait for seconds when
+# many do.
+ACCEPTED_AT_ONCE = 8
+# For each step of a TLS handshake.
+HANDSHAKE_S = 10.0
+# How long a client may read nothing of its answers.
+STUCK_S = 30.0
+# Of the time for a stop: how long requests may still take.
+ANSWERING_SHARE = 0.8
+# Of the time for a stop: replaces STUCK_S.
+STUCK_SHARE = 0.2
+
+RequestHandling = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
+
+log = structlog.stdlib.get_logger()
+
+
+class ApiServer:
+    """One listening socket for one application. ``start`` once, ``stop`` once."""
+
+    def __init__(
+        self,
+        deps: ApiDependencies,
+        *,
+        host: str,
+        port: int,
+        stop_within_s: float = 5.0,
+        stuck_s: float = STUCK_S,
+        max_connections: int | None = None,
+        plain: bool = False,
+        tls: ssl.SSLContext | None = None,
+        admin_socket: Path | None = None,
+    ) -> None:
+        """``max_connections``: by default, what the limit on open files leaves.
+
+        ``admin_socket``: the path of a socket for administrators on this machine.
+
+        ``plain``: let aiohttp answer every request.
+        """
+        self._deps = deps
+        self._host = host
+        self._port = port
+        self._stop_within_s = stop_within_s
+        most = max_connections or connections_allowed(read_limit()[0])
+        api = create_api(deps, max_connections=most)
+        if most <= LEAST_CONNECTIONS:
+            hint = "allow more open files: LimitNOFILE, or ulimit -n"
+            log.warning("Few clients can be connected", most=most, hint=hint)
+        self._fast_path = api.fast_path
+        self._end_watches = api.end_watches
+        self._mounts = api.mounts
+        self._is_plain = plain
+        self._runner = web.AppRunner(
+            api.app, shutdown_timeout=stop_within_s * ANSWERING_SHARE
+        )
+        self._connections = Connections(
+            most=most,
+            stuck_s=stuck_s,
+            on_refused=deps.metrics.observe_connection_refused,
+        )
+        self._settings = ConnectionSettings(
+            node_id=deps.node_id,
+            observer=deps.metrics,
+            keep_alive_s=deps.keep_alive_s,
+            on_closed=self._connections.remove,
+            now_s=deps.clock.now_s,
+            has_leader=deps.registrar.has_leader,
+        )
+        self._tls = tls
+        if tls is not None:
+            tls.sslobject_class = HalfClosingTls
+        self._handshakes = TurnQueue(
+            Share(1, 1, HANDSHAKE_S),
+            deps.clock,
+            partial(deps.metrics.observe_shed, "handshake"),
+        )
+        self._admin_socket = admin_socket
+        self._listener: asyncio.Server | None = None
+        # For more descriptors of the same sockets.
+        self._more_listeners: list[asyncio.Server] = []
+        self._admin_listener: asyncio.AbstractServer | None = None
+        # In the loop's time; None: no stop has begun.
+        self._stopping_since_s: float | None = None
+
+    @property
+    def port(self) -> int:
+        """The port in use. For port 0 the system chooses one."""
+        if self._listener is None or not self._listener.sockets:
+            return self._port
+        port: int = self._listener.sockets[0].getsockname()[1]
+        return port
+
+    @property
+    def fast_answers(self) -> int:
+        """The number of answers that were given without aiohttp."""
+        return self._fast_path.answers
+
+    async def start(self) -> None:
+        """Listen. Raises OSError with the reason as its text."""
+        await self._runner.setup()
+        manager = self._runner.server
+        if manager is None:
+            raise RuntimeError("aiohttp made no server in setup()")
+        loop = asyncio.get_running_loop()
+        outermost = self._runner.app.middlewares[0]
+        manager.request_handler = refusing_as_problems(
+            manager.request_handler, outermost, self._mounts
+        )
+
+        settings, fast_path = self._settings, self._fast_path
+        is_plain = self._is_plain
+        if not is_plain and (missing := missing_names()):
+            log.warning("No fast path with this aiohttp", missing=missing)
+            is_plain = True
+
+        def make() -> ApiProtocol:
+            if is_plain:
+                return ApiProtocol(manager, loop=loop, settings=settings)
+            return FastProtocol(
+                manager, loop=loop, settings=settings, fast_path=fast_path
+            )
+
+        try:
+            await self._listen(lambda: self._admit(make))
+        except OSError as error:
+            self._close_listeners()
+            await self._runner.cleanup()
+            raise OSError(_reason(error)) from error
+        if self._admin_socket is not None:
+            await self._open_admin_socket(make, self._admin_socket)
+        self._connections.watch()
+
+    async def _listen(self, admit: Callable[[], asyncio.BaseProtocol]) -> None:
+        loop = asyncio.get_running_loop()
+        first = self._listener = await loop.create_server(
+            admit, self._host, self._port, backlog=BACKLOG
+        )
+        sockets = list(first.sockets)
+        if self._host.strip("[]") == "::":
+            sockets += await self._listen_by_ipv4(admit)
+        for listening in sockets * (ACCEPTED_AT_ONCE - 1):
+            again = socket.socket(fileno=os.dup(listening.fileno()))
+            beside = await loop.create_server(admit, sock=again, backlog=BACKLOG)
+            self._more_listeners.append(beside)
+
+    async def _listen_by_ipv4(
+        self, admit: Callable[[], asyncio.BaseProtocol]
+    ) -> Sequence[socket.socket]:
+        """Listen at all IPv4 addresses, too: people write ``::`` for both.
+
+        asyncio lets a socket at ``::`` take connections by IPv6 only.
+        """
+        try:
+            server = await asyncio.get_running_loop().create_server(
+                admit, "0.0.0.0", self.port, backlog=BACKLOG
+            )
+        except OSError as error:
+            # Another program may have this port there.
+            log.warning("No connections by IPv4", port=self.port, reason=_reason(error))
+            return ()
+        self._more_listeners.append(server)
+        return server.sockets
+
+    def _close_listeners(self) -> None:
+        for listener in (self._listener, self._admin_listener, *self._more_listeners):
+            if listener is not None:
+                listener.close()
+
+    def _admit(self, make: Callable[[], ApiProtocol]) -> asyncio.BaseProtocol:
+        """Return the protocol of a new connection.
+
+        The event loop's own TLS would keep a connection beyond the limit until its
+        handshake is over, and with it a descriptor that the replica needs for its log.
+        """
+        pending = self._connections.admit(make)
+        if self._tls is None or isinstance(pending, RefusedConnection):
+            return pending
+        loop = asyncio.get_running_loop()
+
+        def make_tls(tcp: asyncio.Transport) -> asyncio.BufferedProtocol:
+            pending.tcp = tcp
+            return tls_protocol(loop)(
+                loop,
+                pending,
+                self._tls,
+                None,
+                server_side=True,
+                ssl_handshake_timeout=HANDSHAKE_S,
+            )
+
+        return QueuedHandshake(self._handshakes, make_tls, within_s=HANDSHAKE_S)
+
+    async def _open_admin_socket(
+        self, make: Callable[[], ApiProtocol], at: Path
+    ) -> None:
+        """Listen there, too. If that fails, the replica runs without this socket."""
+        try:
+            self._admin_listener = await asyncio.get_running_loop().create_unix_server(
+                lambda: self._connections.admit(make), sock=_bound(at)
+            )
+        except OSError as error:
+            log.warning("No admin socket", path=str(at), reason=_reason(error))
+
+    def troubles(self) -> tuple[str, ...]:
+        """Return a code if clients hold nearly all connections."""
+        return ("connections_low",) if self._connections.are_nearly_used_up else ()
+
+    def begin_stop(self) -> None:
+        """Announce the end of each connection in its next answer.
+
+        New connections are still accepted. It costs little, so that the lead can be
+        handed over in the same moment.
+        """
+        if self._listener is None or self._stopping_since_s is not None:
+            return
+        self._stopping_since_s = asyncio.get_running_loop().time()
+        self._connections.end_soon()
+
+    async def answer_last_requests(
+        self, within_s: float, hurry: asyncio.Event | None = None
+    ) -> None:
+        """End streams and blocking queries, and answer until no client is connected.
+
+        It ends ``within_s`` after ``begin_stop``, and when ``hurry`` is set. A client
+        learns from an answer that its connection ends. So no request is lost on a
+        connection that is used more often than that.
+        """
+        self.begin_stop()
+        if self._stopping_since_s is None:
+            return
+        self._end_watches()
+        until_s = self._stopping_since_s + within_s
+        kept = await self._connections.clients_gone(until_s=until_s, hurry=hurry)
+        if kept:
+            log.info("Closing connections without a last request", connections=kept)
+
+    async def stop(self) -> None:
+        """Accept nothing new, answer requests in progress, and close all connections.
+
+        It takes at most ``stop_within_s``. Idle connections are closed at once: call
+        ``answer_last_requests`` before to spare clients that.
+        """
+        if self._listener is None:
+            return
+        self.begin_stop()
+        self._end_watches()
+        self._close_listeners()
+        connections = self._connections
+        connections.begin_stop(stuck_s=self._stop_within_s * STUCK_SHARE)
+        try:
+            async with asyncio.timeout(self._stop_within_s):
+                # Closes idle connections at once, and waits for requests.
+                await self._runner.cleanup()
+                # Closed ones may still have an answer to send.
+                await connections.all_closed()
+        except TimeoutError:
+            log.warning("Requests cut off by the stop", connections=len(connections))
+        finally:
+            connections.close()
+            self._listener = None
+
+
+def refusing_as_problems(
+    handle: RequestHandling, outermost: Middleware, mounts: Mounts
+) -> RequestHandling:
+    """Pass errors that aiohttp raises before any middleware through ours.
+
+    It does so for an unknown ``Expect`` header. Requests to our own API are
+    ``corrected`` first.
+    """
+
+    async def run(request: web.BaseRequest) -> web.StreamResponse:
+        if not mounts.owns(request):
+            request = corrected(request)
+        try:
+            return await handle(request)
+        except web.HTTPException as refusal:
+            raised = refusal
+        except UnicodeEncodeError:
+            # aiohttp's error repeats the header, which need not be text.
+            raised = web.HTTPExpectationFailed()
+        assert isinstance(request, web.Request)
+
+        async def again(_request: web.Request) -> web.StreamResponse:
+            raise raised
+
+        return await outermost(request, again)
+
+    return run
+
+
+def _bound(at: Path) -> socket.socket:
+    """Return a socket at a path in the data directory. Raises OSError."""
+    own = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+    try:
+        if at.is_socket():  # A replica that was killed has left it.
+            at.unlink()
+        own.bind(str(at))
+        at.chmod(0o600)  # In time: it does not listen yet.
+    except OSError:
+        own.close()
+        raise
+    return own
+
+
+def _reason(error: OSError) -> str:
+    """Return why an address cannot be bound.
+
+    Resolvers have error numbers of their own.
+    """
+    if error.errno is None or isinstance(error, socket.gaierror):
+        return error.strerror or str(error)
+    return os.strerror(error.errno)

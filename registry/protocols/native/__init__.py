@@ -1,0 +1,1 @@
+"""Our own API, which is also that of the earlier registry."""

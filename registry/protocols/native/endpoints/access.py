@@ -1,0 +1,95 @@
+"""`GET /access` tells a client what it may do here.
+
+`GET /access/snapshot` tells the doctor whether snapshots show secrets to more clients
+than those that make backups.
+"""
+
+import asyncio
+
+import orjson
+from aiohttp import web
+
+from registry.http.access.gate import Gate
+from registry.http.access.grants import EVERY, PER_SERVICE, Right
+from registry.http.access.guard import grant_of, page_obstacle
+from registry.model import FROM_ELSEWHERE, Instance
+from registry.protocols.native.messages.render import json_response
+from registry.services import discovery
+from registry.services.discovery import PER_TURN, Discovery
+
+MAX_EXPOSED = 10
+_ANYONE = (Right.REGISTER, Right.DISCOVER, Right.REPORT)
+
+
+class AccessApi:
+    """The handlers of one replica."""
+
+    def __init__(self, gate: Gate, catalog: Discovery) -> None:
+        self._gate = gate
+        self._catalog = catalog
+
+    def routes(self) -> list[web.RouteDef]:
+        """Return the paths of these handlers."""
+        return [
+            web.get("/access", self.access),
+            web.get("/access/snapshot", self.snapshot),
+        ]
+
+    async def access(self, request: web.Request) -> web.Response:
+        """``GET /access``."""
+        gate = self._gate
+        grant = grant_of(request, gate)
+        document: dict[str, object] = {
+            "tokens": not gate.is_open,
+            "client": "" if grant is None or gate.is_open else grant.name,
+            "admin": grant is not None and grant.is_admin,
+            "backup": grant is None or grant.allows(Right.BACKUP, EVERY),
+        }
+        for right in PER_SERVICE:
+            if grant is None:
+                patterns: tuple[str, ...] = (EVERY,) if right in _ANYONE else ()
+            elif grant.is_admin:
+                patterns = (EVERY,)
+            else:
+                patterns = grant.services.get(right, ())
+            document[right.value] = patterns
+        document["page_writes"] = page_obstacle(request, gate)
+        return json_response(orjson.dumps(document))
+
+    async def snapshot(self, request: web.Request) -> web.Response:
+        """``GET /access/snapshot``."""
+        tokens = self._gate.tokens
+        if tokens is not None and tokens.has_backup_entry:
+            readers, exposed = "backup", []
+        else:
+            readers = "anyone" if tokens is None else "discover"
+            exposed = await self._services_with_secrets()
+        return json_response(orjson.dumps({"readers": readers, "exposed": exposed}))
+
+    async def _services_with_secrets(self) -> list[str]:
+        """Return the first few of them. Other tasks get their turns meanwhile."""
+        found: list[str] = []
+        seen = 0
+        for name in self._catalog.names():
+            instances = self._catalog.candidates(name, discovery.EVERY).instances
+            if any(map(_has_secrets, instances)):
+                found.append(name)
+                if len(found) == MAX_EXPOSED:
+                    break
+            seen += len(instances)
+            if seen >= PER_TURN:
+                seen = 0
+                await asyncio.sleep(0)
+        return found
+
+
+def _has_secrets(instance: Instance) -> bool:
+    """True if a named check has a part that lists leave out.
+
+    A password in its URL has become a header.
+    """
+    checks = instance.registration.checks
+    return any(
+        {*check.headers} - {FROM_ELSEWHERE} or check.body or "?" in check.path
+        for check in checks
+    )

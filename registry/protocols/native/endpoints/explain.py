@@ -1,0 +1,258 @@
+"""Explains states: `/why`, what has changed, and single registrations.
+
+Like other reads they take ``min_index``, ``consistent`` and ``stale``.
+"""
+
+import re
+from functools import partial
+
+import orjson
+from aiohttp import web
+from msgspec.structs import replace
+
+from registry.catalog.records import Lease
+from registry.errors import UnknownServiceId
+from registry.health.plan import Plan
+from registry.http.access.grants import EVERY, Right
+from registry.http.access.guard import may, permit, permit_found
+from registry.http.problems import problem_response
+from registry.http.reading import parse
+from registry.http.reading.fields import NAME
+from registry.model import CheckResult, Drain, Instance, Transition
+from registry.ports import Clock
+from registry.protocols.native.messages import options
+from registry.protocols.native.messages.render import (
+    INDEX_HEADER,
+    add_age,
+    instance_fields,
+    json_response,
+    timestamp,
+)
+from registry.protocols.registrations.checks import lenient_fields
+from registry.replication.readiness import degraded
+from registry.services.discovery import Discovery
+from registry.services.findings import Explanation
+from registry.services.refusals import Refusal
+from registry.services.why import Sees, Why, cause_for, line_for
+
+MAX_HISTORY = 50
+# What begins like an IP address, which could also be the name of a service.
+_IP = re.compile(r"\d+\.\d+\.\d+\.\d+|[0-9a-fA-F]*:[0-9a-fA-F:]*:")
+
+
+class ExplainApi:
+    """Handlers that explain the state of services and instances."""
+
+    def __init__(
+        self, *, why: Why, discovery: Discovery, clock: Clock, request_deadline_s: float
+    ) -> None:
+        self._why = why
+        self._discovery = discovery
+        self._clock = clock
+        self._request_deadline_s = request_deadline_s
+
+    def routes(self) -> list[web.RouteDef]:
+        """Return the paths of these handlers."""
+        return [
+            web.get("/history", self.latest),
+            web.get("/services/{service_name}/history", self.history),
+            web.get("/instances/{service_id}", self.instance),
+            web.get("/why", self.why),
+        ]
+
+    async def latest(self, request: web.Request) -> web.Response:
+        """``GET /history``: the last changes of all services, newest first."""
+        names, limit = options.history_options(request.rel_url)
+        headers = await self._reach(request)
+        lines = self._why.catalog.latest(limit, names)
+        sees = _sees(request)
+        shown = [
+            {"service_name": name, **_line(line_for(line, sees))}
+            for name, line in lines
+        ]
+        return json_response(orjson.dumps({"history": shown}), headers)
+
+    async def history(self, request: web.Request) -> web.Response:
+        """``GET /services/{service_name}/history``: newest first."""
+        name = parse.service_name(request.match_info["service_name"])
+        headers = await self._reach(request)
+        lines = self._why.catalog.history(name)[::-1][:MAX_HISTORY]
+        shown = [_line(line_for(line, _sees(request))) for line in lines]
+        document = {"service_name": name, "history": shown}
+        return json_response(orjson.dumps(document), headers)
+
+    async def instance(self, request: web.Request) -> web.Response:
+        """``GET /instances/{service_id}``: one registration, also after its end."""
+        service_id = parse.service_id(request.match_info["service_id"])
+        headers = await self._reach(request)
+        if (name := self._discovery.name_of(service_id)) is not None:
+            # The id may have moved to another service during the wait.
+            permit_found(request, Right.DISCOVER, name)
+        catalog = self._why.catalog
+        instance, lease = catalog.instance(service_id), catalog.lease(service_id)
+        if instance is not None and lease is not None:
+            r = lease.registration
+            fields = _shown(_seen_from(lease, instance, catalog.results(service_id)))
+            fields["lease"] = {
+                "ttl_seconds": r.ttl_seconds,
+                "last_heartbeat": timestamp(lease.heartbeat_ms),
+                "expired": lease.expired,
+                "renewed_index": lease.renewed_at >> 8,
+            }
+            plan = self._why.plan(replace(r, checks=()))
+            fields["check"] = None if plan is None else _plan(plan)
+            drain = self._discovery.drain(instance)
+            fields["drain"] = None if drain is None else _drain(drain)
+            return json_response(orjson.dumps(fields), headers)
+        gone = catalog.gone(service_id)
+        if gone is None:
+            error = UnknownServiceId("no present or recent registration has this id")
+            return problem_response(error, headers)
+        r = gone.registration
+        fields = {
+            "service_id": service_id,
+            "service_name": r.name,
+            "host": r.host,
+            "port": r.port,
+            "status": "gone",
+            "cause": cause_for(gone.cause, _sees(request)),
+            "at": timestamp(gone.at_ms),
+            "last_heartbeat": timestamp(gone.heartbeat_ms),
+            "registered_at": timestamp(r.registered_at_ms),
+        }
+        return json_response(orjson.dumps(fields), headers)
+
+    async def why(self, request: web.Request) -> web.Response:
+        """``GET /why?q=NAME|ID|HOST|HOST:PORT``."""
+        asked = options.question(request.rel_url)
+        headers = await self._reach(request)
+        sees = _sees(request)
+        explanation = await self._why.explain(asked, sees)
+        if explanation.matched == "nothing":
+            # There may be something that the client must not know of.
+            permit(request, Right.DISCOVER, _service_of(asked))
+        return json_response(orjson.dumps(_document(explanation)), headers)
+
+    async def _reach(self, request: web.Request) -> dict[str, str]:
+        """Wait for the wanted consistency; return the index and the age as headers."""
+        _, consistency = options.services_options(request.rel_url)
+        deadline_s = self._clock.now_s() + self._request_deadline_s
+        provenance = await self._discovery.reach(consistency, deadline_s=deadline_s)
+        headers = {INDEX_HEADER: str(self._discovery.index)}
+        add_age(provenance, headers)
+        return headers
+
+
+def _sees(request: web.Request) -> Sees:
+    return partial(may, request, Right.DISCOVER)
+
+
+def _service_of(query: str) -> str:
+    """Return the service that a query may name; EVERY: it is about an address."""
+    is_name = NAME.fullmatch(query) is not None
+    return query if is_name and _IP.match(query) is None else EVERY
+
+
+def _seen_from(
+    lease: Lease, instance: Instance, results: tuple[CheckResult, ...]
+) -> Instance:
+    """Return the instance with the fields of one of its registrations.
+
+    Only status and cause belong to the instance.
+    """
+    return replace(
+        instance,
+        registration=lease.registration,
+        last_heartbeat_ms=lease.heartbeat_ms,
+        results=results,
+    )
+
+
+def _plan(plan: Plan) -> dict[str, object]:
+    return {
+        "kind": plan.kind,
+        "path": plan.path,
+        "interval_seconds": plan.interval_s,
+        "timeout_seconds": plan.timeout_s,
+        "failures": plan.failures,
+        "successes": plan.successes,
+        "expected_status": plan.expected_status,
+        **(lenient_fields(plan.other, plan.host) if plan.is_lenient else {}),
+    }
+
+
+def _document(of: Explanation) -> dict[str, object]:
+    view = of.view
+    return {
+        "query": of.query,
+        "matched": of.matched,
+        "names": of.names,
+        "counts": {"instances": of.total, "healthy": of.healthy},
+        "findings": [
+            {"code": f.code, "text": f.text, "advice": f.advice} for f in of.findings
+        ],
+        "instances": [_found(i, of) for i in of.instances],
+        "drains": [{"service_id": i, **_drain(d)} for i, d in of.drains],
+        "gone": [_line(t) for t in of.gone],
+        "history": [_line(t) for t in of.history],
+        "shared_addresses": [{"address": a, "services": n} for a, n in of.shared],
+        "refusals": [_refusal(r) for r in of.refusals],
+        "nearest": of.nearest,
+        "replica": {
+            "node_id": view.node_id,
+            "role": view.role,
+            "caught_up": view.caught_up,
+            "index": view.applied_index,
+            "degraded": degraded(view),
+        },
+    }
+
+
+def _found(instance: Instance, of: Explanation) -> dict[str, object]:
+    fields = _shown(instance)
+    ids = of.sharing.get(instance.registration.service_id)
+    return fields if ids is None else fields | {"service_ids": ids}
+
+
+def _shown(instance: Instance) -> dict[str, object]:
+    fields = instance_fields(instance)
+    fields["service_name"] = instance.registration.name
+    fields["cause"] = instance.cause
+    if instance.since_ms:  # 0 if an older version has written it.
+        fields["since"] = timestamp(instance.since_ms)
+    fields["registrations"] = instance.registrations
+    return fields
+
+
+def _line(line: Transition) -> dict[str, object]:
+    return {
+        "at": timestamp(line.at_ms),
+        "service_id": line.service_id,
+        "host": line.host,
+        "port": line.port,
+        "from": line.before,
+        "to": line.after,
+        "cause": line.cause,
+        "index": line.position >> 8,
+    }
+
+
+def _drain(drain: Drain) -> dict[str, object]:
+    return {
+        "reason": drain.reason,
+        "at": timestamp(drain.at_ms),
+        "limit_seconds": drain.limit_seconds,
+    }
+
+
+def _refusal(refusal: Refusal) -> dict[str, object]:
+    return {
+        "at": timestamp(refusal.at_ms),
+        "peer": refusal.peer,
+        "request": refusal.request,
+        "name": refusal.name,
+        "service_id": refusal.service_id,
+        "host": refusal.host,
+        "code": refusal.code,
+        "detail": refusal.detail,
+    }

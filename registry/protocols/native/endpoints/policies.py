@@ -1,0 +1,216 @@
+"""`/services/{service_name}/policy`: reads, sets and removes policies.
+
+A client can send back what it has read. In addition to the policy, an answer has the
+service's name and the ``position`` at which the policy was set. Sent back, ``position``
+is a condition like ``If-Match``, so no client overwrites a change that it has not seen.
+The other fields that only answers have are ignored.
+"""
+
+import re
+from dataclasses import dataclass
+
+import orjson
+from aiohttp import web
+
+from registry.catalog.policy import DEFAULT, Policy
+from registry.catalog.records import PolicyRecord
+from registry.errors import InvalidField, InvalidPolicy, PolicyChanged
+from registry.http.access.grants import Right
+from registry.http.access.guard import permit
+from registry.http.reading import parse
+from registry.http.reading.json_body import Fields, json_object
+from registry.model import ServiceName
+from registry.ports import Clock
+from registry.protocols.native.messages import options
+from registry.protocols.native.messages.render import (
+    INDEX_HEADER,
+    add_age,
+    json_response,
+    timestamp,
+)
+from registry.routing.policies.document import full
+from registry.routing.policies.policies import NONE, WHATEVER, Policies, parsed
+from registry.services.discovery import Consistency, Discovery
+from registry.texts.spelling import Names
+
+_EVERY_WRITE = Consistency(consistent=True)
+ETAG = re.compile(r'(?:W/)?"([0-9A-Za-z]{1,8})-([0-9]{1,19})"')
+# Fields that an answer has in addition to the policy.
+_ANSWERED = Names(("service_name", "default", "position", "updated_at", "warnings"))
+
+
+@dataclass(frozen=True, slots=True)
+class PolicyDependencies:
+    """What the handlers use."""
+
+    policies: Policies
+    discovery: Discovery
+    clock: Clock
+    request_deadline_s: float
+    body_within_s: float
+
+
+class PolicyApi:
+    """Handlers for the policies of services."""
+
+    def __init__(self, deps: PolicyDependencies) -> None:
+        self._deps = deps
+        self._policies = deps.policies
+
+    def routes(self) -> list[web.RouteDef]:
+        """Return the paths of these handlers."""
+        path = "/services/{service_name}/policy"
+        return [
+            web.get(path, self.get),
+            web.put(path, self.put),
+            web.delete(path, self.delete),
+        ]
+
+    async def get(self, request: web.Request) -> web.Response:
+        """``GET /services/{service_name}/policy``; by default it has the defaults."""
+        name = parse.service_name(request.match_info["service_name"])
+        _, consistency = options.services_options(request.rel_url)
+        provenance = await self._deps.discovery.reach(
+            consistency, deadline_s=self._deadline_s()
+        )
+        record = self._policies.get(name)
+        position = NONE if record is None else record.position
+        headers = self._headers(position, self._policies.index)
+        add_age(provenance, headers)
+        condition = request.headers.get("If-None-Match")
+        if options.is_unchanged(condition, headers.get("ETag")):
+            return web.Response(status=304, headers=headers)
+        return json_response(_document(name, record), headers)
+
+    async def put(self, request: web.Request) -> web.Response:
+        """``PUT /services/{service_name}/policy``, with ``If-Match`` or without."""
+        name = parse.service_name(request.match_info["service_name"])
+        within_s = self._deps.body_within_s
+        body = await parse.read_body(request, within_s=within_s)
+        fields = json_object(body)
+        policy, position = _taken(fields, name)
+        # Clients of this service will see instances of these services, too.
+        permit(request, Right.DISCOVER, *policy.failover)
+        deadline_s = self._deadline_s()
+        expected = await self._expected(request, name, deadline_s)
+        if position is not None:
+            if expected not in (WHATEVER, position):
+                raise PolicyChanged("If-Match and position name different policies")
+            expected = position
+        written = await self._policies.put(
+            name, policy, expected=expected, deadline_s=deadline_s
+        )
+        record = PolicyRecord(policy, written.position, written.at_ms)
+        headers = self._headers(written.position, written.index)
+        return json_response(_document(name, record), headers)
+
+    async def delete(self, request: web.Request) -> web.Response:
+        """``DELETE /services/{service_name}/policy``; may be repeated."""
+        name = parse.service_name(request.match_info["service_name"])
+        deadline_s = self._deadline_s()
+        expected = await self._expected(request, name, deadline_s)
+        written = await self._policies.delete(
+            name, expected=expected, deadline_s=deadline_s
+        )
+        headers = self._headers(NONE, written.index)
+        return json_response(_document(name, None), headers)
+
+    def _headers(self, position: int, index: int) -> dict[str, str]:
+        headers = {INDEX_HEADER: str(index)}
+        cluster_id = self._deps.discovery.cluster_id()
+        if cluster_id:
+            headers["ETag"] = etag(cluster_id, position)
+        return headers
+
+    async def _expected(
+        self, request: web.Request, name: ServiceName, deadline_s: float
+    ) -> int:
+        """Return the position of the policy that the headers want to replace."""
+        wanted = ",".join(request.headers.getall("If-Match", ())) or None
+        only_new = request.headers.get("If-None-Match")
+        if only_new is not None and (wanted is not None or only_new.strip() != "*"):
+            raise InvalidField(
+                "If-None-Match may only be *, and not together with If-Match",
+                field="If-None-Match",
+            )
+        if only_new is not None:
+            return NONE
+        # * always matches: a service without a policy of its own has the defaults.
+        if wanted is None or wanted.strip() == "*":
+            return WHATEVER
+        # Before it has caught up, this replica may not know the id of its cluster.
+        await self._deps.discovery.reach(_EVERY_WRITE, deadline_s=deadline_s)
+        positions = self._positions(wanted)
+        if len(positions) == 1:
+            return positions.pop()
+        record = self._policies.get(name)
+        position = NONE if record is None else record.position
+        if position not in positions:
+            raise PolicyChanged("no ETag in If-Match is that of the present policy")
+        return position
+
+    def _positions(self, if_match: str) -> set[int]:
+        """Return the positions in a list of ETags.
+
+        Clients of earlier versions still have weak ETags. They are taken, too.
+        """
+        cluster = self._deps.discovery.cluster_id()[:8]
+        positions = set()
+        for tag in if_match.split(","):
+            matched = ETAG.fullmatch(options.without_encoding(tag.strip()))
+            if matched is None:
+                raise InvalidField(
+                    "If-Match must be *, or ETags of this policy in double quotes",
+                    field="If-Match",
+                )
+            if matched[1] == cluster:
+                positions.add(int(matched[2]))
+        if not positions:
+            raise PolicyChanged("If-Match names a policy of another cluster")
+        return positions
+
+    def _deadline_s(self) -> float:
+        return self._deps.clock.now_s() + self._deps.request_deadline_s
+
+
+def etag(cluster_id: str, position: int) -> str:
+    """Return what names one state of one policy; 0: that of none.
+
+    It is strong, since proxies and libraries refuse a weak one in ``If-Match`` (RFC
+    9110, 13.1.1).
+    """
+    return f'"{cluster_id[:8]}-{position}"'
+
+
+def _taken(fields: Fields, name: ServiceName) -> tuple[Policy, int | None]:
+    """Return the policy of a body, and the position that it says to be of.
+
+    Raises InvalidPolicy.
+    """
+    mistakes = []
+    answered = {_ANSWERED.meant(name): value for name, value in fields.items()}
+    of, position = answered.get("service_name"), answered.get("position")
+    if of is not None and of != name:
+        mistakes.append(f"service_name must be {name}, as in the path")
+    if position is not None and not (type(position) is int and position >= NONE):
+        mistakes.append("position must be a whole number from 0, or left out")
+    rest = {key: v for key, v in fields.items() if _ANSWERED.meant(key) is None}
+    try:
+        policy = parsed(rest, name)
+    except InvalidPolicy as error:
+        raise InvalidPolicy([*mistakes, *error.mistakes]) from error
+    if mistakes:
+        raise InvalidPolicy(mistakes)
+    return policy, position if isinstance(position, int) else None
+
+
+def _document(name: ServiceName, record: PolicyRecord | None) -> bytes:
+    document: dict[str, object] = {
+        "service_name": name,
+        "default": record is None,
+        "position": NONE if record is None else record.position,
+    }
+    if record is not None:
+        document["updated_at"] = timestamp(record.at_ms)
+    policy = DEFAULT if record is None else record.policy
+    return orjson.dumps(document | full(policy))

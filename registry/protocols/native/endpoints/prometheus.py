@@ -1,0 +1,135 @@
+"""`GET /sd/prometheus`: the registered instances as targets, for Prometheus' http_sd.
+
+The format: https://prometheus.io/docs/prometheus/latest/http_sd/. The labels are like
+those of Prometheus' discovery by Consul, which its users know. Unhealthy instances are
+targets, too, or they would disappear from the graphs when they matter most. After an
+error Prometheus keeps its targets, so an answer has the whole list or is an error.
+"""
+
+import asyncio
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+
+import orjson
+from aiohttp import web
+
+from registry.addresses import host_port
+from registry.errors import InvalidField, Overloaded
+from registry.model import Instance
+from registry.ports import Clock
+from registry.protocols.native.messages import options, service_lists
+from registry.protocols.native.messages.render import INDEX_HEADER, add_age
+from registry.services.discovery import PLAIN, Discovery, InstanceFilter, as_text
+
+# Far more than one Prometheus can scrape.
+MAX_TARGETS = 50_000
+# In time, not in instances: one with much metadata takes as long as a dozen others.
+MAX_TURN_S = 0.002
+# Instances whose filter is checked in one turn of the loop: less than a millisecond.
+MATCHED_AT_ONCE = 1_000
+# Targets in one piece of the answer. Each result of orjson occupies at least 4 KiB, so
+# single targets would take ten times the memory.
+PIECE = 100
+# Lists that are built at once, because a long one takes tens of megabytes.
+MAX_AT_ONCE = 1
+
+_NO_LABEL = re.compile(r"[^a-zA-Z0-9_]")
+
+
+@dataclass(frozen=True, slots=True)
+class PrometheusApi:
+    """The handler for Prometheus' targets."""
+
+    discovery: Discovery
+    clock: Clock
+    request_deadline_s: float
+    _places: asyncio.Semaphore = field(
+        default_factory=lambda: asyncio.Semaphore(MAX_AT_ONCE)
+    )
+
+    def routes(self) -> list[web.RouteDef]:
+        """Return the paths of these handlers."""
+        return [web.get("/sd/prometheus", self.targets)]
+
+    async def targets(self, request: web.Request) -> web.Response:
+        """``GET /sd/prometheus``, filtered by services and as lists are."""
+        names, wanted, consistency = options.targets_options(request.rel_url)
+        deadline_s = self.clock.now_s() + self.request_deadline_s
+        await self.discovery.reach(consistency, deadline_s=deadline_s)
+        try:
+            async with asyncio.timeout(max(0.0, deadline_s - self.clock.now_s())):
+                await self._places.acquire()
+        except TimeoutError as error:
+            raise Overloaded("too many lists of targets are being built") from error
+        try:
+            return await self._listed(names, wanted)
+        finally:
+            self._places.release()
+
+    async def _listed(
+        self, names: frozenset[str] | None, wanted: InstanceFilter
+    ) -> web.Response:
+        # This does not wait. It only finds out how old the list may be.
+        provenance = await self.discovery.reach(PLAIN, deadline_s=self.clock.now_s())
+        headers = {INDEX_HEADER: str(self.discovery.index)}
+        add_age(provenance, headers)
+        matching = await self._matching(names, wanted)
+        pieces, texts, began_s = [b"["], [], self.clock.now_s()
+        for number, instance in enumerate(matching, 1):
+            texts.append(orjson.dumps(target(instance)))
+            if len(texts) == PIECE and number < len(matching):
+                pieces.append(b",".join((*texts, b"")))
+                texts.clear()
+            if self.clock.now_s() - began_s > MAX_TURN_S:
+                await asyncio.sleep(0)
+                began_s = self.clock.now_s()
+        pieces.append(b",".join(texts) + b"]")
+        return service_lists.pieces_response(pieces, headers)
+
+    async def _matching(
+        self, names: frozenset[str] | None, wanted: InstanceFilter
+    ) -> list[Instance]:
+        """Return the instances to list, before anything is rendered.
+
+        Raises InvalidField if there are too many.
+        """
+        matching: list[Instance] = []
+        seen = 0
+        for name in self.discovery.names() if names is None else sorted(names):
+            for instance in self.discovery.candidates(name, wanted).instances:
+                seen += 1
+                if seen % MATCHED_AT_ONCE == 0:
+                    await asyncio.sleep(0)
+                if not wanted.matches(instance):
+                    continue
+                if len(matching) == MAX_TARGETS:
+                    detail = (
+                        f"over {MAX_TARGETS} targets; filter by service, tag or zone"
+                    )
+                    raise InvalidField(detail, field="service")
+                matching.append(instance)
+        return matching
+
+
+def target(instance: Instance) -> dict[str, object]:
+    """Return one instance as a group of targets, with labels for relabelling."""
+    r = instance.registration
+    labels = {f"__meta_registry_{name}": value for name, value in _labels(instance)}
+    return {"targets": [host_port(r.host, r.port)], "labels": labels}
+
+
+def _labels(instance: Instance) -> Iterator[tuple[str, str]]:
+    r = instance.registration
+    yield "service", r.name
+    yield "service_id", r.service_id
+    yield "health", instance.status.value
+    if r.zone:
+        yield "zone", r.zone
+    if r.version:
+        yield "version", r.version
+    if r.tags:
+        # With commas at both ends, so that the pattern ",web," matches only this tag.
+        yield "tags", f",{','.join(r.tags)},"
+    for key, value in r.metadata.items():
+        yield f"metadata_{_NO_LABEL.sub('_', key)}", as_text(value)

@@ -1,0 +1,137 @@
+"""`GET /refusals`: records refused writes, and shows them. Also records warnings."""
+
+from collections.abc import Mapping, Sequence
+from typing import Protocol
+
+import msgspec
+import orjson
+import structlog
+from aiohttp import web
+
+from registry.addresses import canonical_host
+from registry.errors import Overloaded, RegistryError, Unauthenticated
+from registry.http.reading import parse
+from registry.ports import Clock
+from registry.protocols.native.messages import options, render
+from registry.services.refusals import Refusal, Refusals, Warned
+
+READS = frozenset(("GET", "HEAD", "OPTIONS"))
+# Errors that come by the thousand: from clients without a valid token, and in a flood.
+FREQUENT = (Unauthenticated, Overloaded)
+# A new warning that comes sooner is only kept, not logged.
+LOGGED_EACH_S = 1.0
+
+_log = structlog.stdlib.get_logger()
+
+
+class RefusalObserver(Protocol):
+    """Counts refused writes; must not block."""
+
+    def observe_refusal(self, code: str) -> None:
+        """``code`` is the error's stable code."""
+
+
+class RefusalsApi:
+    """Records refused writes and warnings, and shows the refused writes."""
+
+    def __init__(
+        self, refusals: Refusals, observer: RefusalObserver, clock: Clock
+    ) -> None:
+        self._refusals = refusals
+        self._observer = observer
+        self._clock = clock
+        self._log_at_s = 0.0
+
+    def routes(self) -> list[web.RouteDef]:
+        """Return the paths of these handlers."""
+        return [web.get("/refusals", self.show)]
+
+    def note(self, request: web.Request, error: RegistryError) -> None:
+        """Record an error if the request was a write to a known path."""
+        route = _route(request)
+        if route and request.method not in READS:
+            self.record(route, request.remote, _subject(request), error)
+
+    def note_warnings(self, request: web.Request, texts: Sequence[str]) -> None:
+        """Record what was probably wrong with a request to a known path."""
+        if route := _route(request):
+            self.record_warnings(route, request.remote, _subject(request), texts)
+
+    def record(
+        self,
+        route: str,
+        peer: str | None,
+        subject: Mapping[str, str],
+        error: RegistryError,
+    ) -> None:
+        """Record a refused write. ``route`` is a method and a path template.
+
+        ``subject`` has the name, service_id and host, as far as the request had them.
+        """
+        self._observer.observe_refusal(error.code)
+        sent = _sent(route, peer, subject)
+        if isinstance(error, FREQUENT) and self._refusals.has_just(
+            sent["peer"], error.code
+        ):
+            return  # A flood must not push out other refusals.
+        self._refusals.note(
+            Refusal(
+                at_ms=self._clock.wall_ms(),
+                code=error.code,
+                detail=error.detail or error.title,
+                **sent,
+            )
+        )
+
+    def record_warnings(
+        self,
+        route: str,
+        peer: str | None,
+        subject: Mapping[str, str],
+        texts: Sequence[str],
+    ) -> None:
+        """Record warnings, and log one if it is new. The arguments are as above."""
+        sent = _sent(route, peer, subject)
+        for text in texts:
+            warned = Warned(text=text, **sent)
+            is_new = self._refusals.warn(warned, self._clock.wall_ms())
+            if is_new and (now_s := self._clock.now_s()) >= self._log_at_s:
+                self._log_at_s = now_s + LOGGED_EACH_S
+                _log.warning(
+                    "Request answered with a warning",
+                    request=route,
+                    remote=warned.peer,
+                    of_name=warned.name,
+                    warning=text,
+                )
+
+    async def show(self, request: web.Request) -> web.Response:
+        """``GET /refusals``: those of this replica, newest first."""
+        name, limit = options.refusals_options(request.rel_url)
+        shown = [_fields(refusal) for refusal in self._refusals.latest(name, limit)]
+        return render.json_response(orjson.dumps({"refusals": shown}))
+
+
+def _sent(route: str, peer: str | None, subject: Mapping[str, str]) -> dict[str, str]:
+    """Return the fields of ``Sent``."""
+    known = {name: subject.get(name, "") for name in ("name", "service_id", "host")}
+    return {"peer": canonical_host(peer or ""), "request": route, **known}
+
+
+def _route(request: web.Request) -> str:
+    """Return the method and the path's template; empty for an unknown path."""
+    resource = request.match_info.route.resource
+    return "" if resource is None else f"{request.method} {resource.canonical}"
+
+
+def _subject(request: web.Request) -> dict[str, str]:
+    subject = parse.subject_of(request)
+    if (name := subject.get("service_name")) is not None:  # In the path.
+        subject["name"] = name
+    return subject
+
+
+def _fields(refusal: Refusal) -> dict[str, object]:
+    at = render.timestamp(refusal.at_ms)
+    kept = msgspec.structs.asdict(refusal)
+    return {"at": at, **{k: v for k, v in kept.items() if v and k != "at_ms"}}

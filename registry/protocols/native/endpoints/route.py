@@ -1,0 +1,246 @@
+"""`/route`: picks the instances to call, from this replica's memory.
+
+The same request gets another instance each time. So caches must not store the answers,
+and there is no HEAD.
+"""
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from functools import partial
+
+import orjson
+from aiohttp import web
+
+from registry.catalog.policy import Retry
+from registry.errors import RegistryError
+from registry.http.access.grants import Right
+from registry.http.access.guard import permit
+from registry.http.problems import problem_document, problem_response
+from registry.http.reading import parse
+from registry.http.warnings import warn
+from registry.model import BreakerState, Instance
+from registry.ports import Clock
+from registry.protocols.native.messages import options, route_options
+from registry.protocols.native.messages.render import (
+    INDEX_HEADER,
+    add_age,
+    json_response,
+)
+from registry.routing.picks.picker import Picker
+from registry.routing.picks.request import Picked, PickRequest, Verdict
+from registry.services.discovery import EVERY, PLAIN, Consistency, Discovery, Provenance
+
+PICK_HEADER = "X-Registry-Pick"
+NO_STORE = {"Cache-Control": "no-store"}
+# Of one request with many picks, in one turn of the event loop.
+MAX_TURN_S = 0.005
+
+
+@dataclass(frozen=True, slots=True)
+class RouteDependencies:
+    """What the handlers use."""
+
+    routing: Picker
+    discovery: Discovery
+    clock: Clock
+    # The advertised address of this replica, without a slash at its end; may be empty.
+    report_to: Callable[[], str]
+    request_deadline_s: float
+    body_within_s: float
+
+
+class RouteApi:
+    """Handlers for picks."""
+
+    def __init__(self, deps: RouteDependencies) -> None:
+        self._deps = deps
+        self._routing = deps.routing
+        self._discovery = deps.discovery
+        # Called with each target of a plain pick, and its service.
+        self.learn: Callable[[bytes, str], None] = _ignore
+
+    def routes(self) -> list[web.RouteDef]:
+        """Return the paths of these handlers."""
+        return [
+            web.get("/route/{service_name}", self.route, allow_head=False),
+            web.post("/route", self.route_many),
+        ]
+
+    async def route(self, request: web.Request) -> web.Response:
+        """``GET /route/{service_name}``."""
+        name = parse.service_name(request.match_info["service_name"])
+        query = request.rel_url.query
+        wanted = route_options.by_query(name, query)
+        consistency = _consistency(request)
+        provenance = await self._reach(consistency)
+        if consistency is not PLAIN:
+            wanted = replace(wanted, is_fresh=True)
+        age: dict[str, str] = {}
+        add_age(provenance, age)
+        try:
+            picked = self._routing.pick(wanted)
+        except RegistryError as error:
+            return problem_response(error, age)
+        headers = self.headers(picked.index) | age
+        if picked.lease is not None:
+            headers[PICK_HEADER] = picked.lease.pick
+        if query:
+            known = self._discovery.candidates(name, EVERY).instances
+            options.doubt_filters(query, known, partial(warn, request))
+        else:
+            target = request.raw_path.encode("utf-8", "surrogateescape")
+            self.learn(target, name)
+        return json_response(orjson.dumps(self._document(picked)), headers)
+
+    async def route_many(self, request: web.Request) -> web.Response:
+        """``POST /route``: several picks. Each succeeds or fails by itself."""
+        within_s = self._deps.body_within_s
+        body = await parse.read_body(request, within_s=within_s)
+        wanted = route_options.many(body, partial(warn, request))
+        picks = [_permitted(request, each) for each in wanted]
+        consistency = _consistency(request)
+        provenance = await self._reach(consistency)
+        is_fresh = consistency is not PLAIN
+        loop = asyncio.get_running_loop()
+        answers, began_s = [], loop.time()
+        for pick in picks:
+            if loop.time() - began_s > MAX_TURN_S:
+                await asyncio.sleep(0)  # A hundred picks of large services take long.
+                began_s = loop.time()
+            answers.append(self._answer(pick, is_fresh=is_fresh))
+        headers = dict(NO_STORE)
+        add_age(provenance, headers)
+        return json_response(orjson.dumps({"picks": answers}), headers)
+
+    def headers(self, index: int) -> dict[str, str]:
+        """Return the headers of a pick.
+
+        ``index`` is that of the service's last change.
+        """
+        return {INDEX_HEADER: str(index), **NO_STORE}
+
+    def plain_body(self, name: str, index: int, instance: Instance) -> bytes:
+        """Return the body of a plain pick that chose this instance.
+
+        ``index`` is that of the service's last change.
+        """
+        picked = self._routing.picked_plainly(name, index, instance)
+        return orjson.dumps(self._document(picked))
+
+    def _answer(
+        self, wanted: PickRequest | RegistryError, *, is_fresh: bool
+    ) -> dict[str, object]:
+        if isinstance(wanted, RegistryError):
+            return {"problem": problem_document(wanted)}
+        if is_fresh:
+            wanted = replace(wanted, is_fresh=True)
+        try:
+            return self._document(self._routing.pick(wanted))
+        except RegistryError as error:
+            return {"service": wanted.name, "problem": problem_document(error)}
+
+    def _document(self, picked: Picked) -> dict[str, object]:
+        document: dict[str, object] = {
+            "service": picked.service,
+            "index": picked.index,
+            "policy": picked.policy,
+            "panic": picked.is_panic,
+        }
+        if picked.failover_from:
+            document["failover_from"] = picked.failover_from
+        lease = picked.lease
+        if lease is not None:
+            document["pick"] = lease.pick
+            document["lease_ms"] = round((lease.ends_s - lease.began_s) * 1000)
+            if lease.is_permit:
+                document["trial"] = True
+            address = self._deps.report_to()
+            if address:
+                document["report_to"] = f"{address}/report"
+        document["instance"] = _chosen_fields(picked)
+        if picked.alternates:
+            document["alternates"] = [_fields(i) for i in picked.alternates]
+        document["retry"] = _retry(picked.retry)
+        if picked.verdicts:
+            document["candidates"] = [_verdict(v) for v in picked.verdicts]
+        return document
+
+    async def _reach(self, wanted: Consistency) -> Provenance:
+        deadline_s = self._deps.clock.now_s() + self._deps.request_deadline_s
+        return await self._discovery.reach(wanted, deadline_s=deadline_s)
+
+
+def _consistency(request: web.Request) -> Consistency:
+    return options.service_options(request.rel_url)[1]
+
+
+def _ignore(target: bytes, name: str) -> None:
+    pass
+
+
+def _chosen_fields(picked: Picked) -> dict[str, object]:
+    fields = _fields(picked.instance)
+    fields["effective_weight"] = round(picked.effective_weight, 3)
+    if picked.in_flight is not None:
+        fields["inflight"] = picked.in_flight
+    return fields
+
+
+def _fields(instance: Instance) -> dict[str, object]:
+    """Return the fields of an instance that are not empty and no renewal changes."""
+    registration, breaker = instance.registration, instance.breaker
+    state = BreakerState.CLOSED if breaker is None else breaker.state
+    fields: dict[str, object] = {
+        "service_id": registration.service_id,
+        "host": registration.host,
+        "port": registration.port,
+        "weight": registration.weight,
+        "breaker": state.value,
+    }
+    if registration.zone:
+        fields["zone"] = registration.zone
+    if registration.version:
+        fields["version"] = registration.version
+    if registration.tags:
+        fields["tags"] = registration.tags
+    if registration.metadata:
+        fields["metadata"] = registration.metadata
+    return fields
+
+
+def _retry(retry: Retry) -> dict[str, object]:
+    return {
+        "attempts": retry.attempts,
+        "budget_pct": retry.budget_pct,
+        "idempotent_only": retry.idempotent_only,
+        "on": retry.on,
+    }
+
+
+def _verdict(verdict: Verdict) -> dict[str, object]:
+    registration = verdict.instance.registration
+    fields: dict[str, object] = {
+        "service_id": registration.service_id,
+        "host": registration.host,
+        "port": registration.port,
+        "kept": not verdict.reason,
+    }
+    if verdict.reason:
+        fields["reason"] = verdict.reason
+    else:
+        fields["effective_weight"] = round(verdict.weight, 3)
+    return fields
+
+
+def _permitted(
+    request: web.Request, wanted: PickRequest | RegistryError
+) -> PickRequest | RegistryError:
+    """Return the pick, or an error if the client may not discover the service."""
+    if isinstance(wanted, RegistryError):
+        return wanted
+    try:
+        permit(request, Right.DISCOVER, wanted.name)
+    except RegistryError as error:
+        return error
+    return wanted

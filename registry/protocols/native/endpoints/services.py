@@ -1,0 +1,205 @@
+"""Registers, renews and deregisters instances, and lists services.
+
+A handler parses, calls one use case and renders its result. It decides nothing.
+"""
+
+import asyncio
+import zlib
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from functools import partial
+from typing import cast
+
+from aiohttp import web
+
+from registry.errors import Overloaded
+from registry.http.access.grants import EVERY, Right
+from registry.http.access.guard import judged_service, may, permit, permit_found
+from registry.http.connections.connection import ApiProtocol
+from registry.http.reading import parse
+from registry.http.warnings import warn, warnings_of
+from registry.ports import Clock
+from registry.protocols.native.messages import heartbeat, options, render, service_lists
+from registry.protocols.native.messages.render import INDEX_HEADER, written_response
+from registry.protocols.registrations import registration
+from registry.services.discovery import EVERY as EVERY_INSTANCE
+from registry.services.discovery import HEALTHY, PLAIN, Discovery, InstanceFilter
+from registry.services.registration import Registrar
+
+
+@dataclass(frozen=True, slots=True)
+class NativeDependencies:
+    """What the handlers use."""
+
+    node_id: str
+    registrar: Registrar
+    discovery: Discovery
+    clock: Clock
+    # Returns once a service, or any (None), has changed as a blocking query wants.
+    wait_for_change: Callable[
+        [web.Request, str | None, options.Blocking], Awaitable[None]
+    ]
+    request_deadline_s: float
+    body_within_s: float
+
+
+class NativeApi:
+    """Handlers for registrations and lists."""
+
+    def __init__(self, deps: NativeDependencies) -> None:
+        self._registrar = deps.registrar
+        self._discovery = deps.discovery
+        self._clock = deps.clock
+        self._wait_for_change = deps.wait_for_change
+        self._body_within_s = deps.body_within_s
+        self._request_deadline_s = deps.request_deadline_s
+        self.bodies = service_lists.ServiceBodies(deps.discovery, deps.clock)
+        # Called with each target of a plain read, its service and its filter.
+        self.learn: Callable[[bytes, str, InstanceFilter], None] = _ignore
+
+    def routes(self) -> list[web.RouteDef]:
+        """Return the paths of these handlers."""
+        return [
+            web.post("/register", self.register),
+            web.delete("/deregister/{service_id}", self.deregister),
+            web.post("/heartbeat/{service_id}", self.heartbeat),
+            web.get("/services", self.services),
+            web.get("/services/{service_name}", self.service),
+        ]
+
+    async def register(self, request: web.Request) -> web.Response:
+        """``POST /register``."""
+        body = await parse.read_body(request, within_s=self._body_within_s)
+        wanted = registration.parse(body, partial(warn, request), request.remote or "")
+        permit(request, Right.REGISTER, wanted.name)
+        permit_found(request, Right.REGISTER, *self._former(wanted.service_id))
+        connection = cast(ApiProtocol, request.protocol)
+        service_id, index = await self._registrar.register(
+            wanted,
+            deadline_s=self._deadline_s(),
+            may_replace=may(request, Right.REGISTER, EVERY),
+            is_abandoned=partial(connection.has_given_up, self._clock.now_s()),
+        )
+        return written_response(service_id, "registered", index)
+
+    async def deregister(self, request: web.Request) -> web.Response:
+        """``DELETE /deregister/{service_id}``."""
+        service_id = parse.service_id(request.match_info["service_id"])
+        index = await self._registrar.deregister(
+            service_id, deadline_s=self._deadline_s(), name=judged_service(request)
+        )
+        return written_response(service_id, "deregistered", index)
+
+    async def heartbeat(self, request: web.Request) -> web.Response:
+        """``POST /heartbeat/{service_id}``, with or without a body."""
+        service_id = parse.service_id(request.match_info["service_id"])
+        within_s = self._body_within_s
+        report = await heartbeat.read_status_report(request, within_s=within_s)
+        index = await self._registrar.heartbeat(
+            service_id,
+            deadline_s=self._deadline_s(),
+            report=report,
+            name=judged_service(request),
+        )
+        return written_response(service_id, "ok", index)
+
+    async def service(self, request: web.Request) -> web.Response:
+        """``GET /services/{service_name}``."""
+        name = parse.service_name(request.match_info["service_name"])
+        wanted, consistency = options.service_options(request.rel_url)
+        blocking = options.blocking_options(request.rel_url)
+        if blocking is not None:
+            await self._wait_for_change(request, name, blocking)
+        deadline_s = self._deadline_s()
+        provenance = await self._discovery.reach(consistency, deadline_s=deadline_s)
+        index = self._discovery.service_index(name)
+        headers = self.service_headers(wanted, index, blocking)
+        render.add_age(provenance, headers)
+        if request.rel_url.raw_query_string:
+            known = self._discovery.candidates(name, EVERY_INSTANCE).instances
+            options.doubt_filters(request.rel_url.query, known, partial(warn, request))
+        is_plain = consistency is PLAIN and blocking is None
+        if is_plain and not warnings_of(request):
+            target = request.raw_path.encode("utf-8", "surrogateescape")
+            self.learn(target, name, wanted)
+        condition = request.headers.get("If-None-Match")
+        if options.is_unchanged(condition, headers.get("ETag")):
+            return web.Response(status=304, headers=headers)
+        body = await self._service_body(name, wanted, deadline_s)
+        if body.index != index:
+            headers |= self.service_headers(wanted, body.index, blocking)
+        return service_lists.response(body, headers)
+
+    async def services(self, request: web.Request) -> web.Response:
+        """``GET /services``."""
+        page, consistency = options.services_options(request.rel_url)
+        blocking = options.blocking_options(request.rel_url)
+        if blocking is not None:
+            await self._wait_for_change(request, None, blocking)
+        provenance = await self._discovery.reach(
+            consistency, deadline_s=self._deadline_s()
+        )
+        answer = self._discovery.services(after=page.after, limit=page.limit)
+        headers = {INDEX_HEADER: str(answer.index)}
+        render.add_age(provenance, headers)
+        return render.json_response(render.services_body(answer), headers)
+
+    def _former(self, service_id: str | None) -> tuple[str, ...]:
+        """Return the service that holds an id: it must be permitted, too."""
+        former = None if service_id is None else self._discovery.holder_of(service_id)
+        return () if former is None else (former,)
+
+    def service_headers(
+        self,
+        wanted: InstanceFilter,
+        index: int,
+        asked: options.Blocking | None = None,
+    ) -> dict[str, str]:
+        """Return the headers of a list. ``asked`` is a blocking query.
+
+        Its client sends the returned index with the next query. For a name without
+        instances, the service's index may be older than the client's, or 0. Such a
+        query would be answered at once, again and again. So the client's own index is
+        returned, unless this replica never reached it: then it is from a lost cluster.
+        """
+        returned = index
+        if asked is not None:
+            known = asked.index if asked.index <= self._discovery.index else 0
+            returned = max(index, known, 1)
+        headers = {INDEX_HEADER: str(returned)}
+        cluster_id = self._discovery.cluster_id()
+        if cluster_id:
+            headers["ETag"] = etag(cluster_id, index, wanted)
+        return headers
+
+    async def _service_body(
+        self, name: str, wanted: InstanceFilter, deadline_s: float
+    ) -> service_lists.Body:
+        kept = self.bodies.kept(name, wanted)
+        if kept is not None:
+            return kept
+        try:
+            async with asyncio.timeout(max(0.0, deadline_s - self._clock.now_s())):
+                return await self.bodies.build(name, wanted)
+        except TimeoutError as error:
+            raise Overloaded("the list could not be built in time") from error
+
+    def _deadline_s(self) -> float:
+        """Return the deadline from now on: the body has a time limit of its own."""
+        return self._clock.now_s() + self._request_deadline_s
+
+
+def _ignore(target: bytes, name: str, wanted: InstanceFilter) -> None:
+    pass
+
+
+def etag(cluster_id: str, index: int, wanted: InstanceFilter) -> str:
+    """Return the ETag of one state of one list.
+
+    It contains the cluster, because a new cluster begins with index 1 again, and the
+    filter, because clients and caches may store several answers for a path.
+    """
+    opaque = f"{cluster_id[:8]}-{index}"
+    if wanted is not HEALTHY:
+        opaque += f"-{zlib.crc32(repr(wanted).encode()):08x}"
+    return f'W/"{opaque}"'

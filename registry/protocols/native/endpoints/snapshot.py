@@ -1,0 +1,174 @@
+"""`GET /snapshot`: the whole catalog as a file, for backups.
+
+It has the state at the beginning of the answer. The state is encoded while the client
+reads, so neither a large catalog nor a slow client delays other requests.
+
+A replica sees what it has sent, but not whether it was stored: the client's disk may be
+full. So `registry snapshot save` confirms a file that it has verified, by `POST
+/snapshot/saved`. Other programs do not, and count once they have read all; a second
+metric says when that was.
+"""
+
+import asyncio
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+from typing import cast
+
+import structlog
+from aiohttp import web
+
+from registry.errors import Overloaded
+from registry.http.connections.connection import ApiProtocol
+from registry.http.connections.middleware import NODE_HEADER
+from registry.ports import Clock, Operated
+from registry.protocols.native.messages import options
+from registry.protocols.native.messages.render import (
+    INDEX_HEADER,
+    add_age,
+    json_response,
+)
+from registry.services.discovery import Discovery
+
+# Each keeps its state in memory until the client has read it.
+MAX_AT_ONCE = 2
+# For the disk's worker to encode a piece, and for the client to read it.
+PIECE_WITHIN_S = 30.0
+WHOLE_WITHIN_S = 1_800.0
+# The `registry` commands that do not confirm are older than this schema. They read the
+# file to verify it, and then refuse it.
+CONFIRMED_SINCE_SCHEMA = 6
+COMMAND_AGENT = "registry-cli"
+# More than the two clocks drift apart between two backups.
+CLOCK_SET_S = 10.0
+
+_log = structlog.stdlib.get_logger()
+
+
+@dataclass(frozen=True, slots=True)
+class SnapshotDependencies:
+    """What the handler uses."""
+
+    node_id: str
+    consensus: Operated
+    discovery: Discovery
+    clock: Clock
+    request_deadline_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class _Moment:
+    """A wall time that stays right if the clock is corrected later."""
+
+    wall_s: float
+    # By the clock that nobody sets.
+    at_s: float
+
+    @classmethod
+    def now(cls, clock: Clock) -> "_Moment":
+        return cls(clock.wall_ms() / 1000, clock.now_s())
+
+    def seen(self, clock: Clock) -> float:
+        """Return the wall time; the earlier one if the clock was set in between."""
+        by_age_s = clock.wall_ms() / 1000 - (clock.now_s() - self.at_s)
+        is_set = abs(by_age_s - self.wall_s) > CLOCK_SET_S
+        return min(by_age_s, self.wall_s) if is_set else self.wall_s
+
+
+class SnapshotApi:
+    """The handlers for snapshots."""
+
+    def __init__(self, deps: SnapshotDependencies) -> None:
+        self._deps = deps
+        self._running = 0
+        self._saved: _Moment | None = None
+        self._unconfirmed: _Moment | None = None
+
+    def counters(self) -> dict[str, float]:
+        """Return the numbers that a scrape shows."""
+        confirmed_s, unconfirmed_s = (
+            0.0 if moment is None else moment.seen(self._deps.clock)
+            for moment in (self._saved, self._unconfirmed)
+        )
+        return {
+            # Alerts of earlier versions know only this one, and expect both in it.
+            "registry_snapshot_saved_timestamp_seconds": max(
+                confirmed_s, unconfirmed_s
+            ),
+            "registry_snapshot_unconfirmed_timestamp_seconds": unconfirmed_s,
+        }
+
+    def routes(self) -> list[web.RouteDef]:
+        """Return the paths of these handlers."""
+        return [
+            web.get("/snapshot", self.snapshot, allow_head=False),
+            web.post("/snapshot/saved", self.saved),
+        ]
+
+    async def saved(self, request: web.Request) -> web.Response:
+        """``POST /snapshot/saved``: a client has stored and verified a snapshot.
+
+        Perhaps that of another replica, as a load balancer may stand in between.
+        """
+        self._saved = _Moment.now(self._deps.clock)
+        return json_response(b'{"status":"saved"}')
+
+    async def snapshot(self, request: web.Request) -> web.StreamResponse:
+        """``GET /snapshot``; has ``consistent``, ``min_index`` and ``stale``.
+
+        With ``confirm`` the client promises to say when it has saved the snapshot.
+        """
+        deps = self._deps
+        will_confirm = options.flag(request.rel_url, "confirm")
+        wanted = options.consistency(request.rel_url)
+        deadline_s = deps.clock.now_s() + deps.request_deadline_s
+        provenance = await deps.discovery.reach(wanted, deadline_s=deadline_s)
+        if self._running >= MAX_AT_ONCE:
+            raise Overloaded(f"{MAX_AT_ONCE} snapshots are being taken here already")
+        headers = {
+            "Content-Type": "application/octet-stream",
+            "Cache-Control": "no-store",
+            INDEX_HEADER: str(deps.discovery.index),
+            NODE_HEADER: deps.node_id,
+        }
+        add_age(provenance, headers)
+        self._running += 1
+        try:
+            # In the same turn of the event loop in which the index was read.
+            pieces = deps.consensus.save(deps.clock.wall_ms())
+            response = web.StreamResponse(headers=headers)
+            response.enable_chunked_encoding()
+            response.force_close()  # This replica may stop before the end.
+            try:
+                await response.prepare(request)
+                async with asyncio.timeout(WHOLE_WITHIN_S):
+                    await _send(response, pieces)
+                # A client that has stopped sending may have gone.
+                is_read = not cast(ApiProtocol, request.protocol).has_input_ended
+                if is_read and not will_confirm and not self._is_refused_by(request):
+                    self._unconfirmed = _Moment.now(deps.clock)
+            except (
+                Exception
+            ) as error:  # The answer has begun: it cannot become a problem document.
+                reason = str(error) or type(error).__name__
+                _log.warning("Snapshot broken off", reason=reason)
+                if request.transport is not None:
+                    request.transport.abort()  # half a file must not look whole
+        finally:
+            self._running -= 1
+        return response
+
+    def _is_refused_by(self, request: web.Request) -> bool:
+        """True if the client is an older `registry`, which cannot use the snapshot."""
+        is_newer = self._deps.consensus.view().written_schema >= CONFIRMED_SINCE_SCHEMA
+        return is_newer and request.headers.get("User-Agent") == COMMAND_AGENT
+
+
+async def _send(response: web.StreamResponse, pieces: AsyncIterator[bytes]) -> None:
+    """Send all pieces. Raises TimeoutError, and errors of the disk or connection."""
+    while True:
+        async with asyncio.timeout(PIECE_WITHIN_S):
+            piece = await anext(pieces, b"")
+            if not piece:
+                break
+            await response.write(piece)
+    await response.write_eof()

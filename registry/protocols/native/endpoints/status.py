@@ -1,0 +1,156 @@
+"""`/health`, `/ready`, `/cluster`, `/activity` and `/metrics`.
+
+`/health` is for liveness probes: it fails only for faults that a restart can mend.
+`/ready` is for load balancers. A replica without a quorum stays ready, because it still
+answers reads (I10).
+"""
+
+import ipaddress
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
+
+import orjson
+from aiohttp import web
+
+from registry.addresses import canonical_host
+from registry.http.access.grants import EVERY, Right
+from registry.http.access.guard import may
+from registry.ports import ClusterView, Vitals
+from registry.protocols.native.messages import options
+from registry.protocols.native.messages.render import (
+    activity_body,
+    cluster_body,
+    json_response,
+)
+from registry.replication.readiness import DISK_FAILED, degraded, unready
+from registry.services.discovery import Discovery
+from registry.telemetry import logs
+from registry.telemetry.activity import Activity
+from registry.telemetry.metrics import CONTENT_TYPE, Metrics
+
+# As in COMPLAINTS of ``registry.services.advice``.
+TASK_FAILING = "task_failing"
+LOG_LINES_LOST = "log_lines_lost"
+
+
+class AdminApi:
+    """Handlers for the state of this replica and of the cluster."""
+
+    def __init__(
+        self,
+        *,
+        view: Callable[[], ClusterView],
+        vitals: Callable[[], Vitals],
+        discovery: Discovery,
+        metrics: Metrics,
+        activity: Activity,
+        troubles: Callable[[], tuple[str, ...]],
+    ) -> None:
+        """``troubles`` returns codes of problems outside of the cluster."""
+        self._view = view
+        self._vitals = vitals
+        self._discovery = discovery
+        self._metrics = metrics
+        self._activity = activity
+        self._troubles = troubles
+        metrics.register_families(self._complaints)
+
+    def routes(self) -> list[web.RouteDef]:
+        """Return the paths of these handlers."""
+        return [
+            web.get("/health", self.health),
+            web.get("/ready", self.ready),
+            web.get("/cluster", self.cluster),
+            web.get("/activity", self.activity),
+            web.get("/metrics", self.metrics),
+        ]
+
+    async def health(self, request: web.Request) -> web.Response:
+        """``GET /health``: the status, and the numbers of instances."""
+        view = self._view()
+        counts = self._discovery.counts()
+        status, code = "healthy", 200
+        if DISK_FAILED in view.degraded:
+            status, code = "unhealthy", 503
+        elif view.stopping:
+            status = "stopping"
+        elif counts is None:
+            status = "starting"
+        document: dict[str, object] = {
+            "status": status,
+            "registered_services": None if counts is None else counts.instances,
+            "healthy_services": None if counts is None else counts.healthy,
+        }
+        reasons = self._degraded(view)
+        if reasons:
+            document["degraded"] = reasons
+        response = json_response(orjson.dumps(document))
+        response.set_status(code)
+        return response
+
+    async def ready(self, request: web.Request) -> web.Response:
+        """``GET /ready``; with ``?leader=1`` writes must be possible, too."""
+        view = self._view()
+        refusal = unready(view, leader_required=options.flag(request.rel_url, "leader"))
+        if refusal is not None:
+            raise refusal
+        document: dict[str, object] = {"status": "ready"}
+        reasons = self._degraded(view)
+        if reasons:
+            document["degraded"] = reasons
+        return json_response(orjson.dumps(document))
+
+    async def cluster(self, request: web.Request) -> web.Response:
+        """``GET /cluster``: the members as seen from here, and this replica's state."""
+        view, vitals = self._view(), self._vitals()
+        if not may(request, Right.DISCOVER, EVERY):
+            vitals = replace(vitals, partly_reachable=(), ip_addresses={}, reasons={})
+        client = _client_address(request)
+        return json_response(cluster_body(view, vitals, self._degraded(view), client))
+
+    async def activity(self, request: web.Request) -> web.Response:
+        """``GET /activity``: what this replica did in the last minutes."""
+        return json_response(activity_body(self._view().node_id, self._activity))
+
+    async def metrics(self, request: web.Request) -> web.Response:
+        """``GET /metrics`` in the Prometheus text format."""
+        return web.Response(
+            body=self._metrics.exposition(), headers={"Content-Type": CONTENT_TYPE}
+        )
+
+    def _degraded(self, view: ClusterView) -> list[str]:
+        return all_degraded(view, self._troubles(), self._metrics)
+
+    def _complaints(self) -> Mapping[str, Mapping[str, float]]:
+        """Return the same codes as a metric, so that each can raise an alert."""
+        return {"registry_degraded": dict.fromkeys(self._degraded(self._view()), 1)}
+
+
+def all_degraded(
+    view: ClusterView, troubles: Iterable[str], metrics: Metrics
+) -> list[str]:
+    """Return the codes of everything that is wrong with this replica.
+
+    ``troubles`` are those outside of the cluster.
+    """
+    codes = [*degraded(view), *troubles]
+    if metrics.is_task_failing:
+        codes.append(TASK_FAILING)
+    if logs.is_losing_lines():
+        codes.append(LOG_LINES_LOST)
+    return list(dict.fromkeys(codes))
+
+
+def _client_address(request: web.Request) -> str:
+    """Return the IP address from which a request came; empty if it is unknown.
+
+    Clients compare it with their own, to notice a NAT between. Behind a proxy it is the
+    address that the proxy names.
+    """
+    forwarded = request.headers.get("X-Forwarded-For", "").partition(",")[0]
+    address = canonical_host(forwarded.strip() or request.remote or "")
+    try:
+        ipaddress.ip_address(address)
+    except ValueError:  # Some proxies add a port, or hide the client.
+        return ""
+    return address

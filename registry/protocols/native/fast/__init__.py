@@ -1,0 +1,1 @@
+"""Our frequent requests, as the fast path answers them."""

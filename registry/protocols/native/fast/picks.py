@@ -1,0 +1,185 @@
+"""Cached answers to plain ``GET /route/{name}``: one for each instance, in turn.
+
+A pick is plain if it has no options and the service uses round robin, has no routing
+rules, and has no instance on trial or in slow start. The ordinary handler registers
+targets here (``learn``), and picks itself as soon as one of these conditions fails.
+
+Cached answers are valid for as long as those to reads (`reads.py`).
+"""
+
+import zlib
+from collections import OrderedDict
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Protocol
+
+from aiohttp import web
+
+from registry.http.connections.middleware import NODE_HEADER
+from registry.http.fast import encoding
+from registry.http.fast.cache_period import CachePeriod, CachePeriods
+from registry.model import Instance
+from registry.telemetry.counters import SampledLatencies
+
+# The target that was learned first is dropped first.
+MAX_TARGETS = 20_000
+# Of all targets and their answers in one period. Beyond it the ordinary handler picks.
+MAX_BYTES = 32 * 1024 * 1024
+
+
+class PlainPool(Protocol):
+    """The instances that a plain pick can return."""
+
+    @property
+    def index(self) -> int:
+        """Log index of the service's last change."""
+
+    @property
+    def instances(self) -> Sequence[Instance]:
+        """In their order; not empty."""
+
+
+@dataclass(slots=True)
+class _Entry:
+    """One target, and its answers in one period."""
+
+    name: str
+    index: int = -1
+    period: CachePeriod | None = None
+    instances: Sequence[Instance] = ()
+    # For this index; each is empty until its instance is picked.
+    bodies: list[bytes] = field(default_factory=list)
+    # For this period; each is empty until its instance is picked.
+    answers: list[bytes] = field(default_factory=list)
+    turn: int = -1
+    # Since the last scrape.
+    picked: int = 0
+    size: int = 0
+
+
+class FastPicks:
+    """Invariant: ``_bytes`` is the size of all entries."""
+
+    def __init__(
+        self,
+        *,
+        service_index: Callable[[str], int],
+        pool: Callable[[str], PlainPool | None],
+        body: Callable[[str, int, Instance], bytes],
+        headers: Callable[[int], dict[str, str]],
+        periods: CachePeriods,
+        node_id: str,
+        max_bytes: int = MAX_BYTES,
+    ) -> None:
+        """``pool(name)`` returns None unless picks of the service are plain.
+
+        ``body(name, index, instance)`` and ``headers(index)`` return those of an
+        ordinary answer.
+        """
+        self._service_index = service_index
+        self._pool = pool
+        self._body = body
+        self._headers = headers
+        self._periods = periods
+        self._node_id = node_id
+        self._max_bytes = max_bytes
+        # The first instance to pick: it must not be the same on all replicas.
+        self._first = zlib.crc32(node_id.encode())
+        self._entries: OrderedDict[bytes, _Entry] = OrderedDict()
+        self._bytes = 0
+        # Picks by targets that were dropped since the last scrape, by service.
+        self._picked: dict[str, int] = {}
+        # Of one answer in some milliseconds.
+        self.latencies = SampledLatencies()
+
+    def learn(self, target: bytes, name: str) -> None:
+        """Answer a target here from now on: it asks for a plain pick of a service."""
+        if target not in self._entries:
+            entry = self._entries[target] = _Entry(name)
+            self._resize(entry, len(target))
+            if len(self._entries) > MAX_TARGETS:
+                self._forget(next(iter(self._entries)))
+
+    def knows(self, target: bytes) -> bool:
+        """Return True if the target was learned; ``answer`` may still return None."""
+        return target in self._entries
+
+    def answer(self, target: bytes, now_s: float) -> bytes | None:
+        """Return the whole answer; None: the ordinary handler must pick.
+
+        ``now_s`` is the event loop's time.
+        """
+        entry = self._entries.get(target)
+        if entry is None:
+            return None
+        periods = self._periods
+        if now_s >= periods.check_at_s:  # Only these are timed.
+            periods.at(now_s)
+            return self.latencies.timed(partial(self.answer, target, now_s))
+        period = periods.present
+        if period is None:
+            return None
+        index = self._service_index(entry.name)
+        is_current = entry.period is period and entry.index == index
+        if not is_current and not self._renew(target, entry, period, index):
+            return None
+        turn = entry.turn + 1
+        if turn >= len(entry.answers):
+            turn = 0
+        entry.turn = turn
+        entry.picked += 1
+        return entry.answers[turn] or self._render(entry, turn, period)
+
+    def take_counts(self) -> list[tuple[str, int]]:
+        """Return each service with its picks since the last call."""
+        picked, self._picked = self._picked, {}
+        for entry in self._entries.values():
+            if entry.picked:
+                picked[entry.name] = picked.get(entry.name, 0) + entry.picked
+                entry.picked = 0
+        return list(picked.items())
+
+    def _renew(
+        self, target: bytes, entry: _Entry, period: CachePeriod, index: int
+    ) -> bool:
+        pool = self._pool(entry.name)
+        if pool is None or pool.index != index:
+            self._forget(target)
+            return False
+        if entry.index != index:
+            entry.index, entry.instances = index, pool.instances
+            entry.bodies = [b""] * len(pool.instances)
+            if entry.turn < 0:
+                entry.turn = self._first % len(pool.instances)
+        self._entries.move_to_end(target)  # or the next line could drop it
+        entry.period = period
+        entry.answers = [b""] * len(pool.instances)
+        self._resize(entry, len(target) + sum(map(len, entry.bodies)))
+        return True
+
+    def _render(self, entry: _Entry, turn: int, period: CachePeriod) -> bytes:
+        body = entry.bodies[turn]
+        if not body:
+            body = self._body(entry.name, entry.index, entry.instances[turn])
+            entry.bodies[turn] = body
+        response = web.Response(
+            headers=self._headers(entry.index), content_type="application/json"
+        )
+        response.headers[NODE_HEADER] = self._node_id
+        head = encoding.head(response, len(body))
+        answer = entry.answers[turn] = encoding.whole(head, period.date, body)
+        self._resize(entry, entry.size + len(answer) + len(body))
+        return answer
+
+    def _resize(self, entry: _Entry, size: int) -> None:
+        self._bytes += size - entry.size
+        entry.size = size
+        while self._bytes > self._max_bytes and len(self._entries) > 1:
+            self._forget(next(iter(self._entries)))
+
+    def _forget(self, target: bytes) -> None:
+        entry = self._entries.pop(target)
+        self._bytes -= entry.size
+        if entry.picked:
+            self._picked[entry.name] = self._picked.get(entry.name, 0) + entry.picked

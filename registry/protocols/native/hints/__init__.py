@@ -1,0 +1,1 @@
+"""Corrects requests that are nearly right, and says what is wrong with others."""

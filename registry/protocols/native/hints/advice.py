@@ -1,0 +1,114 @@
+"""Tells clients what is wrong with a path, and which options have no effect.
+
+Unknown options that look like none of ours are ignored in silence, because caches and
+proxies add some.
+"""
+
+from aiohttp import web
+from aiohttp.typedefs import Handler
+
+from registry.http.reading.fields import unfilled
+from registry.http.reading.known_fields import MAX_SHOWN_CHARS
+from registry.http.warnings import warn
+from registry.protocols.native.hints.known_options import ALL, BY_REQUEST, Options
+from registry.protocols.native.hints.wrong_paths import refusal
+from registry.texts.spelling import MAX_SEARCHED
+
+# A body of a GET that says nothing, as some libraries send it: {}, [] or "".
+MAX_EMPTY_BYTES = 2
+_LIST = "GET /services"
+# What programs write for a variable without a value.
+_NO_VALUES = frozenset(("null", "undefined", "None", "nil"))
+
+# What other software calls an option.
+_OTHER_WORDS = {
+    "algorithm": "policy",
+    "datacenter": "zone",
+    "dc": "zone",
+    "region": "zone",
+    "strategy": "policy",
+    "timeout": "wait",
+}
+# Of a call's attributes, as policies name them.
+_HEADER = "header."
+
+
+@web.middleware
+async def advise(request: web.Request, handler: Handler) -> web.StreamResponse:
+    """Refuse unknown paths with advice, and warn of what will be ignored."""
+    unmatched = request.match_info.http_exception
+    if unmatched is not None:
+        raise refusal(unmatched, request.method, request.path)
+    if request.match_info.get("service_name") in _NO_VALUES:
+        name = request.match_info["service_name"]
+        warn(request, f"the service's name is {name}: a variable has no value")
+    if request.rel_url.raw_query_string:
+        warn_of_options(request, _operation(request))
+    if request.method in ("GET", "HEAD") and request.body_exists:
+        length = request.content_length
+        if length is None or length > MAX_EMPTY_BYTES:
+            warn(request, "the body was ignored: options of a GET belong in the query")
+    return await handler(request)
+
+
+def _operation(request: web.Request) -> str:
+    """Return the operation that will answer, as it is called in `operations.py`."""
+    resource = request.match_info.route.resource
+    method = "GET" if request.method == "HEAD" else request.method
+    return "" if resource is None else f"{method} {resource.canonical}"
+
+
+def warn_of_options(request: web.Request, operation: str) -> None:
+    """Warn of options that have no effect, or of a value that nobody wants."""
+    options = BY_REQUEST.get(operation)
+    if options is None:
+        return
+    searches = MAX_SEARCHED
+    for option, value in request.rel_url.query.items():
+        found = options.find(option)
+        if found is None:
+            if searches:
+                searches -= 1
+                _warn_of_unknown(request, option, options, operation)
+        elif found.if_empty and not value:
+            warn(request, f"{option[:MAX_SHOWN_CHARS]} is empty: {found.if_empty}")
+        elif doubt := _doubt(value):
+            warn(request, f"{option[:MAX_SHOWN_CHARS]}{doubt}")
+
+
+def _doubt(value: str) -> str:
+    """Return what is odd about the value of an option; empty: nothing."""
+    if value in _NO_VALUES:
+        return f" is {value}: a variable has no value"
+    if len(value) > 1 and value[0] == value[-1] and value[0] in "\"'":
+        return " has quotes around its value: leave them out"
+    return unfilled(value)
+
+
+def _warn_of_unknown(
+    request: web.Request, option: str, options: Options, operation: str
+) -> None:
+    shown = option[:MAX_SHOWN_CHARS]
+    if options.fields.meant(option):
+        warn(request, f"{shown} has no effect in the query: send it in the JSON body")
+        return
+    if option.lower().startswith(_HEADER) and "attr" in options.known:
+        warn(
+            request, f"{shown} is no option of {operation}: did you mean attr.{shown}?"
+        )
+        return
+    near = _OTHER_WORDS.get(option.lower())
+    if near not in options.known:
+        near = options.names.nearest(option) or options.prefixes.nearest(option)
+    if near is not None:
+        suffix = ".KEY" if options.known[near].is_prefix else ""
+        warn(
+            request,
+            f"{shown} is no option of {operation}: did you mean {near}{suffix}?",
+        )
+    elif operation == _LIST and option in ("name", "service"):
+        warn(
+            request, f"{shown} has no effect here: for one service, GET /services/NAME"
+        )
+    elif ALL.find(option) is not None:
+        warn(request, f"{shown} is no option of {operation}, so it has no effect")

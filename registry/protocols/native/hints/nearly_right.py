@@ -1,0 +1,121 @@
+"""Takes requests that are nearly right as they were meant.
+
+Before a request is routed, what has only one meaning is put right: a slash or blanks at
+the end of the path, and options in another spelling.
+"""
+
+from collections.abc import Sequence
+from typing import NamedTuple, TypeVar, cast
+
+from aiohttp import web
+from aiohttp.typedefs import Handler
+from multidict import MultiDict, MultiMapping
+from yarl import URL
+
+from registry.errors import InvalidField
+from registry.http.reading.known_fields import MAX_SHOWN_CHARS
+from registry.http.warnings import warn
+from registry.protocols.native.hints.known_options import ALL
+
+AnyRequest = TypeVar("AnyRequest", bound=web.BaseRequest)
+
+# Its links are relative, so it has only one address.
+_PAGE = "/docs/"
+# Perhaps the name of one is missing, as in a script with an empty variable.
+_ALL_SERVICES = "/services/"
+_BLANKS = ("%20", "%09", "%0A", "%0a", "%0D", "%0d")
+
+
+class _Respelled(NamedTuple):
+    """An option that was sent in another spelling."""
+
+    sent: str
+    # What was also sent under its known name.
+    known: Sequence[str]
+
+
+# By the known names.
+_RESPELLED = web.RequestKey("respelled", dict[str, _Respelled])
+
+
+def corrected(request: AnyRequest) -> AnyRequest:
+    """Return the request as it was meant, before anything has used it."""
+    url = request.rel_url
+    path = url.raw_path
+    right_path = _right(path) if path[-1:] == "/" or path[-3:-2] == "%" else path
+    renamed = _renamed(url.query) if url.raw_query_string else None
+    if right_path == path and renamed is None:
+        return request
+    query, respelled = renamed or (url.query, {})
+    right = URL.build(path=right_path, encoded=True)
+    changed = cast(AnyRequest, request.clone(rel_url=right.with_query(query)))
+    changed[_RESPELLED] = respelled
+    if path == _ALL_SERVICES and isinstance(changed, web.Request):
+        warn(changed, "these are all services: for one, its name belongs in the path")
+    return changed
+
+
+def _right(path: str) -> str:
+    """Return the path without a slash, blanks and line breaks at its end.
+
+    A line break is there if a script has read the name from a file or a command.
+    """
+    if path == _PAGE or path.endswith("//"):
+        return path
+    path = path.removesuffix("/")
+    while path.endswith(_BLANKS):
+        path = path[:-3]
+    return path or "/"
+
+
+def _renamed(
+    query: MultiMapping[str],
+) -> tuple[MultiMapping[str], dict[str, _Respelled]] | None:
+    """Return the query with the known names of its options; None: it has them.
+
+    Also return how these options were sent.
+    """
+    if all(map(ALL.find, query)):
+        return None
+    changed: MultiDict[str] = MultiDict()
+    respelled: dict[str, _Respelled] = {}
+    for name, value in query.items():
+        meant = None if ALL.find(name) else ALL.meant(name)
+        if meant is None or (meant in query and not ALL.is_list(meant)):
+            changed.add(name, value)
+        else:
+            changed.add(meant, value)
+            if meant not in respelled:
+                respelled[meant] = _Respelled(name, query.getall(meant, ()))
+    return (changed, respelled) if respelled else None
+
+
+@web.middleware
+async def leave_out_wrong_values(
+    request: web.Request, handler: Handler
+) -> web.StreamResponse:
+    """Answer without the wrong values among the respelled options.
+
+    Earlier versions ignored these options, so a wrong value is no reason to refuse what
+    they accepted. All values are checked before anything is done.
+
+    It belongs outside the guard, which must judge the request as it is answered:
+    without its ``service`` it is about all services.
+    """
+    respelled = request.get(_RESPELLED)
+    while respelled:
+        try:
+            return await handler(request)
+        except InvalidField as error:
+            option, url = error.field, request.rel_url
+            wrong = respelled.pop(option, None)
+            if wrong is None or request.body_exists:
+                raise
+            shown = wrong.sent[:MAX_SHOWN_CHARS]
+            warn(request, f"{shown} has no effect: {error.detail}")
+            rest = [
+                (name, value) for name, value in url.query.items() if name != option
+            ]
+            rest += [(option, value) for value in wrong.known]
+            request = request.clone(rel_url=url.with_query(rest))
+    return await handler(request)

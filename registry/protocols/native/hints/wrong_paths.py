@@ -1,0 +1,140 @@
+"""Errors for unknown paths and methods that name the right request."""
+
+from typing import NamedTuple
+
+from aiohttp import web
+
+from registry.errors import MethodNotAllowed, NotFound, RegistryError
+from registry.protocols.native.openapi.operations import OPERATIONS
+from registry.texts.spelling import Names
+
+# A longer path is none of ours.
+MAX_SEGMENTS = 8
+_DOCS = "GET /docs lists the paths of this API"
+
+# What people try, by method and first segment, and the right request.
+_REGISTER, _DEREGISTER = "POST /register", "DELETE /deregister/{service_id}"
+_INSTEAD = {
+    ("POST", "services"): _REGISTER,
+    ("PUT", "services"): _REGISTER,
+    ("POST", "instances"): _REGISTER,
+    ("PUT", "instances"): _REGISTER,
+    ("DELETE", "services"): _DEREGISTER,
+    ("DELETE", "instances"): _DEREGISTER,
+    ("DELETE", "register"): _DEREGISTER,
+}
+# Longer paths with these beginnings mean something else, such as a policy.
+_INSTEAD_SEGMENTS = 2
+
+
+class _Route(NamedTuple):
+    request: str
+    method: str
+    segments: list[str]
+
+
+_ROUTES = [
+    _Route(request, request.split()[0], request.partition("/")[2].split("/"))
+    for operations in OPERATIONS.values()
+    for request in operations
+]
+_WORDS = Names(
+    {s for route in _ROUTES for s in route.segments if s and not s.startswith("{")},
+    also={
+        **dict.fromkeys(("service", "discover", "lookup", "resolve"), "services"),
+        **dict.fromkeys(("leader", "nodes", "peers", "status"), "cluster"),
+        **dict.fromkeys(("unregister", "leave"), "deregister"),
+        "renew": "heartbeat",
+        "instance": "instances",
+        "event": "events",
+        "livez": "health",
+        "ping": "health",
+        "swagger": "docs",
+    },
+)
+_FIRST = Names(route.segments[0] for route in _ROUTES if route.segments[0])
+
+
+def refusal(unmatched: web.HTTPException, method: str, path: str) -> RegistryError:
+    """Return the error for a request that no route takes."""
+    method = "GET" if method == "HEAD" else method
+    segments = [s for s in path.split("/") if s][: MAX_SEGMENTS + 1]
+    if isinstance(unmatched, web.HTTPMethodNotAllowed):
+        allow = tuple(sorted(unmatched.allowed_methods))
+        instead = (
+            _instead(method, segments)
+            or _request_at([*segments, "{"], method)
+            or _request_at(segments)
+        )
+        return MethodNotAllowed(
+            f"{method} is not allowed here: use {instead or ' or '.join(allow)}",
+            allow=allow,
+        )
+    if "://" in path:
+        return NotFound("the path has a whole URL in it: send only its path")
+    if "{" in path:
+        return NotFound("the path has a placeholder that was not replaced")
+    meant = _instead(method, segments) or _meant(method, segments)
+    advice = _DOCS if meant is None else f"did you mean {meant}? {_DOCS}"
+    if "//" in path:
+        return NotFound(f"the path has an empty segment (//); {advice}")
+    return NotFound(advice)
+
+
+def _instead(method: str, segments: list[str]) -> str | None:
+    if not 1 <= len(segments) <= _INSTEAD_SEGMENTS:
+        return None
+    return _INSTEAD.get((method, _WORDS.meant(segments[0]) or ""))
+
+
+def _request_at(segments: list[str], method: str = "") -> str | None:
+    """Return the only request that this path takes; None: there are several, or none.
+
+    ``{`` stands for a name that is missing.
+    """
+    found = [
+        r.request for r in _ROUTES if method in ("", r.method) and _matches(segments, r)
+    ]
+    return found[0] if len(found) == 1 else None
+
+
+def _meant(method: str, segments: list[str]) -> str | None:
+    """Return the request that was probably meant.
+
+    The path may have another spelling, or something in front of it: ``/v1``, or the
+    prefix of a proxy. Its last part may also be missing.
+    """
+    if not 1 <= len(segments) <= MAX_SEGMENTS:
+        return None
+    words = [_WORDS.meant(segment) or segment for segment in segments]
+    found = [
+        (route.method != method, route.request.count("{"), start, route.request)
+        for start in range(len(words))
+        for route in _ROUTES
+        if _matches(words[start:], route)
+    ]
+    if found:
+        return min(found)[-1]
+    shorter = _request_at(words[:-1], method)
+    if shorter is not None and "{" in shorter:
+        return shorter
+    first = _WORDS.meant(words[0]) or _FIRST.nearest(words[0])
+    if first is None:
+        return None
+    near = [
+        (
+            route.method != method,
+            abs(len(route.segments) - len(words)),
+            route.request,
+        )
+        for route in _ROUTES
+        if route.segments[0] == first
+    ]
+    return min(near)[-1] if near else None
+
+
+def _matches(segments: list[str], route: _Route) -> bool:
+    return len(segments) == len(route.segments) and all(
+        mine == theirs or theirs.startswith("{")
+        for mine, theirs in zip(segments, route.segments, strict=True)
+    )

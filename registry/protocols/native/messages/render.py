@@ -1,0 +1,269 @@
+"""Renders instances, services and the cluster as JSON."""
+
+from collections.abc import Callable, Sequence
+from datetime import UTC, datetime
+from functools import lru_cache
+
+import msgspec
+import orjson
+from aiohttp import web
+
+from registry.model import BreakerState, CheckResult, Drain, Instance, NamedCheck
+from registry.ports import ClusterView, Condition, MemberView, Vitals
+from registry.protocols.registrations.checks import fields_of
+from registry.services.cluster_findings import cluster_findings
+from registry.services.discovery import (
+    Provenance,
+    ServiceAnswer,
+    ServiceCounts,
+    ServicesAnswer,
+)
+from registry.telemetry.activity import EVERY_S, Activity, Sample
+
+# Returns the fields of one instance.
+FieldsOf = Callable[[Instance], dict[str, object]]
+
+INDEX_HEADER = "X-Registry-Index"
+AGE_HEADER = "X-Registry-Age-Ms"
+STALE_HEADER = "X-Registry-Stale"
+_CLOSED = BreakerState.CLOSED
+
+
+@lru_cache(maxsize=8192)
+def _timestamp(at_s: int) -> str:
+    return datetime.fromtimestamp(at_s, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+
+
+def timestamp(at_ms: int) -> str:
+    """Return a wall time as text, in whole seconds (UTC)."""
+    return _timestamp(at_ms // 1000)
+
+
+def instance_fields(instance: Instance) -> dict[str, object]:
+    """Return the fields of an instance, without empty ones."""
+    registration = instance.registration
+    fields: dict[str, object] = {
+        "service_id": registration.service_id,
+        "host": registration.host,
+        "port": registration.port,
+        "status": instance.status.value,
+        "last_heartbeat": timestamp(instance.last_heartbeat_ms),
+    }
+    if instance.breaker is not None and instance.breaker.state is not _CLOSED:
+        fields["breaker"] = instance.breaker.state.value
+    if registration.metadata:
+        fields["metadata"] = registration.metadata
+    if registration.tags:
+        fields["tags"] = registration.tags
+    if registration.zone:
+        fields["zone"] = registration.zone
+    fields["weight"] = registration.weight
+    if registration.version:
+        fields["version"] = registration.version
+    if registration.health_endpoint:
+        fields["health_endpoint"] = registration.health_endpoint
+    if registration.check is not None:
+        fields["check"] = fields_of(registration.check, registration.host)
+    if registration.checks:
+        fields["checks"] = list(
+            map(_check_fields, registration.checks, instance.results)
+        )
+    fields["registered_at"] = timestamp(registration.registered_at_ms)
+    fields["generation"] = registration.generation
+    return fields
+
+
+def _check_fields(check: NamedCheck, result: CheckResult) -> dict[str, object]:
+    # Nothing of its request: URL, headers and body may hold secrets.
+    return {
+        "id": check.id,
+        "name": check.name,
+        "kind": check.kind,
+        "state": result.state.value,
+        "output": result.output,
+        "since": timestamp(result.since_ms),
+    }
+
+
+def detailed_fields(instance: Instance, drain: Drain | None) -> dict[str, object]:
+    """Return the fields of an instance with its cause and its drain."""
+    fields = instance_fields(instance)
+    fields["cause"] = instance.cause
+    if "breaker" in fields and instance.breaker is not None:
+        fields["breaker_cause"] = instance.breaker.cause
+    # 0: an older version, which did not record it, has written this instance.
+    if instance.since_ms:
+        fields["since"] = timestamp(instance.since_ms)
+    if drain is not None:
+        details: dict[str, object] = {
+            "reason": drain.reason,
+            "since": timestamp(drain.at_ms),
+        }
+        if drain.limit_seconds:
+            details["limit_seconds"] = drain.limit_seconds
+        fields["drain"] = details
+    return fields
+
+
+def first_listed(instances: Sequence[Instance], at_s: int) -> int:
+    """Return the place of the first listed instance: another one each second."""
+    return at_s % len(instances) if instances else 0
+
+
+def rotate(instances: tuple[Instance, ...], at_s: int) -> tuple[Instance, ...]:
+    """Return the instances in the order of this second."""
+    start = first_listed(instances, at_s)
+    return instances[start:] + instances[:start] if start else instances
+
+
+def service_body(
+    answer: ServiceAnswer, at_s: int, fields: FieldsOf = instance_fields
+) -> bytes:
+    """Return the body of ``GET /services/{name}`` for a few instances."""
+    listed = rotate(answer.instances, at_s)
+    return orjson.dumps(
+        {
+            "service_name": answer.name,
+            "instances": [fields(i) for i in listed],
+        }
+    )
+
+
+def service_head(name: str) -> bytes:
+    """Return such a body up to its first instance."""
+    return b'{"service_name":' + orjson.dumps(name) + b',"instances":['
+
+
+def add_age(provenance: Provenance, headers: dict[str, str]) -> None:
+    """Add headers to an answer that may be old (I10)."""
+    if provenance.age_ms is not None:
+        headers[AGE_HEADER] = str(provenance.age_ms)
+    if provenance.stale:
+        headers[STALE_HEADER] = "true"
+
+
+def json_response(body: bytes, headers: dict[str, str] | None = None) -> web.Response:
+    """Return a 200 with a rendered JSON body."""
+    return web.Response(body=body, headers=headers, content_type="application/json")
+
+
+def services_body(answer: ServicesAnswer) -> bytes:
+    """Return the body of ``GET /services``; ``next`` is the next page's ``after``."""
+    document: dict[str, object] = {
+        "services": [_counts_fields(s) for s in answer.services]
+    }
+    if answer.more and answer.services:
+        document["next"] = answer.services[-1].name
+    return orjson.dumps(document)
+
+
+def _counts_fields(counts: ServiceCounts) -> dict[str, object]:
+    return {
+        "service_name": counts.name,
+        "instances": counts.instances,
+        "healthy": counts.healthy,
+    }
+
+
+def written_body(service_id: str, status: str) -> bytes:
+    """Return the body for a successful write."""
+    return orjson.dumps({"service_id": service_id, "status": status})
+
+
+def written_response(service_id: str, status: str, index: int) -> web.Response:
+    """Return the answer to a write that took effect at this index."""
+    body = written_body(service_id, status)
+    return json_response(body, {INDEX_HEADER: str(index)})
+
+
+def reported_response(body: bytes) -> web.Response:
+    """Return the answer to reports of calls; ``body`` says what became of each."""
+    return web.Response(status=202, body=body, content_type="application/json")
+
+
+def cluster_body(
+    view: ClusterView, vitals: Vitals, degraded: Sequence[str], client_address: str
+) -> bytes:
+    """Return the body of ``GET /cluster``."""
+    own = Condition(vitals.version, vitals.sync_p99_s, tuple(degraded))
+    return orjson.dumps(
+        {
+            "node_id": view.node_id,
+            "role": view.role,
+            "term": view.term,
+            "leader": view.leader,
+            "index": view.applied_index,
+            "cluster_id": view.cluster_id,
+            "epoch": view.epoch,
+            "caught_up": view.caught_up,
+            "contact_age_ms": _age_ms(view.contact_age_s),
+            "degraded": degraded,
+            "waiting_for": view.waiting_for,
+            "members": [_member_fields(m, view, vitals, own) for m in view.members],
+            "version": vitals.version,
+            "schema": vitals.schema,
+            "open": vitals.is_open,
+            "time_ms": vitals.at_ms,
+            "disk_free_bytes": vitals.disk_free_bytes,
+            "sync_p99_ms": _rounded_ms(vitals.sync_p99_s),
+            "partly_reachable": vitals.partly_reachable,
+            "written_schema": view.written_schema,
+            "client_address": client_address,
+            "raft_security": vitals.raft_security,
+            "disk_free_inodes": vitals.disk_free_inodes,
+            "reasons": vitals.reasons,
+            "findings": [
+                msgspec.structs.asdict(finding)
+                for finding in cluster_findings(view, vitals, degraded)
+            ],
+        }
+    )
+
+
+def activity_body(node_id: str, activity: Activity) -> bytes:
+    """Return the body of ``GET /activity``: a list for each field of the samples."""
+    samples = activity.samples
+    return orjson.dumps(
+        {
+            "node_id": node_id,
+            "every_seconds": EVERY_S,
+            "at": timestamp(activity.ended_ms()),
+            **{
+                name: [sample[place] for sample in samples]
+                for place, name in enumerate(Sample._fields)
+            },
+        }
+    )
+
+
+def _member_fields(
+    member: MemberView, view: ClusterView, vitals: Vitals, own: Condition
+) -> dict[str, object]:
+    condition = own if member.node_id == view.node_id else member.condition
+    known = condition or Condition()
+    return {
+        "node_id": member.node_id,
+        "http": member.advertise,
+        "connected": member.connected,
+        "index": member.applied_index,
+        "lag": view.lag_of(member),
+        "contact_age_ms": _age_ms(member.contact_age_s),
+        "trouble": member.trouble,
+        "votes": member.votes,
+        "raft": member.address,
+        "schema": member.schema,
+        "secured_by": vitals.secured_by.get(member.node_id, ""),
+        "ip_address": vitals.ip_addresses.get(member.node_id, ""),
+        "greeted": member.greeted,
+        "version": known.version,
+        "sync_p99_ms": _rounded_ms(known.sync_p99_s),
+        "degraded": None if condition is None else condition.degraded,
+    }
+
+
+def _age_ms(age_s: float | None) -> int | None:
+    return None if age_s is None else int(age_s * 1000)
+
+
+def _rounded_ms(duration_s: float | None) -> float | None:
+    return None if duration_s is None else round(duration_s * 1000, 1)

@@ -1,0 +1,376 @@
+"""Builds the bodies of `GET /services/{name}` without blocking the event loop.
+
+A small service is rendered at once. A large one is rendered in slices, one in each turn
+of the loop, from one view. So the answer shows one moment, however long it takes.
+(Drains are an exception: they are looked up as each instance is rendered.)
+
+Bodies without a filter (HEALTHY and EVERY) are cached for one second and one index. The
+second matters for two reasons. Renewals do not change a service's index, so
+``last_heartbeat`` would stand still. And the order of instances rotates every second,
+because old clients always take the first one.
+
+To make the next second's body cheap, the JSON of each instance is reused until the
+instance is replaced, which every change does:
+
+- of large services it is kept in addition to the body,
+- of small ones it is cut out of the former body (`JoinedTexts`). Only HEALTHY does so,
+  since the instances in EVERY also show their drains.
+
+There is no end to other filters, so their bodies are not cached. Their slices have a
+lock of their own: requests with filters never delay the list that all clients read.
+"""
+
+import asyncio
+from array import array
+from collections import OrderedDict
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field
+from itertools import accumulate
+from typing import cast
+
+import orjson
+from aiohttp import web
+from aiohttp.abc import AbstractStreamWriter
+from aiohttp.http_writer import StreamWriter
+from aiohttp.payload import Payload
+
+from registry.model import Instance, Status
+from registry.ports import Clock
+from registry.protocols.native.messages import render
+from registry.services.discovery import (
+    EVERY,
+    HEALTHY,
+    Discovery,
+    InstanceFilter,
+    ServiceAnswer,
+)
+
+CACHE_BYTES = 128 * 1024 * 1024
+# Instances that are rendered in one turn of the loop: about a millisecond.
+SLICE = 250
+# What the JSON of an instance costs in addition to its text, about.
+FRAGMENT_BYTES = 200
+# What a body costs in addition to its bytes, about, with an instance that it keeps
+# alive.
+KEPT_BYTES = 1_000
+# About, to know the place of an instance's text.
+PLACE_BYTES = 16
+# A larger body is sent in pieces, which are never copied into one.
+JOINED_BYTES = 256 * 1024
+
+_END = b"]}"
+
+# JSON by the identity of its instance. The instance is kept with it: while it lives, no
+# other object can have the same identity.
+Fragments = dict[int, tuple[Instance, bytes]]
+# A service's name, and whether every status is listed.
+Key = tuple[str, bool]
+
+
+@dataclass(frozen=True, slots=True)
+class JoinedTexts:
+    """The JSON of a short list's instances, joined to ``text[start:end]``.
+
+        a ring   text 0 , text 1 ,       text 2 ,           (text 0 again)
+        places   0        9              20                 31
+        kept     text 1 , text 2 , text 0        if it begins with 1
+
+    Whichever text comes first, the others follow in the same order. So the list of the
+    next second is made of two slices of this one.
+
+    Invariant: it begins with the text of ``instances[first]``. ``places`` are the
+    starts of all texts in the ring, and the ring's length.
+    """
+
+    instances: tuple[Instance, ...]
+    places: Sequence[int]
+    first: int
+    text: bytes
+    start: int
+    end: int
+
+    def begun_with(self, first: int) -> bytes:
+        """Return the same texts in the same order, from another one on."""
+        place = self.start + self._place(first)
+        if place == self.start:
+            return self.text[self.start : self.end]
+        return b",".join(
+            (self.text[place : self.end], self.text[self.start : place - 1])
+        )
+
+    def by_identity(self) -> dict[int, bytes]:
+        """Return the texts by the identity of their instances."""
+        found: dict[int, bytes] = {}
+        for number, instance in enumerate(self.instances):
+            place = self.start + self._place(number)
+            length = self.places[number + 1] - self.places[number] - 1
+            found[id(instance)] = self.text[place : place + length]
+        return found
+
+    def _place(self, number: int) -> int:
+        return (self.places[number] - self.places[self.first]) % self.places[-1]
+
+
+def places_of(texts: Sequence[bytes]) -> Sequence[int]:
+    """Return the start of each text in a ring, and the ring's length."""
+    return array("I", accumulate((len(text) + 1 for text in texts), initial=0))
+
+
+@dataclass(frozen=True, slots=True)
+class Body:
+    """The bytes of one answer, in pieces, with its index and second."""
+
+    index: int
+    at_s: int
+    pieces: tuple[bytes, ...]
+    size: int
+
+
+@dataclass(frozen=True, slots=True)
+class _Kept:
+    """A cached body, with the JSON of its instances.
+
+    For a large body that is in ``fragments``. For a small one ``joined`` finds it in
+    the body. ``size`` is that of everything.
+    """
+
+    body: Body
+    size: int
+    fragments: Fragments = field(default_factory=dict)
+    joined: JoinedTexts | None = None
+
+
+class ServiceBodies:
+    """Builds and caches bodies.
+
+    Invariants: ``_bytes`` is the size of all cached bodies and at most ``max_bytes``;
+    the oldest are dropped first. At most one task builds each large body.
+    """
+
+    def __init__(
+        self, discovery: Discovery, clock: Clock, max_bytes: int = CACHE_BYTES
+    ) -> None:
+        self._discovery = discovery
+        self._clock = clock
+        self._max_bytes = max_bytes
+        self._kept: OrderedDict[Key, _Kept] = OrderedDict()
+        self._bytes = 0
+        self._under_way: dict[Key, asyncio.Task[Body]] = {}
+        self._turn = asyncio.Lock()
+        self._turn_of_filters = asyncio.Lock()
+        # Instances that were rendered for large cached bodies.
+        self.rendered = 0
+
+    def kept(self, name: str, wanted: InstanceFilter) -> Body | None:
+        """Return the cached body if it is valid now."""
+        kept = self._kept.get((name, wanted is EVERY))
+        if kept is None or (wanted is not HEALTHY and wanted is not EVERY):
+            return None
+        # The same second, not a later one: the clock may have been set back.
+        now = (self._discovery.service_index(name), self._now_s())
+        return kept.body if (kept.body.index, kept.body.at_s) == now else None
+
+    def at_once(self, name: str, wanted: InstanceFilter) -> Body | None:
+        """Return a body of one piece, or None if it would take more than one turn.
+
+        Also None for a name without instances.
+        """
+        kept = self.kept(name, wanted)
+        if kept is not None:
+            return kept if len(kept.pieces) == 1 else None
+        if not 0 < len(self._discovery.candidates(name, EVERY).instances) <= SLICE:
+            return None
+        body = self._small(self._discovery.service(name, wanted), wanted)
+        return body if len(body.pieces) == 1 else None
+
+    async def build(self, name: str, wanted: InstanceFilter) -> Body:
+        """Return a body that shows at least everything applied before this call."""
+        at_s = self._now_s()
+        if wanted is not HEALTHY and wanted is not EVERY:
+            return await self._filtered(name, wanted, at_s)
+        key = (name, wanted is EVERY)
+        index = self._discovery.service_index(name)
+        while (task := self._under_way.get(key)) is not None:
+            # It may be older than this call; then the next one is not.
+            body = await asyncio.shield(task)
+            if _serves(body, index, at_s):
+                return body
+        at_s = self._now_s()
+        answer = self._discovery.service(name, wanted)
+        if len(answer.instances) <= SLICE:
+            return self._small(answer, wanted)
+        task = asyncio.create_task(self._build(key, answer, at_s, self._fields(wanted)))
+        self._under_way[key] = task
+        return await asyncio.shield(task)
+
+    def _small(self, answer: ServiceAnswer, wanted: InstanceFilter) -> Body:
+        """Render a few instances, and cache the body if it has no filter."""
+        at_s, key = self._now_s(), (answer.name, wanted is EVERY)
+        if wanted is not HEALTHY:
+            rendered = render.service_body(answer, at_s, self._fields(wanted))
+            body = _body(answer.index, at_s, [_exact(rendered)])
+            if wanted is EVERY:
+                self._keep(
+                    key,
+                    _Kept(body, KEPT_BYTES + body.size) if answer.instances else None,
+                )
+            return body
+        kept, instances = self._kept.get(key), answer.instances
+        former = None if kept is None else kept.joined
+        first = render.first_listed(instances, at_s)
+        if former is not None and former.instances is instances:
+            places, listed = former.places, former.begun_with(first)
+        else:
+            known = {} if former is None else former.by_identity()
+            texts = [
+                known.get(id(i)) or orjson.dumps(render.instance_fields(i))
+                for i in instances
+            ]
+            places, listed = places_of(texts), b",".join(texts[first:] + texts[:first])
+        head = render.service_head(answer.name)
+        body = _body(answer.index, at_s, [head, listed, _END])
+        text, start = (body.pieces[0], len(head))
+        if len(body.pieces) > 1:  # few instances, but long ones
+            text, start = listed, 0
+        joined = JoinedTexts(instances, places, first, text, start, start + len(listed))
+        size = KEPT_BYTES + body.size + PLACE_BYTES * len(instances)
+        # Unknown names are not cached: clients can invent any number of them.
+        self._keep(key, _Kept(body, size, joined=joined) if instances else None)
+        return body
+
+    def _now_s(self) -> int:
+        return self._clock.wall_ms() // 1000
+
+    def _fields(self, wanted: InstanceFilter) -> render.FieldsOf:
+        """Only lists with other instances than healthy ones show causes and drains."""
+        if wanted.status is Status.HEALTHY:
+            return render.instance_fields
+        return lambda i: render.detailed_fields(i, self._discovery.drain(i))
+
+    async def _build(
+        self, key: Key, answer: ServiceAnswer, at_s: int, fields: render.FieldsOf
+    ) -> Body:
+        """Build a large body, in a task of its own because several callers may wait."""
+        try:
+            kept = self._kept.get(key)
+            former: Fragments = {} if kept is None else kept.fragments
+            fragments: Fragments = {}
+
+            def fragment(instance: Instance) -> bytes:
+                identity = id(instance)
+                entry = former.get(identity)
+                if entry is None:
+                    entry = (instance, _exact(orjson.dumps(fields(instance))))
+                    self.rendered += 1
+                fragments[identity] = entry
+                return entry[1]
+
+            body = await self._joined(answer, at_s, fragment, self._turn)
+            size = KEPT_BYTES + 2 * body.size + FRAGMENT_BYTES * len(fragments)
+            self._keep(key, _Kept(body, size, fragments))
+            return body
+        finally:
+            del self._under_way[key]
+
+    async def _filtered(self, name: str, wanted: InstanceFilter, at_s: int) -> Body:
+        answer = self._discovery.candidates(name, wanted)
+        matching: list[Instance] = []
+        for part in _slices(answer.instances):
+            async with self._turn_of_filters:
+                matching += filter(wanted.matches, part)
+                await self._give_way(answer.instances)
+        picked = ServiceAnswer(name, answer.index, tuple(matching))
+        fields = self._fields(wanted)
+        turn = self._turn_of_filters
+        return await self._joined(picked, at_s, lambda i: orjson.dumps(fields(i)), turn)
+
+    async def _joined(
+        self,
+        answer: ServiceAnswer,
+        at_s: int,
+        fragment: Callable[[Instance], bytes],
+        turn: asyncio.Lock,
+    ) -> Body:
+        pieces = [render.service_head(answer.name)]
+        for part in _slices(render.rotate(answer.instances, at_s)):
+            async with turn:
+                joined = b",".join(map(fragment, part))
+                pieces.append(joined if len(pieces) == 1 else b"," + joined)
+                await self._give_way(answer.instances)
+        pieces.append(_END)
+        return _body(answer.index, at_s, pieces)
+
+    async def _give_way(self, instances: Sequence[Instance]) -> None:
+        """End this turn of the loop if there are several slices."""
+        if len(instances) > SLICE:
+            await asyncio.sleep(0)
+
+    def _keep(self, key: Key, kept: _Kept | None) -> None:
+        former = self._kept.pop(key, None)
+        if former is not None:
+            self._bytes -= former.size
+        if kept is None or kept.size > self._max_bytes:
+            return
+        while self._bytes + kept.size > self._max_bytes:
+            _, oldest = self._kept.popitem(last=False)
+            self._bytes -= oldest.size
+        self._kept[key] = kept
+        self._bytes += kept.size
+
+
+def response(body: Body, headers: dict[str, str]) -> web.Response:
+    """Return a 200 with this body."""
+    return pieces_response(body.pieces, headers)
+
+
+def pieces_response(pieces: Sequence[bytes], headers: dict[str, str]) -> web.Response:
+    """Return a 200 with a JSON body in pieces. A large one is not joined."""
+    size = sum(map(len, pieces))
+    if size <= JOINED_BYTES:
+        return render.json_response(b"".join(pieces), headers)
+    return web.Response(body=PiecesPayload(pieces, size), headers=headers)
+
+
+def _serves(body: Body, index: int, at_s: int) -> bool:
+    return body.index >= index and body.at_s >= at_s
+
+
+def _exact(text: bytes) -> bytes:
+    """Return a copy for the cache: orjson's own result occupies 4 KiB (measured)."""
+    return bytes(memoryview(text))
+
+
+def _body(index: int, at_s: int, pieces: Sequence[bytes]) -> Body:
+    size = sum(map(len, pieces))
+    if size <= JOINED_BYTES:
+        pieces = [b"".join(pieces)]
+    return Body(index, at_s, tuple(pieces), size)
+
+
+def _slices(instances: Sequence[Instance]) -> Iterable[Sequence[Instance]]:
+    for start in range(0, len(instances), SLICE):
+        yield instances[start : start + SLICE]
+
+
+class PiecesPayload(Payload):
+    """A large JSON body that is sent from its pieces. Many answers share them."""
+
+    def __init__(self, pieces: Sequence[bytes], size: int) -> None:
+        super().__init__(pieces, content_type="application/json")
+        self._size = size
+
+    def decode(self, encoding: str = "utf-8", errors: str = "strict") -> str:
+        """Return the whole text. aiohttp requires this method."""
+        return b"".join(self._value).decode(encoding, errors)
+
+    async def write(self, writer: AbstractStreamWriter) -> None:
+        """Hand over all pieces without a copy, and wait only at the end.
+
+        With a wait after each piece the number of unsent bytes would rise and fall. By
+        that number the connection judges whether its client still reads.
+        """
+        stream = cast(StreamWriter, writer)
+        *pieces, last = self._value
+        for piece in pieces:
+            await stream.write(piece, drain=False)
+        await stream.write(last)

@@ -1,0 +1,540 @@
+"""The types of all answers, for the OpenAPI document only.
+
+The code that answers builds its JSON by hand, for speed and for the order of fields.
+`tests/integration/api/test_openapi.py` compares the two. A field that is UNSET by
+default may be missing.
+"""
+
+from collections.abc import Mapping
+from datetime import datetime
+from typing import Annotated, Literal
+
+from msgspec import UNSET, Meta, Struct, UnsetType, field
+
+from registry.catalog.policy import Retry
+from registry.model import BreakerState, CheckState, MetadataValue, Status
+from registry.ports import PartlyReachable
+from registry.protocols.native.openapi.bodies import Check
+from registry.services.advice import Finding
+from registry.services.cluster_findings import ClusterFinding
+
+TEMPLATE = "#/components/schemas/{name}"
+
+
+def reference(name: str) -> dict[str, str]:
+    """Return the schema that refers to a type by its name."""
+    return {"$ref": TEMPLATE.format(name=name)}
+
+
+def named(schema: Mapping[str, object]) -> str:
+    """Return the name of the type that a schema refers to, or an empty text."""
+    return str(schema.get("$ref", "")).rpartition("/")[2]
+
+
+class Problem(Struct, kw_only=True):
+    """An error, as a problem document (RFC 9457)."""
+
+    type: str
+    title: str
+    status: int
+    detail: str
+    code: str
+    retry_safe: bool
+    field: str | UnsetType = UNSET
+    error_id: str | UnsetType = UNSET
+    reasons: dict[str, int] | UnsetType = UNSET
+    mistakes: list[str] | UnsetType = UNSET
+
+
+class Written(Struct):
+    """The new state of a registration."""
+
+    service_id: str
+    status: Literal["registered", "ok", "deregistered", "draining", "undrained"]
+
+
+class SnapshotSaved(Struct):
+    """The metrics of this replica show the backup now."""
+
+    status: Literal["saved"]
+
+
+class HostWritten(Struct):
+    """The number of instances on the host that were changed.
+
+    `none_healthy` has up to 100 of its services that have no healthy instance now. It
+    is missing if the replica could not know them in time.
+    """
+
+    host: str
+    drained: int | UnsetType = UNSET
+    undrained: int | UnsetType = UNSET
+    none_healthy: list[str] | UnsetType = UNSET
+    none_healthy_count: int | UnsetType = UNSET
+
+
+class Drain(Struct, kw_only=True):
+    """An operator's order or a maintenance: it keeps an instance off the list."""
+
+    service_id: str | UnsetType = UNSET
+    reason: str
+    at: datetime | UnsetType = UNSET
+    since: datetime | UnsetType = UNSET
+    limit_seconds: float | UnsetType = UNSET
+
+
+class NamedCheck(Struct):
+    """One of the checks that an instance got by another protocol, and its result."""
+
+    id: str
+    name: str
+    kind: str
+    state: CheckState
+    output: str
+    since: datetime
+
+
+class Shown(Struct, kw_only=True):
+    """The fields of an instance in every answer. Port 0: it has named none."""
+
+    service_id: str
+    host: str
+    port: int
+    status: Status
+    last_heartbeat: datetime
+    breaker: BreakerState | UnsetType = UNSET
+    metadata: dict[str, MetadataValue] | UnsetType = UNSET
+    tags: list[str] | UnsetType = UNSET
+    zone: str | UnsetType = UNSET
+    weight: int
+    version: str | UnsetType = UNSET
+    health_endpoint: str | UnsetType = UNSET
+    checks: list[NamedCheck] | UnsetType = UNSET
+    registered_at: datetime
+    generation: int
+    since: datetime | UnsetType = UNSET
+
+
+class Instance(Shown, kw_only=True):
+    """An instance. Cause, since and drain are there if the request has a `status`."""
+
+    check: Check | UnsetType = UNSET
+    cause: str | UnsetType = UNSET
+    breaker_cause: str | UnsetType = UNSET
+    drain: Drain | UnsetType = UNSET
+
+
+class Service(Struct):
+    """The instances of a service. An unknown name has an empty list."""
+
+    service_name: str
+    instances: list[Instance]
+
+
+class ServiceCounts(Struct):
+    """The number of a service's instances."""
+
+    service_name: str
+    instances: int
+    healthy: int
+
+
+class Services(Struct):
+    """Services, sorted by name. ``next`` is the ``after`` of the next page."""
+
+    services: list[ServiceCounts]
+    next: str | UnsetType = UNSET
+
+
+class Targets(Struct):
+    """One instance, in the format of Prometheus' ``http_sd_configs``."""
+
+    targets: list[str]
+    labels: dict[str, str]
+
+
+class Transition(Struct, kw_only=True):
+    """One change of a status, and its cause."""
+
+    at: datetime
+    service_id: str
+    host: str
+    port: int
+    before: str = field(name="from")
+    after: str = field(name="to")
+    cause: str
+    index: int
+
+
+class History(Struct):
+    """The last changes of a service's instances, newest first."""
+
+    service_name: str
+    history: list[Transition]
+
+
+class Change(Transition, kw_only=True):
+    """One change of a status, and the service that it belongs to."""
+
+    service_name: str
+
+
+class Changes(Struct):
+    """The last changes of all services, newest first."""
+
+    history: list[Change]
+
+
+class Lease(Struct):
+    """How long a registration lives without a proof of life."""
+
+    ttl_seconds: float
+    last_heartbeat: datetime
+    expired: bool
+    renewed_index: int
+
+
+class Plan(Struct):
+    """How an instance is checked, with the defaults filled in."""
+
+    kind: str
+    path: str
+    interval_seconds: float
+    timeout_seconds: float
+    failures: int
+    successes: int
+    expected_status: int
+    lenient: bool | UnsetType = UNSET
+
+
+class Living(Shown, kw_only=True):
+    """A present registration. `check` is null if it has only named `checks`."""
+
+    service_name: str
+    cause: str
+    registrations: int
+    lease: Lease
+    check: Plan | None
+    drain: Drain | None
+
+
+class Gone(Struct):
+    """A registration that has ended."""
+
+    service_id: str
+    service_name: str
+    host: str
+    port: int
+    status: Literal["gone"]
+    cause: str
+    at: datetime
+    last_heartbeat: datetime
+    registered_at: datetime
+
+
+class Found(Instance, kw_only=True):
+    """An instance that the question is about.
+
+    `service_ids` is there if it has several registrations, the oldest first.
+    """
+
+    service_name: str
+    registrations: int
+    service_ids: list[str] | UnsetType = UNSET
+
+
+class Counts(Struct):
+    """The number of instances that the question is about."""
+
+    instances: int
+    healthy: int
+
+
+class SharedAddress(Struct):
+    """An address that several services have registered."""
+
+    address: str
+    services: list[str]
+
+
+class Refusal(Struct, kw_only=True):
+    """A refused write, with the fields that could be read."""
+
+    at: datetime
+    peer: str | UnsetType = UNSET
+    request: str
+    name: str | UnsetType = UNSET
+    service_id: str | UnsetType = UNSET
+    host: str | UnsetType = UNSET
+    code: str
+    detail: str
+
+
+class Refusals(Struct):
+    """Refused writes, newest first."""
+
+    refusals: list[Refusal]
+
+
+class Replica(Struct):
+    """The state of the replica that answers."""
+
+    node_id: str
+    role: str
+    caught_up: bool
+    index: int
+    degraded: list[str]
+
+
+class Why(Struct):
+    """The state of a service, registration, address or host, and what to try."""
+
+    query: str
+    matched: Literal["service", "registration", "address", "host", "nothing"]
+    names: list[str]
+    counts: Counts
+    findings: list[Finding]
+    instances: list[Found]
+    drains: list[Drain]
+    gone: list[Transition]
+    history: list[Transition]
+    shared_addresses: list[SharedAddress]
+    refusals: list[Refusal]
+    nearest: list[str]
+    replica: Replica
+
+
+class Breaker(Struct):
+    """The circuit breaker of an instance."""
+
+    service: str
+    service_id: str
+    host: str
+    port: int
+    state: BreakerState
+    cause: str
+    since: datetime | None
+    ejections: int
+    open_ms: int
+    limit_ms: int
+    until: datetime | None
+    permits: dict[str, int]
+    epoch: int
+
+
+class Breakers(Struct):
+    """Circuit breakers. ``next`` is the ``after`` of the next page."""
+
+    breakers: list[Breaker]
+    next: str | UnsetType = UNSET
+
+
+class PickedInstance(Struct, kw_only=True):
+    """The instance to call."""
+
+    service_id: str
+    host: str
+    port: int
+    weight: int
+    breaker: BreakerState
+    zone: str | UnsetType = UNSET
+    version: str | UnsetType = UNSET
+    tags: list[str] | UnsetType = UNSET
+    metadata: dict[str, MetadataValue] | UnsetType = UNSET
+    effective_weight: float | UnsetType = UNSET
+    inflight: int | UnsetType = UNSET
+
+
+class Candidate(Struct, kw_only=True):
+    """An instance, and why it could not have been picked."""
+
+    service_id: str
+    host: str
+    port: int
+    kept: bool
+    reason: str | UnsetType = UNSET
+    effective_weight: float | UnsetType = UNSET
+
+
+class Picked(Struct, kw_only=True):
+    """One pick."""
+
+    service: str
+    index: int
+    policy: str
+    panic: bool
+    failover_from: str | UnsetType = UNSET
+    pick: str | UnsetType = UNSET
+    lease_ms: int | UnsetType = UNSET
+    trial: bool | UnsetType = UNSET
+    report_to: str | UnsetType = UNSET
+    instance: PickedInstance
+    alternates: list[PickedInstance] | UnsetType = UNSET
+    retry: Retry
+    candidates: list[Candidate] | UnsetType = UNSET
+
+
+_PICK = {
+    "anyOf": [
+        reference("Picked"),
+        {
+            "type": "object",
+            "properties": {
+                "service": {"type": "string"},
+                "problem": reference("Problem"),
+            },
+            "required": ["problem"],
+        },
+    ]
+}
+
+
+class Picks(Struct):
+    """The picks, or why they failed, in the order of the request."""
+
+    picks: list[Annotated[object, Meta(extra_json_schema=_PICK)]]
+
+
+class Health(Struct, kw_only=True):
+    """The state of the replica, and the numbers of instances.
+
+    Null means not known yet.
+    """
+
+    status: Literal["healthy", "starting", "stopping", "unhealthy"]
+    registered_services: int | None
+    healthy_services: int | None
+    degraded: list[str] | UnsetType = UNSET
+
+
+class Ready(Struct):
+    """The replica can take requests."""
+
+    status: Literal["ready"]
+    degraded: list[str] | UnsetType = UNSET
+
+
+class Member(Struct):
+    """A replica, as the replica that answers sees it."""
+
+    node_id: str
+    http: str
+    connected: bool
+    index: int | None
+    lag: int | None
+    contact_age_ms: int | None
+    trouble: str
+    votes: bool
+    raft: str
+    schema: int | None
+    greeted: bool
+    secured_by: Literal["certificate", "key", ""]
+    ip_address: str
+    version: str
+    sync_p99_ms: float | None
+    degraded: list[str] | None
+
+
+class Cluster(Struct):
+    """The cluster, as the replica that answers sees it."""
+
+    node_id: str
+    role: Literal["leader", "follower"]
+    term: int
+    leader: str | None
+    index: int
+    cluster_id: str
+    epoch: int
+    caught_up: bool
+    contact_age_ms: int | None
+    degraded: list[str]
+    waiting_for: str
+    written_schema: int
+    members: list[Member]
+    version: str
+    schema: int
+    open: bool
+    time_ms: int
+    disk_free_bytes: int | None
+    sync_p99_ms: float | None
+    partly_reachable: list[PartlyReachable]
+    client_address: str
+    raft_security: list[Literal["certificate", "key"]]
+    disk_free_inodes: int | None
+    reasons: dict[str, str]
+    findings: list[ClusterFinding]
+
+
+class Activity(Struct):
+    """Samples of the last minutes, oldest first. ``at`` is the end of the newest.
+
+    Requests are per second: all, those with a 4xx, and those with a 5xx. Null means
+    that the replica was paused; for the percentiles also that there was no request.
+    """
+
+    node_id: str
+    every_seconds: int
+    at: datetime
+    requests: list[float | None]
+    refused: list[float | None]
+    errors: list[float | None]
+    p50_ms: list[float | None]
+    p99_ms: list[float | None]
+
+
+class Access(Struct):
+    """What the client may do: for all services (`*`), for some, or everything.
+
+    `page_writes` says why the page may not write at this address, or is empty.
+    """
+
+    tokens: bool
+    client: str
+    admin: bool
+    register: list[str]
+    discover: list[str]
+    report: list[str]
+    policy: list[str]
+    backup: bool
+    page_writes: str
+
+
+class SnapshotAccess(Struct):
+    """Who gets snapshots: tokens with `backup`, also those that may `discover` all
+    services, or `anyone`.
+
+    `exposed` names up to 10 services whose checks have headers, a body, a password or a
+    query. It is empty if the readers are `backup`.
+    """
+
+    readers: Literal["backup", "discover", "anyone"]
+    exposed: list[str]
+
+
+class Roster(Struct):
+    """The members after a change. Those in ``joining`` do not vote yet."""
+
+    epoch: int
+    members: list[str]
+    joining: list[str]
+
+
+class RosterAfterAdding(Roster):
+    """``trouble`` says why the replica that was added cannot join now."""
+
+    trouble: str | UnsetType = UNSET
+    trouble_code: str | UnsetType = UNSET
+
+
+class Upgrade(Struct):
+    """The state of a rolling upgrade. Null stands for a member without contact.
+
+    ``agreed`` is false in a new cluster that has not reached all members yet.
+    """
+
+    written: int
+    agreed: bool
+    understood: dict[str, int | None]
+    pending: bool
+    waits_for: list[str]
+    brings: list[str]

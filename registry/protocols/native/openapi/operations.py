@@ -1,0 +1,322 @@
+"""All operations of the API, by subject: a literal table.
+
+`tests/integration/api/test_openapi.py` fails for a path that is missing here.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from types import GenericAlias
+
+from registry.errors import (
+    AskAnotherMember,
+    BreakerChanged,
+    ChangeRefused,
+    DiskFailed,
+    InvalidField,
+    InvalidPolicy,
+    NoAvailableInstance,
+    NoLeader,
+    NotCaughtUp,
+    NotDrained,
+    NotFound,
+    PolicyChanged,
+    Stopping,
+    TooManyDrains,
+    TooManyPolicies,
+    UnknownInstance,
+    UnknownMember,
+    UnknownService,
+    UnknownServiceId,
+)
+from registry.protocols.native.openapi import answers, parameters, problems
+from registry.protocols.native.openapi.bodies import (
+    BreakerOrder,
+    DrainOrder,
+    Heartbeat,
+    PickOrder,
+    Registration,
+)
+from registry.protocols.native.openapi.parameters import Parameter
+from registry.protocols.native.openapi.problems import Problems
+from registry.routing.outcomes.reports import ReportAnswer
+
+# They have rules instead of a type.
+POLICY, REPORTS = "Policy", "Reports"
+Described = type | GenericAlias | str
+Answer = Described | tuple[Described, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Operation:
+    """One method of one path."""
+
+    about: str
+    # A type, or several possible ones; a string is a content type.
+    answer: Answer
+    # Errors, besides those of every path.
+    refused: Problems = ()
+    # Options and headers. Parameters in the path are found by their names.
+    takes: tuple[Parameter, ...] = ()
+    body: Described | None = None
+    is_body_needed: bool = True
+    # Of the body.
+    example: Mapping[str, object] = field(default_factory=dict)
+    status: int = 200
+    # Answers with an error status that are not problem documents.
+    others: Mapping[int, type] = field(default_factory=dict)
+
+
+_UNKNOWN_ID: Problems = (UnknownServiceId, *problems.WRITE)
+_DRAIN: Problems = (*_UNKNOWN_ID, *problems.BODY, TooManyDrains)
+_SET_POLICY: Problems = (*problems.WRITE, InvalidField, PolicyChanged)
+_PICK: Problems = (*problems.READ, UnknownService, NoAvailableInstance)
+_MEMBERS: Problems = (
+    *problems.WRITE,
+    InvalidField,
+    ChangeRefused,
+    AskAnotherMember,
+)
+_READ, _EVENTS = parameters.CONSISTENCY, "text/event-stream"
+
+OPERATIONS: dict[str, dict[str, Operation]] = {
+    "Registering": {
+        "POST /register": Operation(
+            "Register an instance, or renew it",
+            answers.Written,
+            problems.REGISTER,
+            body=Registration,
+            example={"name": "my-service", "host": "10.0.0.9", "port": 8500},
+        ),
+        "POST /heartbeat/{service_id}": Operation(
+            "Renew a registration. After `unknown_service_id`, register again",
+            answers.Written,
+            (*_UNKNOWN_ID, *problems.BODY),
+            body=Heartbeat,
+            is_body_needed=False,
+            example={"status": "healthy"},
+        ),
+        "DELETE /deregister/{service_id}": Operation(
+            "End a registration", answers.Written, _UNKNOWN_ID
+        ),
+    },
+    "Finding": {
+        "GET /services": Operation(
+            "All services by name. With `index`: once something has changed",
+            answers.Services,
+            problems.WATCH,
+            (*parameters.PAGE, *_READ, *parameters.BLOCKING),
+        ),
+        "GET /services/{service_name}": Operation(
+            "The healthy instances of a service. With `index`: once it has changed",
+            answers.Service,
+            problems.WATCH,
+            (
+                *parameters.FILTERS,
+                *_READ,
+                *parameters.BLOCKING,
+                *parameters.UNCHANGED,
+            ),
+        ),
+        "GET /events": Operation(
+            "A stream of changes as server-sent events. It resumes after the last id",
+            _EVENTS,
+            problems.WATCH,
+            (*parameters.WATCHED, *parameters.RESUMED, *_READ[:2]),
+        ),
+        "GET /sd/prometheus": Operation(
+            "All instances as targets for Prometheus, of every status by default",
+            list[answers.Targets],
+            problems.READ,
+            (*parameters.WATCHED, *parameters.FILTERS, *_READ[:2]),
+        ),
+    },
+    "Picking": {
+        "GET /route/{service_name}": Operation(
+            "Pick an instance for a call",
+            answers.Picked,
+            _PICK,
+            (*parameters.PICK, *_READ),
+        ),
+        "POST /route": Operation(
+            "Several picks. Each succeeds or fails by itself",
+            answers.Picks,
+            (*problems.READ, *problems.BODY),
+            _READ,
+            PickOrder,
+            example={"picks": [{"service": "my-service"}]},
+        ),
+        "POST /report": Operation(
+            "Report the outcome of calls: one report, a list, or one per line (NDJSON)",
+            ReportAnswer,
+            (*problems.BODY, NotCaughtUp),
+            body=REPORTS,
+            example={
+                "service": "my-service",
+                "instance": "10.0.0.9:8500",
+                "outcome": "success",
+            },
+            status=202,
+        ),
+        "GET /services/{service_name}/policy": Operation(
+            "The policy of a service: balancing, breakers and routes",
+            POLICY,
+            problems.READ,
+            (*_READ, *parameters.UNCHANGED),
+        ),
+        "PUT /services/{service_name}/policy": Operation(
+            "Set the policy of a service",
+            POLICY,
+            (*_SET_POLICY, *problems.BODY, InvalidPolicy, TooManyPolicies),
+            parameters.UNDISTURBED,
+            POLICY,
+            example={"balancing": {"policy": "p2c"}},
+        ),
+        "DELETE /services/{service_name}/policy": Operation(
+            "Remove the policy of a service: the defaults apply",
+            POLICY,
+            _SET_POLICY,
+            parameters.UNDISTURBED,
+        ),
+        "GET /breakers": Operation(
+            "Circuit breakers that are not closed, with their causes",
+            answers.Breakers,
+            problems.READ,
+            (*parameters.BREAKERS, *_READ),
+        ),
+        "POST /breakers/{service_name}/{instance}/{action}": Operation(
+            "Force a breaker open or closed, or reset it",
+            answers.Breaker,
+            (
+                *problems.WRITE,
+                *problems.BODY,
+                UnknownService,
+                UnknownInstance,
+                BreakerChanged,
+            ),
+            body=BreakerOrder,
+            is_body_needed=False,
+            example={"reason": "it answers nonsense", "limit_seconds": 600},
+        ),
+    },
+    "Draining": {
+        "POST /instances/{service_id}/drain": Operation(
+            "Take an instance out of the list, also if it registers again",
+            answers.Written,
+            _DRAIN,
+            body=DrainOrder,
+            is_body_needed=False,
+            example={"reason": "new disk", "seconds": 3600},
+        ),
+        "POST /instances/{service_id}/undrain": Operation(
+            "End the drain of an instance", answers.Written, (*_UNKNOWN_ID, NotDrained)
+        ),
+        "POST /hosts/{host}/drain": Operation(
+            "Drain all present instances on a host",
+            answers.HostWritten,
+            _DRAIN,
+            body=DrainOrder,
+            is_body_needed=False,
+            example={"reason": "new kernel"},
+        ),
+        "POST /hosts/{host}/undrain": Operation(
+            "End the drains on a host",
+            answers.HostWritten,
+            (*problems.WRITE, InvalidField),
+        ),
+    },
+    "Explaining": {
+        "GET /why": Operation(
+            "Why a service or an instance is in its present state, and what to try",
+            answers.Why,
+            problems.READ,
+            (*parameters.QUESTION, *_READ),
+        ),
+        "GET /instances/{service_id}": Operation(
+            "One registration, also after its end",
+            (answers.Living, answers.Gone),
+            (*problems.READ, UnknownServiceId),
+            _READ,
+        ),
+        "GET /services/{service_name}/history": Operation(
+            "The last changes of a service's instances, with their causes",
+            answers.History,
+            problems.READ,
+            _READ,
+        ),
+        "GET /history": Operation(
+            "The last changes of all services, with their causes",
+            answers.Changes,
+            problems.READ,
+            (*parameters.WATCHED, parameters.LIMIT, *_READ),
+        ),
+        "GET /refusals": Operation(
+            "Writes that this replica refused, with the errors",
+            answers.Refusals,
+            (InvalidField,),
+            parameters.REFUSED,
+        ),
+    },
+    "Running": {
+        "GET /health": Operation(
+            "Liveness. It fails only for faults that a restart can mend",
+            answers.Health,
+            others={503: answers.Health},
+        ),
+        "GET /ready": Operation(
+            "Readiness: whether this replica can take requests",
+            answers.Ready,
+            (InvalidField, Stopping, DiskFailed, NotCaughtUp, NoLeader),
+            parameters.LEADER,
+        ),
+        "GET /cluster": Operation(
+            "The leader, and the state of each replica", answers.Cluster
+        ),
+        "GET /activity": Operation(
+            "Requests, errors and latencies of this replica in the last 15 minutes",
+            answers.Activity,
+        ),
+        "GET /access": Operation("What you may do with your token", answers.Access),
+        "PUT /cluster/members/{node_id}": Operation(
+            "Add a replica. It votes as soon as it has caught up",
+            answers.RosterAfterAdding,
+            _MEMBERS,
+        ),
+        "DELETE /cluster/members/{node_id}": Operation(
+            "Remove a replica", answers.Roster, (*_MEMBERS, UnknownMember)
+        ),
+        "GET /upgrade": Operation("The state of a rolling upgrade", answers.Upgrade),
+        "POST /upgrade/finalize": Operation(
+            "Finish a rolling upgrade. After it the former version cannot run again",
+            answers.Upgrade,
+            problems.WRITE,
+        ),
+        "GET /access/snapshot": Operation(
+            "Who gets snapshots, and whether these show them secrets of checks",
+            answers.SnapshotAccess,
+        ),
+        "GET /snapshot": Operation(
+            "The whole catalog as a file. `registry snapshot save` also verifies it",
+            "application/octet-stream",
+            problems.READ,
+            parameters.SAVED,
+        ),
+        "POST /snapshot/saved": Operation(
+            "A snapshot is stored and verified: the metrics of this replica show it",
+            answers.SnapshotSaved,
+        ),
+        "GET /metrics": Operation("Metrics for Prometheus", "text/plain"),
+        "GET /openapi.json": Operation("This document", "application/json"),
+        "GET /docs": Operation("This document as a page", "text/html"),
+        "GET /": Operation(
+            "The console: a page that shows the cluster live, and changes it",
+            "text/html",
+            takes=parameters.WATCHED,
+        ),
+        "GET /page.css": Operation("Styles of the pages", "text/css"),
+        "GET /page.js": Operation("Script of the page", "text/javascript"),
+        "GET /stream.js": Operation("Script of the page", "text/javascript"),
+        "GET /page/{file}": Operation(
+            "Scripts and styles of the page", "text/javascript", (NotFound,)
+        ),
+    },
+}

@@ -1,0 +1,95 @@
+"""The errors that each kind of request can answer."""
+
+from collections.abc import Iterator
+from math import inf
+
+from registry.errors import (
+    AddressDenied,
+    BadRequest,
+    BodyTimeout,
+    BodyTooLarge,
+    ClientGone,
+    EncodedBody,
+    HeadTooLarge,
+    IndexNotReached,
+    IndexUnknownHistory,
+    InternalError,
+    InternalRefusal,
+    InvalidField,
+    InvalidJson,
+    LocalOnly,
+    MalformedRequest,
+    MethodNotAllowed,
+    NotCaughtUp,
+    NotFound,
+    NotPermitted,
+    NotReplicated,
+    OutcomeUnknown,
+    Overloaded,
+    RegistrationChanged,
+    RegistryError,
+    SentByPage,
+    ServiceIdTaken,
+    TokenRequired,
+    TooManyBytes,
+    TooManyRegistrations,
+    TooManyRequests,
+    TooManyServices,
+    TooManyWatchers,
+    UnknownCheck,
+    UnknownToken,
+)
+from registry.http.access.rules import OPEN, rule_of
+from registry.http.connections.request_queue import SHARES, priority_of
+
+Problem = type[RegistryError]
+Problems = tuple[Problem, ...]
+
+
+def leaves(kind: Problem) -> Iterator[Problem]:
+    """Yield the classes without subclasses: only these are raised."""
+    children = kind.__subclasses__()
+    if not children:
+        yield kind
+    for child in children:
+        yield from leaves(child)
+
+
+# All requests.
+ANY: Problems = (MalformedRequest, HeadTooLarge, BadRequest, InternalError)
+# Unknown paths and methods.
+NO_PATH: Problems = (NotFound, MethodNotAllowed)
+# Only on the paths of other protocols, which the document does not describe.
+OF_PROTOCOLS: Problems = (UnknownCheck, RegistrationChanged)
+BODY: Problems = (InvalidJson, InvalidField, BodyTimeout, BodyTooLarge, EncodedBody)
+CLUSTER: Problems = tuple(leaves(NotReplicated))
+READ: Problems = (InvalidField, NotCaughtUp, IndexNotReached, *CLUSTER)
+WRITE: Problems = (*CLUSTER, NotCaughtUp, OutcomeUnknown, InternalRefusal)
+WATCH: Problems = (*READ, IndexUnknownHistory, TooManyWatchers)
+REGISTER: Problems = (
+    *BODY,
+    *WRITE,
+    AddressDenied,
+    ClientGone,
+    ServiceIdTaken,
+    TooManyRegistrations,
+    TooManyServices,
+    TooManyBytes,
+)
+
+
+def of_access(method: str, path: str) -> Problems:
+    """Return the errors for clients without the needed permission."""
+    rule = rule_of(method, path)
+    if rule is OPEN:
+        return ()
+    needed: Problems = (TokenRequired, UnknownToken, NotPermitted, TooManyRequests)
+    if method != "GET":
+        needed += (SentByPage,)
+    return (*needed, LocalOnly) if rule.is_local else needed
+
+
+def of_overload(method: str, path: str) -> Problems:
+    """Return the errors when too many requests come at once."""
+    is_shed = SHARES[priority_of(method, path)].max_wait_s < inf
+    return (Overloaded,) if is_shed else ()

@@ -1,0 +1,197 @@
+"""Sends changes to many streams at once.
+
+A broadcast has everything that has changed since the last one began. It is rendered
+once and written to all streams that want any of it, some of them in each turn of the
+event loop. Changes during a broadcast make up the next one. So a few streams get each
+change at once, while very many get several changes together, and no turn is long.
+"""
+
+import asyncio
+
+import structlog
+
+from registry.ports import Clock
+from registry.protocols.native.stream.client_stream import FAILED, Stream
+from registry.protocols.native.stream.event_source import Events, EventSource
+from registry.protocols.native.stream.event_text import (
+    Block,
+    age_event,
+    block,
+    event_id,
+    keep_alive,
+)
+from registry.services.discovery import Discovery
+from registry.services.watch import Watch
+
+KEEP_ALIVE_S = 15.0
+# How often to check whether the leader is silent.
+CHECK_EVERY_S = 1.0
+# Streams learn of a leader that is silent for longer. An election is over before.
+SILENT_MS = 3_000
+# Streams that are written in one turn of the event loop: some milliseconds.
+SLICE = 200
+
+_log = structlog.stdlib.get_logger()
+
+
+class Broadcast:
+    """Runs while there are streams.
+
+    Invariant: each stream has all that it wants up to ``at``, or gets it from the
+    broadcast in progress.
+    """
+
+    def __init__(
+        self, watch: Watch, discovery: Discovery, clock: Clock, source: EventSource
+    ) -> None:
+        self._watch = watch
+        self._discovery = discovery
+        self._clock = clock
+        self._source = source
+        # Each with a future that is done when it must leave.
+        self._present: dict[Stream, asyncio.Future[None]] = {}
+        # The streams that want a service; under None, those that want all.
+        self._by_name: dict[str | None, dict[Stream, None]] = {}
+        self._running: asyncio.Task[None] | None = None
+        self._is_stopping = False
+        # Whether a stream may have a message that the leader is silent.
+        self._has_old = False
+        self.at = 0
+
+    async def join(self, stream: Stream) -> None:
+        """Include a stream that has everything up to ``at``, until it must catch up."""
+        if not self._present:
+            self.at = stream.at
+        self._has_old |= stream.knows_silence
+        left = self._present[stream] = asyncio.get_running_loop().create_future()
+        for name in stream.names or (None,):
+            self._by_name.setdefault(name, {})[stream] = None
+        if self._running is None or self._running.done():
+            self._running = asyncio.create_task(self._run())
+        try:
+            await left
+        finally:
+            self._leave(stream)
+
+    def _leave(self, stream: Stream) -> None:
+        """Send nothing more to a stream: it must catch up first."""
+        left = self._present.pop(stream, None)
+        if left is None:
+            return
+        for name in stream.names or (None,):
+            wanting = self._by_name[name]
+            del wanting[stream]
+            if not wanting:
+                del self._by_name[name]
+        if not left.done():
+            left.set_result(None)
+
+    def stop(self) -> None:
+        """Send nothing more, also not to streams that join during the stop."""
+        self._is_stopping = True
+        if self._running is not None:
+            self._running.cancel()
+
+    async def _run(self) -> None:
+        try:
+            next_keep_alive_s = self._clock.now_s() + KEEP_ALIVE_S
+            while self._present and not self._is_stopping:
+                check_s = self._clock.now_s() + CHECK_EVERY_S
+                if await self._watch.wait(None, self.at, deadline_s=check_s):
+                    await self._send_changes()
+                is_keep_alive = self._clock.now_s() >= next_keep_alive_s
+                if is_keep_alive:
+                    next_keep_alive_s = self._clock.now_s() + KEEP_ALIVE_S
+                    await self._keep_alive()
+                await self._send_age(again=is_keep_alive)
+        except Exception:
+            _log.critical("Event streams ended by a defect", exc_info=True)
+            for stream in list(self._present):
+                stream.end(FAILED)
+
+    # -- changes
+
+    async def _send_changes(self) -> None:
+        began, self.at = self.at, self._discovery.index
+        changes = self._watch.since(began)
+        if changes is None:
+            for stream in list(self._present):
+                self._leave(stream)
+            return
+        wanted = self._by_name
+        if None not in wanted:
+            changes = [change for change in changes if change[1][0] in wanted]
+        events = await self._source.changed(changes)
+        blocks: dict[object, Block | None] = {}
+        for number, stream in enumerate(self._wanting(events), start=1):
+            if number % SLICE == 0:
+                await asyncio.sleep(0)
+            if stream not in self._present or stream.at >= self.at:
+                continue  # It has left, or caught up by itself.
+            after = max(stream.at, began)
+            if stream.wire.is_full:
+                stream.at = after
+                self._leave(stream)
+                continue
+            names = None
+            if stream.names is not None:
+                names = tuple([name for name in events if name in stream.names])
+            if (after, names) not in blocks:
+                blocks[after, names] = self._block(events, names, after)
+            found = blocks[after, names]
+            if found is not None:
+                stream.write(found)
+            stream.at = self.at
+
+    def _wanting(self, events: Events) -> list[Stream]:
+        found: dict[Stream, None] = {}
+        for name in (None, *events):
+            found |= self._by_name.get(name, {})
+        return list(found)
+
+    def _block(
+        self, events: Events, names: tuple[str, ...] | None, after: int
+    ) -> Block | None:
+        newer = [
+            event
+            for name in (events if names is None else names)
+            for index, event in events[name]
+            if index > after
+        ]
+        return block(newer, self._id()) if newer else None
+
+    # -- messages without a change
+
+    async def _keep_alive(self) -> None:
+        """Send the present id, so that clients of a quiet service resume from it."""
+        if not self._watch.has_changed(None, self.at):
+            self.at = self._discovery.index
+        sign, at = keep_alive(self._id()), self.at
+        for number, stream in enumerate(list(self._present), start=1):
+            if number % SLICE == 0:
+                await asyncio.sleep(0)
+            if stream in self._present and stream.at <= at and not stream.wire.is_full:
+                stream.write(sign)
+
+    async def _send_age(self, *, again: bool) -> None:
+        """Tell streams that the leader is silent, or not any more (I10)."""
+        silent_ms = self._discovery.silent_ms()
+        is_silent = silent_ms >= SILENT_MS
+        if not (is_silent or self._has_old):
+            return  # nearly always, and after each change of any service
+        message = age_event(silent_ms if is_silent else 0)
+        uninformed = [
+            stream
+            for stream in self._present
+            if stream.knows_silence != is_silent or (is_silent and again)
+        ]
+        for number, stream in enumerate(uninformed, start=1):
+            if number % SLICE == 0:
+                await asyncio.sleep(0)
+            if stream in self._present and not stream.wire.is_full:
+                stream.write(message)
+                stream.knows_silence = is_silent
+        self._has_old = any(stream.knows_silence for stream in self._present)
+
+    def _id(self) -> str:
+        return event_id(self._discovery.cluster_id(), self.at)

@@ -1,0 +1,183 @@
+"""Keeps each stream up to date: by itself while it is behind, then with all others.
+
+    start --catch up--> broadcast --its connection is full--> wait until it has drained
+          ^                                                                    |
+          +--------------------------------------------------------------------+
+
+Nothing is queued for a stream. When its connection has drained, it gets the present
+state of everything that has changed since. So a stream needs at most the memory of its
+connection's buffer and of one block.
+
+A block shows the state at its id. Only after a ``reset`` services may be newer: a whole
+list takes several turns of the event loop, and the next block repeats what has changed
+meanwhile.
+"""
+
+import asyncio
+
+from registry.errors import IndexUnknownHistory
+from registry.ports import Clock
+from registry.protocols.native.stream.broadcast import Broadcast
+from registry.protocols.native.stream.client_stream import SLOW, STOPPING, Stream
+from registry.protocols.native.stream.event_source import SLICE, EventSource
+from registry.protocols.native.stream.event_text import (
+    ID_PREFIX,
+    Block,
+    block,
+    event_id,
+    joined,
+    keep_alive,
+    parse_id,
+    reset_event,
+)
+from registry.services.discovery import Discovery
+from registry.services.watch import Change, Watch
+from registry.services.why import Sees, sees_all
+
+START = "start"
+TOO_OLD = "too_old"
+OTHER_HISTORY = "other_history"
+# How long a client may take to read a full connection.
+SLOW_S = 10.0
+# Of a whole list, in one turn of the event loop.
+SENT_AT_ONCE_BYTES = 32 * 1024
+
+
+class Feed:
+    """All streams of one replica."""
+
+    def __init__(
+        self, watch: Watch, discovery: Discovery, clock: Clock, sees: Sees = sees_all
+    ) -> None:
+        self._watch = watch
+        self._discovery = discovery
+        self._source = EventSource(discovery, sees)
+        self._broadcast = Broadcast(watch, discovery, clock, self._source)
+        self._streams: dict[Stream, None] = {}
+        self._is_stopping = False
+        self._turn = asyncio.Lock()
+        self._events = 0
+        # How often a stream has got everything.
+        self.resets = 0
+        # Streams that ended because their clients read too slowly.
+        self.slow = 0
+
+    def __len__(self) -> int:
+        return len(self._streams)
+
+    @property
+    def events(self) -> int:
+        """The number of events that were sent to all streams."""
+        return self._events + sum([stream.events for stream in self._streams])
+
+    async def resume(self, last_id: str, *, deadline_s: float) -> tuple[str, int]:
+        """Return why a client must start from the beginning, or "", and its index.
+
+        Waits until this replica has reached that index. Raises InvalidField, and like
+        ``Watch.confirm`` if that cannot be found out now.
+        """
+        if not last_id:
+            return START, 0
+        cluster, index = parse_id(last_id)
+        if cluster != self._discovery.cluster_id()[:ID_PREFIX]:
+            return OTHER_HISTORY, 0
+        try:
+            await self._watch.confirm(index, deadline_s=deadline_s)
+        except IndexUnknownHistory:
+            return OTHER_HISTORY, 0
+        return "", index
+
+    async def follow(self, stream: Stream, reset: str = "") -> str:
+        """Send all changes to a stream; return why it must end.
+
+        ``reset``: why it must start from the beginning; if empty, it has everything up
+        to ``stream.at``.
+        """
+        self._streams[stream] = None
+        try:
+            while not self._is_stopping:
+                await self._catch_up(stream, reset)
+                reset = ""
+                await self._broadcast.join(stream)
+                await self._drained(stream)
+            return STOPPING
+        except TimeoutError:
+            self.slow += 1
+            return SLOW
+        finally:
+            del self._streams[stream]
+            self._events += stream.events
+
+    def stop(self) -> None:
+        """End all streams. Their clients continue at other replicas."""
+        self._is_stopping = True
+        self._broadcast.stop()
+        for stream in list(self._streams):
+            stream.end(STOPPING)
+
+    async def _catch_up(self, stream: Stream, reset: str) -> None:
+        """Send a stream what the other streams have got already."""
+        while True:
+            to, missed = self._discovery.index, None
+            if not reset:
+                to, missed = await self._missed(stream)
+            if missed is None:
+                await self._send_all(stream, reset or TOO_OLD, to)
+                reset = ""
+            elif missed:
+                stream.write(block(missed, self._id(to)))
+            else:  # The client learns that it is up to date.
+                stream.write(keep_alive(self._id(to)))
+            stream.at = to
+            if to >= self._broadcast.at:
+                return
+
+    async def _missed(self, stream: Stream) -> tuple[int, list[bytes] | None]:
+        """Return the present index, and the missed changes as events.
+
+        None instead of events: the changes are forgotten, or they are as many as there
+        are instances. Then a whole list is better, which is rendered once for all
+        streams. One stream at a time, because thousands return together after a network
+        failure.
+        """
+        async with self._turn:
+            to = self._discovery.index
+            changes = self._watch.since(stream.at, stream.names)
+            if changes is None or self._is_most(changes, stream.names):
+                return to, None
+            # In the same turn, so that this is the state at ``to``.
+            found = await self._source.changed(changes)
+            if changes:  # Finding and rendering them may have taken milliseconds.
+                await asyncio.sleep(0)
+            return to, [event for some in found.values() for _, event in some]
+
+    def _is_most(self, changes: list[Change], names: frozenset[str] | None) -> bool:
+        if len(changes) <= SLICE:
+            return False
+        return len({key for _, key in changes}) >= self._discovery.size(names)
+
+    async def _send_all(self, stream: Stream, reason: str, to: int) -> None:
+        """Send the state of everything that the stream wants, in pieces."""
+        self.resets += 1
+        names = self._discovery.names() if stream.names is None else stream.names
+        # The last event is held back, as it gets the id.
+        waiting, size = [reset_event(reason)], 0
+        for name in sorted(names):
+            for piece in await self._source.whole(name):
+                if size >= SENT_AT_ONCE_BYTES:
+                    stream.write(Block(joined([*waiting, b""])))
+                    waiting, size = [], 0
+                    async with self._turn:
+                        await asyncio.sleep(0)
+                    await self._drained(stream)
+                waiting.append(piece)
+                size += len(piece)
+        stream.write(block(waiting, self._id(to)))
+
+    async def _drained(self, stream: Stream) -> None:
+        """Wait for the client to read. Raises TimeoutError."""
+        async with asyncio.timeout(SLOW_S):
+            await stream.wire.drained()
+
+    def _id(self, index: int) -> str:
+        return event_id(self._discovery.cluster_id(), index)

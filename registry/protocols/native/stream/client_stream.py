@@ -1,0 +1,79 @@
+"""One client's stream of events, and why it ends."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import Protocol
+
+from registry.protocols.native.stream.event_text import Block
+
+# Its lifetime is over, so that clients spread over the replicas again.
+EXPIRED = "expired"
+# This replica stops.
+STOPPING = "stopping"
+# The client read too slowly.
+SLOW = "slow"
+# A defect in the registry.
+FAILED = "failed"
+# The connection has ended, so the client does not learn this reason.
+LOST = "lost"
+
+
+class Wire(Protocol):
+    """The connection to one client."""
+
+    @property
+    def is_full(self) -> bool:
+        """True if nothing more should be sent now."""
+
+    def write(self, block: Block) -> None:
+        """Send a block as soon as possible; never blocks, never raises."""
+
+    async def drained(self) -> None:
+        """Wait until it is no longer full, which may never happen."""
+
+
+class Stream:
+    """Invariant: ``wire`` was given all changes of ``names`` up to ``at``."""
+
+    __slots__ = ("_span", "at", "events", "knows_silence", "names", "reason", "wire")
+
+    def __init__(self, wire: Wire, names: frozenset[str] | None, at: int) -> None:
+        """``names``:
+
+        None stands for all services. ``at`` is 0 before the first event.
+        """
+        self.wire = wire
+        self.names = names
+        self.at = at
+        # The number of events sent so far.
+        self.events = 0
+        # Whether the client knows that the leader is silent.
+        self.knows_silence = False
+        # Why it has ended.
+        self.reason = ""
+        self._span: asyncio.Timeout | None = None
+
+    def write(self, block: Block) -> None:
+        """Send a block, or a part of one."""
+        self.events += block.events
+        self.wire.write(block)
+
+    @asynccontextmanager
+    async def lasting(self, seconds: float) -> AsyncIterator[None]:
+        """End the block after so many seconds, or when ``end`` is called."""
+        try:
+            async with asyncio.timeout(0 if self.reason else seconds) as self._span:
+                yield
+        except TimeoutError:
+            self.reason = self.reason or EXPIRED
+        finally:
+            self._span = None
+
+    def end(self, reason: str) -> None:
+        """End the stream soon. Only the first reason counts."""
+        if self.reason:
+            return
+        self.reason = reason
+        if self._span is not None and not self._span.expired():
+            self._span.reschedule(asyncio.get_running_loop().time())

@@ -1,0 +1,150 @@
+"""`GET /events`: a stream of changes, for clients that keep a copy of the catalog.
+
+Every replica serves it. A client that reconnects, here or elsewhere, sends the last id
+that it has seen. It gets what has changed since, or a ``reset`` and everything.
+"""
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+
+from aiohttp import web
+from aiohttp.http import HttpVersion11
+
+from registry.http.connections.middleware import NODE_HEADER
+from registry.http.problems import unexpected
+from registry.http.warnings import header_of, warnings_of
+from registry.http.watchers import Watchers
+from registry.ports import Clock
+from registry.protocols.native.messages import options
+from registry.protocols.native.stream.catch_up import Feed
+from registry.protocols.native.stream.client_stream import FAILED, LOST, Stream
+from registry.protocols.native.stream.event_text import Block, end_event, retry
+from registry.services.discovery import Discovery
+from registry.services.watch import Watch
+from registry.services.why import Sees
+
+LIFETIME_S = 600.0
+# Of the lifetime, up and down, so that clients do not all reconnect together.
+SPREAD = 0.2
+# How long a client should wait before it reconnects; chosen at random for each.
+RETRY_MS = (500, 2_500)
+
+
+@dataclass(frozen=True, slots=True)
+class EventsDependencies:
+    """What the handler uses."""
+
+    node_id: str
+    watch: Watch
+    watchers: Watchers
+    discovery: Discovery
+    clock: Clock
+    # Uniform in [0, 1).
+    random: Callable[[], float]
+    request_deadline_s: float
+    # Whether every client may know of a service: all streams get the same events.
+    sees: Sees
+    lifetime_s: float = LIFETIME_S
+
+
+class HttpWire:
+    """Implements ``Wire`` for an answer that has begun, and ``ConnectionListener``."""
+
+    def __init__(self, request: web.Request) -> None:
+        self._protocol = request.protocol
+        self._is_chunked = request.version >= HttpVersion11
+        self._room = asyncio.Event()
+        self.stream: Stream | None = None
+
+    @property
+    def is_full(self) -> bool:
+        """See ``Wire``."""
+        return self._protocol.writing_paused
+
+    def write(self, block: Block) -> None:
+        """See ``Wire``."""
+        transport = self._protocol.transport
+        if transport is not None and not transport.is_closing():
+            transport.write(block.chunk if self._is_chunked else block.text)
+
+    async def drained(self) -> None:
+        """See ``Wire``."""
+        while self.is_full:
+            self._room.clear()
+            await self._room.wait()
+
+    def resumed(self) -> None:
+        """See ``ConnectionListener``."""
+        self._room.set()
+
+    def lost(self) -> None:
+        """See ``ConnectionListener``."""
+        if self.stream is not None:
+            self.stream.end(LOST)
+
+
+class EventsApi:
+    """The handler, and its place in the URL space."""
+
+    def __init__(self, deps: EventsDependencies) -> None:
+        self._deps = deps
+        self._feed = Feed(deps.watch, deps.discovery, deps.clock, deps.sees)
+
+    def routes(self) -> list[web.RouteDef]:
+        """Return the paths of these handlers."""
+        return [web.get("/events", self.events, allow_head=False)]
+
+    def stop(self) -> None:
+        """End all streams, each with an event that says why."""
+        self._feed.stop()
+
+    def counters(self) -> dict[str, float]:
+        """Return the numbers that a scrape shows."""
+        return {
+            "registry_watch_streams": len(self._feed),
+            "registry_watch_events_total": self._feed.events,
+            "registry_watch_resets_total": self._feed.resets,
+            "registry_watch_cut_off_total": self._feed.slow,
+        }
+
+    async def events(self, request: web.Request) -> web.StreamResponse:
+        """``GET /events``."""
+        deps = self._deps
+        names, wanted = options.watched_options(request.rel_url)
+        deadline_s = deps.clock.now_s() + deps.request_deadline_s
+        await deps.discovery.reach(wanted, deadline_s=deadline_s)
+        last_id = options.last_event_id(request.headers, request.rel_url)
+        reset, at = await self._feed.resume(last_id, deadline_s=deadline_s)
+        wire = HttpWire(request)
+        wire.stream = stream = Stream(wire, names, at)
+        with deps.watchers.admitted(request, wire):
+            headers = self._headers() | header_of(warnings_of(request))
+            response = web.StreamResponse(headers=headers)
+            response.force_close()
+            with suppress(
+                ConnectionError
+            ):  # The client has gone, and ``lost`` was called.
+                await response.prepare(request)
+            stream.write(retry(self._between(*RETRY_MS)))
+            lifetime_s = deps.lifetime_s * self._between(1 - SPREAD, 1 + SPREAD)
+            async with stream.lasting(lifetime_s):
+                try:
+                    stream.end(await self._feed.follow(stream, reset))
+                except Exception as error:  # Too late for a problem document.
+                    unexpected(error, request.method, request.raw_path)
+                    stream.end(FAILED)
+            stream.write(end_event(stream.reason))
+        return response
+
+    def _headers(self) -> dict[str, str]:
+        return {
+            "Content-Type": "text/event-stream",
+            "Cache-Control": "no-store",
+            "X-Accel-Buffering": "no",  # or nginx would delay events
+            NODE_HEADER: self._deps.node_id,
+        }
+
+    def _between(self, least: float, most: float) -> float:
+        return least + (most - least) * self._deps.random()

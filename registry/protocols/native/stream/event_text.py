@@ -1,0 +1,117 @@
+"""Server-sent events (WHATWG HTML, section 9.2), in blocks.
+
+All events for one index form a block, and only the last one has an ``id:``. So a client
+that is cut off in the middle of a block resumes before it. Events are stored without
+the blank line at their end, because the id may follow.
+"""
+
+from collections.abc import Iterable
+
+import orjson
+
+from registry.catalog.commands import Key
+from registry.errors import InvalidField
+from registry.model import Drain, Instance
+from registry.protocols.native.messages.render import detailed_fields
+
+MAX_DIGITS = 19
+# Characters of the cluster's id in the id of an event.
+ID_PREFIX = 8
+
+
+class Block:
+    """Bytes for many streams: as they are, and as a chunk of HTTP/1.1."""
+
+    __slots__ = ("chunk", "events", "text")
+
+    def __init__(self, text: bytes) -> None:
+        self.text = text
+        self.chunk = b"%x\r\n%b\r\n" % (len(text), text)
+        self.events = text.count(b"\ndata: ")
+
+
+def block(events: list[bytes], at: str) -> Block:
+    """Return one or more events as a block with its id."""
+    return Block(b"%b%b\n" % (joined(events), id_line(at)))
+
+
+def keep_alive(at: str) -> Block:
+    """Return a comment that keeps the connection open, with a new id.
+
+    Clients ignore an event without data, but remember its id.
+    """
+    return Block(b": keep-alive\n%b\n" % id_line(at))
+
+
+def retry(after_ms: float) -> Block:
+    """Return how long a client should wait before it reconnects."""
+    return Block(b"retry: %d\n\n" % after_ms)
+
+
+def joined(events: Iterable[bytes]) -> bytes:
+    """Return events in a row. The last one has no blank line at its end."""
+    return b"\n".join(events)
+
+
+def event_id(cluster_id: str, index: int) -> str:
+    """Return the id for everything up to an index."""
+    return f"{cluster_id[:ID_PREFIX]}-{index}"
+
+
+def parse_id(text: str) -> tuple[str, int]:
+    """Return the start of the cluster's id, and the index. Raises InvalidField."""
+    cluster, _, number = text.rpartition("-")
+    is_number = number.isascii() and number.isdigit() and len(number) <= MAX_DIGITS
+    if not cluster or not is_number:
+        rule = "Last-Event-ID must be the id of an earlier event, such as 5f3a9c1e-812"
+        raise InvalidField(rule, field="last_event_id")
+    return cluster, int(number)
+
+
+def id_line(at: str) -> bytes:
+    """Return the last line of a block."""
+    return b"id: %b\n" % at.encode()
+
+
+def instance_event(
+    instance: Instance, *, index: int, is_listed: bool, drain: Drain | None
+) -> bytes:
+    """Return the event for an instance's present state. ``index`` is its service's."""
+    fields = detailed_fields(instance, drain)
+    # It changes without an event.
+    del fields["last_heartbeat"]
+    name = instance.registration.name
+    head = {"service_name": name, "index": index, "listed": is_listed}
+    return _event("instance", head | fields)
+
+
+def gone_event(key: Key, *, index: int, cause: str) -> bytes:
+    """Return the event for an instance that has gone."""
+    name, host, port = key
+    fields = {
+        "service_name": name,
+        "index": index,
+        "host": host,
+        "port": port,
+        "cause": cause,
+    }
+    return _event("gone", fields)
+
+
+def reset_event(reason: str) -> bytes:
+    """Return the event before a whole new list. Earlier events no longer count."""
+    return _event("reset", {"reason": reason})
+
+
+def age_event(age_ms: int) -> Block:
+    """Return the event for a silent leader: the client's list may be that old (I10)."""
+    return Block(_event("age", {"age_ms": age_ms}) + b"\n")
+
+
+def end_event(reason: str) -> Block:
+    """Return the last event of a stream that the registry ends."""
+    return Block(_event("end", {"reason": reason}) + b"\n")
+
+
+def _event(kind: str, fields: dict[str, object]) -> bytes:
+    return b"event: %b\ndata: %b\n" % (kind.encode(), orjson.dumps(fields))

@@ -1,0 +1,1 @@
+"""The rules for the fields of a registration, which every protocol applies."""

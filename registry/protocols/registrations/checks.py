@@ -1,0 +1,369 @@
+"""The field ``check`` of a registration: how its instance is checked.
+
+People also send what other software calls a check. Where that can mean only one thing
+it is translated, and a warning shows the translation. Otherwise the instance gets a
+lenient check. Some of these services send heartbeats and would fail any probe; others
+send none, and rely on a probe of their own port.
+"""
+
+from functools import partial
+from urllib.parse import urlsplit
+
+import msgspec
+import orjson
+
+from registry.addresses import canonical_host, host_port, is_loopback, is_wildcard
+from registry.catalog import limits
+from registry.errors import InvalidField
+from registry.http.reading.fields import integer, invalid, seconds, text
+from registry.http.reading.hosts import ENDPOINT_RULE, is_endpoint
+from registry.http.reading.json_body import Fields, kind_of
+from registry.http.reading.known_fields import KnownFields, parse_leniently
+from registry.http.warnings import Warn
+from registry.model import Check, OtherProbe
+from registry.services.registration import DEFAULT_KIND
+from registry.texts.spelling import Names
+
+# Bounds of the fields.
+MAX_KIND_LENGTH = 32
+INTERVAL_S = (0.1, 86_400.0)
+TIMEOUT_S = (0.05, 300.0)
+# Of failures and of successes in a row.
+MAX_TIMES = 1_000
+HTTP_STATUS = (100, 599)
+DEFAULT_PATH = "/health"
+# Fields that a warning names.
+MAX_NAMED = 8
+EXAMPLE = '{"kind": "http", "path": "/health", "interval_seconds": 10}'
+
+FIELDS = tuple(
+    name for name in Check.__struct_fields__ if name not in ("is_lenient", "other")
+)
+# Answers mark a lenient check with this field, and `registry import` sends it back.
+LENIENT = "lenient"
+_DOCUMENTED = frozenset(FIELDS)
+_KNOWN = KnownFields(FIELDS)
+_OWN_NAMES = Names(FIELDS)
+
+# What is checked, in the words of others; the value says where.
+_TARGETS = ("http", "https", "tcp", "grpc")
+_DEFAULT_PORTS = {"http": 80, "https": 443}
+# What the registry cannot do from outside.
+_IMPOSSIBLE = "impossible"
+# Words of Consul, Nomad, Kubernetes, docker compose, Eureka and load balancers.
+_WORDS = Names(
+    (*FIELDS, *_TARGETS),
+    also={
+        "type": "kind",
+        "protocol": "kind",
+        "interval": "interval_seconds",
+        "period": "interval_seconds",
+        "period_seconds": "interval_seconds",
+        "timeout": "timeout_seconds",
+        "retries": "failures",
+        "failure_threshold": "failures",
+        "unhealthy_threshold": "failures",
+        "failures_before_critical": "failures",
+        "success_threshold": "successes",
+        "healthy_threshold": "successes",
+        "success_before_passing": "successes",
+        "status_code": "expected_status",
+        "url": "path",
+        "uri": "path",
+        "endpoint": "path",
+        "health_endpoint": "path",
+        "health_check_url": "path",
+        "grpc_service": "path",
+        LENIENT: LENIENT,
+        "port": "port",
+        "host": "host",
+        "address": "host",
+        "http_get": "http",
+        "tcp_socket": "tcp",
+        "alias_node": _IMPOSSIBLE,
+        "alias_service": _IMPOSSIBLE,
+        "args": _IMPOSSIBLE,
+        "command": _IMPOSSIBLE,
+        "docker_container_id": _IMPOSSIBLE,
+        "exec": _IMPOSSIBLE,
+        "h2ping": _IMPOSSIBLE,
+        "os_service": _IMPOSSIBLE,
+        "script": _IMPOSSIBLE,
+        "test": _IMPOSSIBLE,
+        "ttl": _IMPOSSIBLE,
+        "udp": _IMPOSSIBLE,
+    },
+)
+
+
+_Given = dict[str, tuple[str, object]]
+
+
+class Checked(msgspec.Struct, frozen=True, gc=False):
+    """What a check needs to know of its instance."""
+
+    host: str
+    port: int
+    health_endpoint: str
+
+
+def parse_check(value: object, checked: Checked, warn: Warn) -> Check | None:
+    """Parse the field. None: the instance has no check. Raises InvalidField."""
+    if isinstance(value, str):
+        value = _of_text(value.strip())
+    if not isinstance(value, dict):
+        rule = f"must be an object such as {EXAMPLE}, not {kind_of(value)}"
+        raise invalid("check", rule)
+    is_foreign = not value.keys() <= _DOCUMENTED and any(map(_is_foreign, value))
+    if is_foreign or value.get("kind") == "https":
+        return _translated(value, checked, warn)
+    return _KNOWN.read(value, partial(_parse, checked), warn, "check.")
+
+
+def _parse(checked: Checked, sent: Fields) -> Check:
+    """Parse the documented fields. Empty texts and 0 mean absent, as in Go."""
+    # With their full names, since errors name a field as ``check.path``.
+    fields = {
+        f"check.{name}": value for name, value in sent.items() if value not in ("", 0)
+    }
+    kind = text(fields, "check.kind", MAX_KIND_LENGTH).strip().lower() or DEFAULT_KIND
+    return Check(
+        kind=kind,
+        path=_path(fields, kind, checked),
+        interval_seconds=seconds(fields, "check.interval_seconds", *INTERVAL_S),
+        timeout_seconds=seconds(fields, "check.timeout_seconds", *TIMEOUT_S),
+        failures=integer(fields, "check.failures", 1, MAX_TIMES) or 0,
+        successes=integer(fields, "check.successes", 1, MAX_TIMES) or 0,
+        expected_status=integer(fields, "check.expected_status", *HTTP_STATUS) or 0,
+    )
+
+
+def _path(fields: Fields, kind: str, checked: Checked) -> str:
+    path = text(fields, "check.path", limits.MAX_HEALTH_ENDPOINT_LENGTH)
+    if kind != DEFAULT_KIND:
+        return path
+    if path and not is_endpoint(path, checked.host, checked.port):
+        raise invalid("check.path", ENDPOINT_RULE)
+    return path or checked.health_endpoint or DEFAULT_PATH
+
+
+# -- checks of other software
+
+
+def _of_text(given: str) -> Fields:
+    """Return the object for a check that is only a kind or an address."""
+    if given.lower() in _TARGETS:
+        return {"type": given}
+    if given.startswith("/") or "://" in given:
+        return {"url": given}
+    raise invalid("check", f"must be an object such as {EXAMPLE}")
+
+
+def _is_foreign(name: str) -> bool:
+    return _OWN_NAMES.meant(name) is None and _WORDS.meant(name) is not None
+
+
+def _translated(sent: Fields, checked: Checked, warn: Warn) -> Check | None:
+    # By what they mean: the names that were sent, and their values.
+    given: _Given = {}
+    left_out: list[str] = []
+    # Documented names come first, so they win.
+    for name, value in sorted(sent.items(), key=lambda item: _is_foreign(item[0])):
+        if value in (None, "", 0):
+            continue
+        if (meant := _WORDS.meant(name)) is not None:
+            given.setdefault(meant, (name, value))
+        else:
+            left_out.append(name[:MAX_KIND_LENGTH])
+    as_sent = dict(given)  # ``_aim`` changes it.
+    impossible = _aim(given, checked)
+    if impossible or sent.get(LENIENT) is True:
+        if checked.health_endpoint:
+            warn("check does not count: health_endpoint is checked instead")
+            return None
+        if sent.get(LENIENT) is not True:
+            warn(_why_lenient(impossible))
+        return _lenient(sent, as_sent, checked, warn)
+    known = {meant: given[meant] for meant in FIELDS if meant in given}
+    fields = {meant: value for meant, (_, value) in known.items()}
+    translated = {meant: name for meant, (name, _) in known.items() if name != meant}
+    parse = partial(_parse, checked)
+    check = parse_leniently(fields, translated, parse, warn, "check.")
+    without = f", without {', '.join(left_out[:MAX_NAMED])}" if left_out else ""
+    warn(f"check was read as {_shown(check)}{without}")
+    return check
+
+
+def _why_lenient(field: str) -> str:
+    if field.lower() == "ttl":
+        return (
+            "check.ttl is no check: send heartbeats, and ttl_seconds beside the check"
+        )
+    return (
+        f"check.{field[:MAX_KIND_LENGTH]} is not possible, so send heartbeats. With"
+        " schema 8 the check is lenient: a pass at the instance's own port, or at one"
+        f" that it names, proves life. A full check is of the own port alone: {EXAMPLE}"
+    )
+
+
+def _lenient(sent: Fields, given: _Given, checked: Checked, warn: Warn) -> Check:
+    """Return what stands in for a check that cannot be made. It raises nothing.
+
+    At the instance's own port only the documented fields count, as in version 0.1.0.
+    """
+    fields = {name: given[name][1] for name in FIELDS if name in given}
+    fields |= {"kind": sent.get("kind"), "path": sent.get("path")}
+    if fields["kind"] not in ("tcp", "grpc"):
+        fields["kind"] = DEFAULT_KIND
+    optional = {name: name for name in fields}
+    check = parse_leniently(fields, optional, partial(_parse, checked), warn, "check.")
+    other = _other_probe(given, checked.host)
+    return msgspec.structs.replace(check, is_lenient=True, other=other)
+
+
+def _other_probe(given: _Given, host: str) -> OtherProbe | None:
+    """Return the probe that was asked for, if it is of some port of this host."""
+    places = (given[word][1] for word in ("port", *_TARGETS, "path") if word in given)
+    port = next(filter(None, map(_port_in, places)), 0)
+    there = Checked(host, port, "")
+    if not port or _aim(given, there):
+        return None
+    try:
+        check = _parse(there, {n: given[n][1] for n in ("kind", "path") if n in given})
+    except InvalidField:
+        return None
+    return OtherProbe(check.kind, port, check.path)
+
+
+def _port_in(place: object) -> int:
+    """Return the port of an address as ``here`` takes it; 0 if it names none."""
+    address = str(place.get("port") if isinstance(place, dict) else place)
+    address = f":{address}" if address.isdigit() else address
+    try:
+        url = urlsplit(address if "://" in address else f"//{address}")
+        return url.port or _DEFAULT_PORTS.get(url.scheme, 0)
+    except ValueError:
+        return 0
+
+
+def _aim(given: _Given, checked: Checked) -> str:
+    """Say what is checked as ``kind`` and ``path``.
+
+    If the registry cannot check that, return the name of the field with the cause.
+    """
+    for place in ("host", "port"):
+        if place in given:
+            name, value = given[place]
+            if here("tcp", {place: value}, checked) is None:
+                return name
+    impossible, _ = given.get(_IMPOSSIBLE, ("", None))
+    kind = next((target for target in _TARGETS if target in given), None)
+    if kind is not None:
+        name, value = given[kind]
+    elif "kind" in given or "path" in given:
+        name, value = given.get("kind", ("kind", DEFAULT_KIND))
+        kind = _WORDS.meant(str(value))
+        if kind not in _TARGETS:  # A documented name gets the usual error.
+            return impossible if name == "kind" else name
+        name, value = given.get("path", ("path", True))
+    else:
+        return impossible
+    found = here(kind, value, checked)
+    if found is None:
+        return name
+    given["kind"], given["path"] = ("kind", found[0]), (name, found[1])
+    return ""
+
+
+def fields_of(check: Check, host: str) -> Fields:
+    """Return a check as answers show it: without what follows the settings."""
+    fields = {name: value for name in FIELDS if (value := getattr(check, name))}
+    return fields | lenient_fields(check.other, host) if check.is_lenient else fields
+
+
+def lenient_fields(other: OtherProbe | None, host: str) -> Fields:
+    """Return what answers add to a lenient check of an instance at ``host``."""
+    fields: Fields = {LENIENT: True}
+    if other is not None:
+        # In Consul's words, which are read as the same probe again.
+        address = host_port(host, other.port)
+        url = f"{other.kind}://{address}/{other.path.removeprefix('/')}"
+        is_url = other.kind == "http" and not other.path.startswith("/")
+        fields[other.kind] = other.path if is_url else url
+    return fields
+
+
+def _shown(check: Check) -> str:
+    """Return a check as a person would write it."""
+    fields = {
+        name: int(value) if isinstance(value, float) and value.is_integer() else value
+        for name, value in fields_of(check, "").items()
+    }
+    return orjson.dumps(fields).decode()
+
+
+def here(
+    kind: str, value: object, checked: Checked, *, by_any_name: bool = True
+) -> tuple[str, str] | None:
+    """Return the kind and the path of a check; None if it is of another instance.
+
+    ``value`` is an address, a port, an object as in Kubernetes, or true. It may have
+    another name of the registered host, unless ``by_any_name`` is False.
+    """
+    if value is True:
+        value = DEFAULT_PATH if kind == "https" else ""
+    if isinstance(value, dict):
+        value = _address(kind, value, checked.port)
+    address = str(value)
+    if kind == "grpc" and ":" not in address:
+        return kind, address  # Only the name of a service.
+    if kind != "https" and (not address or address.startswith("/")):
+        return kind, address
+    if address.startswith("/"):
+        address = f":{checked.port}{address}"
+    elif address.isdigit():
+        address = f":{address}"
+    try:
+        url = urlsplit(address if "://" in address else f"{kind}://{address}")
+        port = url.port or _DEFAULT_PORTS.get(url.scheme, checked.port)
+    except ValueError:
+        return None
+    # Where such checks come from, they are made on the same machine.
+    host = canonical_host(url.hostname or "localhost")
+    own = canonical_host(checked.host)
+    is_same = _may_be_same(host, own) if by_any_name else host == own
+    is_same = is_same or is_loopback(host) or is_wildcard(host)
+    if port != checked.port or not is_same or "@" in url.netloc:
+        return None
+    if url.scheme == "tcp":
+        return "tcp", ""
+    if url.scheme == "grpc":
+        return "grpc", url.path.strip("/")
+    path = f"{url.path or '/'}{url.query and '?'}{url.query}"
+    if url.scheme == "https":
+        return "http", f"https://{host_port(checked.host, checked.port)}{path}"
+    return ("http", path) if url.scheme == "http" else None
+
+
+def _may_be_same(host: str, other: str) -> bool:
+    """Return True for a name and an address, and for a short and a full name.
+
+    Services register with one of them and name the other in the check.
+    """
+    if host == other or _is_address(host) != _is_address(other):
+        return True
+    return host.startswith(f"{other}.") or other.startswith(f"{host}.")
+
+
+def _is_address(host: str) -> bool:
+    return ":" in host or (host.count(".") == 3 and host.replace(".", "").isdigit())
+
+
+def _address(kind: str, probe: Fields, own_port: int) -> str:
+    """Return the address of a probe in the words of Kubernetes."""
+    port, host = str(probe.get("port")), probe.get("host") or "localhost"
+    if not port.isdigit():  # The name of one, as containers have them.
+        port = str(own_port)
+    path = str(probe.get("path") or probe.get("service") or "").lstrip("/")
+    scheme = str(probe.get("scheme") or kind).lower()
+    return f"{scheme}://{host}:{port}/{path}"

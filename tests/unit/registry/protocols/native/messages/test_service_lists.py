@@ -1,0 +1,360 @@
+"""Bodies of `GET /services/{name}`: caching, and lists too long for one turn."""
+
+import asyncio
+
+import msgspec
+import orjson
+import pytest
+
+from registry.catalog.commands import Deregister, Drain
+from registry.model import (
+    Instance,
+    MetadataValue,
+    Registration,
+    ServiceId,
+    ServiceName,
+    Status,
+)
+from registry.protocols.native.messages import service_lists
+from registry.protocols.native.messages.service_lists import (
+    JOINED_BYTES,
+    KEPT_BYTES,
+    PLACE_BYTES,
+    SLICE,
+    Body,
+    JoinedTexts,
+    ServiceBodies,
+    places_of,
+)
+from registry.services.discovery import EVERY, HEALTHY, InstanceFilter
+from tests.support.api.use_cases import UseCases
+
+LARGE = 2 * SLICE + 1
+ODD = InstanceFilter(tags=("odd",))
+
+
+async def _large(count: int = LARGE) -> UseCases:
+    cases = UseCases()
+    for port in range(1, count + 1):
+        await cases.register(port=port, tags=("odd",) if port % 2 else ())
+    return cases
+
+
+def _bodies(
+    cases: UseCases, max_bytes: int = service_lists.CACHE_BYTES
+) -> ServiceBodies:
+    return ServiceBodies(cases.discovery, cases.clock, max_bytes)
+
+
+def _instances(body: Body) -> list[dict[str, object]]:
+    assert body.size == sum(map(len, body.pieces))
+    document = orjson.loads(b"".join(body.pieces))
+    assert list(document) == ["service_name", "instances"]
+    listed: list[dict[str, object]] = document["instances"]
+    return listed
+
+
+def _ports(body: Body) -> list[object]:
+    return [i["port"] for i in _instances(body)]
+
+
+async def test_a_body_is_built_once_per_index_and_second() -> None:
+    for cases in (await _large(1), await _large()):
+        built = _bodies(cases)
+        for wanted in (HEALTHY, EVERY):
+            assert built.kept("web", wanted) is None
+            body = await built.build("web", wanted)
+            assert built.kept("web", wanted) is body
+
+        cases.fake_clock.advance(1.0)
+        assert built.kept("web", HEALTHY) is None
+        await built.build("web", HEALTHY)
+        await cases.register(port=LARGE + 1)
+        assert built.kept("web", HEALTHY) is None
+
+
+async def test_a_clock_that_is_set_back_does_not_freeze_lists() -> None:
+    cases = await _large(2)
+    built = _bodies(cases)
+    before = await built.build("web", HEALTHY)
+    cases.fake_clock.advance(-3_601.0)
+    after = built.at_once("web", HEALTHY)
+
+    assert after is not None
+    assert _ports(after) == _ports(before)[::-1]
+
+
+async def test_bodies_with_filters_or_of_unknown_services_are_not_cached() -> None:
+    built = _bodies(await _large(1))
+    await built.build("unknown", HEALTHY)
+    await built.build("web", ODD)
+
+    assert built.kept("unknown", HEALTHY) is None
+    assert built.kept("web", ODD) is None
+
+
+async def test_the_cache_is_bounded() -> None:
+    cases = UseCases()
+    for name in ("a", "b", "c"):
+        await cases.register(name)
+    body = await _bodies(cases).build("a", HEALTHY)
+    size = KEPT_BYTES + body.size + PLACE_BYTES
+    built = _bodies(cases, max_bytes=2 * size)
+    for name in ("a", "b", "c"):
+        await built.build(name, HEALTHY)
+
+    assert built.kept("a", HEALTHY) is None
+    assert built.kept("b", HEALTHY) is not None
+    assert built.kept("c", HEALTHY) is not None
+
+
+async def test_a_few_long_instances_take_several_pieces() -> None:
+    cases = UseCases()
+    long: dict[str, MetadataValue] = {"a": "x" * 1_000, "b": "y" * 1_000}
+    for port in range(1, SLICE):
+        await cases.register(port=port, metadata=long)
+    built = _bodies(cases)
+
+    assert built.at_once("web", HEALTHY) is None
+    kept = built.kept("web", HEALTHY)
+    assert kept is not None
+    assert kept.size > JOINED_BYTES
+    assert built.at_once("web", HEALTHY) is None
+
+
+@pytest.mark.parametrize("wanted", [HEALTHY, EVERY, ODD])
+@pytest.mark.parametrize("count", [0, 1, SLICE, LARGE])
+async def test_a_list_in_slices_is_the_same(wanted: InstanceFilter, count: int) -> None:
+    cases = await _large(count)
+    ports = [p for p in range(1, count + 1) if wanted is not ODD or p % 2]
+    built = _bodies(cases)
+    start = cases.clock.wall_ms() // 1000
+    for second in range(3):
+        at = (start + second) % len(ports) if ports else 0
+        expected = ports[at:] + ports[:at]
+        assert _ports(await built.build("web", wanted)) == expected
+        cases.fake_clock.advance(1.0)
+
+
+async def test_a_small_list_reuses_rendered_instances() -> None:
+    cases = await _large(3)
+    built = _bodies(cases)
+    before = built.at_once("web", HEALTHY)
+    (former,) = built._kept.values()
+    cases.fake_clock.advance(1.0)
+    after = built.at_once("web", HEALTHY)
+    (kept,) = built._kept.values()
+
+    assert before is not None
+    assert after is not None
+    assert before.pieces != after.pieces
+    assert former.joined is not None
+    assert kept.joined is not None
+    assert kept.joined.places is former.joined.places
+    assert {i["port"] for i in _instances(after)} == {1, 2, 3}
+
+
+async def test_a_small_list_renders_changed_instances_again() -> None:
+    cases = await _large(4)
+    built = _bodies(cases)
+    await built.build("web", HEALTHY)
+
+    cases.fake_clock.advance(5.0)
+    await cases.registrar.heartbeat(ServiceId("id-2"), deadline_s=cases.now_s)
+    await cases.register(port=5)
+    _deregister(cases, "id-3")
+    body = await built.build("web", HEALTHY)
+
+    assert body == await _bodies(cases).build("web", HEALTHY)
+    assert sorted(map(str, _ports(body))) == ["1", "2", "4", "5"]
+
+
+async def test_the_text_of_a_small_list_is_stored_once() -> None:
+    cases = await _large(SLICE + 1)
+    built = _bodies(cases)
+    large = await built.build("web", HEALTHY)
+    assert built._bytes > 2 * large.size
+    _deregister(cases, "id-7")
+    small = await built.build("web", HEALTHY)
+
+    assert len(_instances(small)) == SLICE
+    assert built._bytes == KEPT_BYTES + small.size + SLICE * PLACE_BYTES
+
+
+async def test_a_large_list_is_rendered_in_many_turns() -> None:
+    cases = await _large()
+    built = _bodies(cases)
+    for wanted in (HEALTHY, EVERY, ODD):
+        task = asyncio.create_task(built.build("web", wanted))
+        turns = 0
+        while not task.done():
+            await asyncio.sleep(0)
+            turns += 1
+        assert turns > LARGE // SLICE
+
+
+async def test_unchanged_instances_are_not_rendered_again() -> None:
+    cases = await _large()
+    built = _bodies(cases)
+    await built.build("web", EVERY)
+    assert built.rendered == LARGE
+
+    cases.fake_clock.advance(5.0)
+    await cases.registrar.heartbeat(ServiceId("id-7"), deadline_s=cases.now_s)
+    listed = _instances(await built.build("web", EVERY))
+    assert built.rendered == LARGE + 1
+    beats = {i["service_id"]: str(i["last_heartbeat"]) for i in listed}
+    assert beats["id-7"] > beats["id-8"]
+
+
+async def test_callers_share_a_body_in_progress_if_it_is_new_enough() -> None:
+    cases = await _large()
+    built = _bodies(cases)
+    first = asyncio.create_task(built.build("web", HEALTHY))
+    same = asyncio.create_task(built.build("web", HEALTHY))
+    await asyncio.sleep(0)
+    index = _deregister(cases, "id-501")
+    later = asyncio.create_task(built.build("web", HEALTHY))
+    old, shared, new = await first, await same, await later
+
+    assert old is shared
+    assert (old.index, len(_instances(old))) == (LARGE, LARGE)
+    assert (new.index, len(_instances(new))) == (index, LARGE - 1)
+
+
+async def test_callers_of_a_later_second_get_a_later_body() -> None:
+    cases = await _large()
+    built = _bodies(cases)
+    first = asyncio.create_task(built.build("web", HEALTHY))
+    await asyncio.sleep(0)
+    cases.fake_clock.advance(1.0)
+    later = await built.build("web", HEALTHY)
+
+    assert later.at_s == (await first).at_s + 1
+
+
+async def test_a_list_shows_one_moment() -> None:
+    cases = await _large()
+    built = _bodies(cases)
+    first = asyncio.create_task(built.build("web", HEALTHY))
+    filtered = asyncio.create_task(built.build("web", ODD))
+    await asyncio.sleep(0)
+    _deregister(cases, "id-501")
+
+    assert len(_instances(await first)) == LARGE
+    assert len(_instances(await filtered)) == SLICE + 1
+    assert (await first).index == (await filtered).index == LARGE
+
+
+async def test_a_cancelled_caller_does_not_cancel_the_others() -> None:
+    built = _bodies(await _large())
+    first, second, stays = [
+        asyncio.create_task(built.build("web", HEALTHY)) for _ in range(3)
+    ]
+    await asyncio.sleep(0)
+    first.cancel()
+    second.cancel()
+
+    assert len(_instances(await stays)) == LARGE
+    assert first.cancelled()
+    assert second.cancelled()
+
+
+def _deregister(cases: UseCases, service_id: str) -> int:
+    """Apply it in this very turn, as an entry from the leader; return its index."""
+    index = cases.consensus.index + 1
+    command = Deregister(service_id=ServiceId(service_id), at_ms=0)
+    cases.machine.apply(index << 8, msgspec.msgpack.encode(command))
+    cases.machine.applied(index)
+    return index
+
+
+async def test_a_new_cause_or_drain_shows_at_once() -> None:
+    cases = await _large()
+    built = _bodies(cases)
+    name, host = ServiceName("web"), "10.0.0.1"
+    await built.build("web", EVERY)
+
+    for number, limit_s in ((1, 60.0), (2, 90.0)):
+        await cases.propose(
+            Drain(
+                keys=((name, host, 1),),
+                reason="rack",
+                at_ms=cases.clock.wall_ms(),
+                limit_seconds=limit_s,
+            )
+        )
+        body = await built.build("web", EVERY)
+        (shown,) = [i for i in _instances(body) if i["port"] == 1]
+        assert shown["cause"] == "drained: rack"
+        assert shown["drain"] == {
+            "reason": "rack",
+            "since": shown["since"],
+            "limit_seconds": limit_s,
+        }
+        assert built.rendered == LARGE + number
+
+
+async def test_requests_with_filters_do_not_delay_the_plain_list() -> None:
+    cases = UseCases()
+    for port in range(1, 8 * SLICE + 1):
+        await cases.register(port=port)
+    built = ServiceBodies(cases.discovery, cases.clock)
+    crowd = [
+        asyncio.create_task(built.build("web", InstanceFilter(zone=str(number))))
+        for number in range(50)
+    ]
+    await asyncio.sleep(0)
+    wanted = asyncio.create_task(built.build("web", HEALTHY))
+    turns = 0
+    while not wanted.done():
+        await asyncio.sleep(0)
+        turns += 1
+
+    assert not any(task.done() for task in crowd)
+    assert turns < 5 * 8
+    await asyncio.gather(*crowd)
+
+
+TEXTS = [b"one", b"", b"three,", b"4", b"five" * 100]
+TEXT_BEFORE = b"head:"
+
+
+def _joined(texts: list[bytes], first: int) -> JoinedTexts:
+    """Return the joined texts in a longer text, starting with one of them."""
+    listed = b",".join(texts[first:] + texts[:first])
+    end = len(TEXT_BEFORE) + len(listed)
+    instances = tuple(_instance(number) for number in range(len(texts)))
+    text = TEXT_BEFORE + listed + b"end"
+    return JoinedTexts(instances, places_of(texts), first, text, len(TEXT_BEFORE), end)
+
+
+def _instance(number: int) -> Instance:
+    name, service_id = ServiceName("web"), ServiceId(f"id-{number}")
+    registration = Registration(
+        name,
+        "h",
+        number,
+        service_id=service_id,
+        generation=256,
+        registered_at_ms=0,
+        ttl_seconds=15.0,
+    )
+    return Instance(registration, Status.HEALTHY, "registered", 0, 1)
+
+
+@pytest.mark.parametrize("count", range(1, len(TEXTS) + 1))
+def test_joined_texts_can_start_with_any_text(count: int) -> None:
+    texts = TEXTS[:count]
+    for first in range(count):
+        for other in range(count):
+            expected = b",".join(texts[other:] + texts[:other])
+            assert _joined(texts, first).begun_with(other) == expected
+
+
+@pytest.mark.parametrize("first", range(len(TEXTS)))
+def test_joined_texts_are_found_by_instance(first: int) -> None:
+    ring = _joined(TEXTS, first)
+    found = ring.by_identity()
+
+    assert [found[id(instance)] for instance in ring.instances] == TEXTS
