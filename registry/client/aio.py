@@ -19,7 +19,7 @@ from registry.client.asking.queries import (
     route_path,
     service_path,
 )
-from registry.client.asking.transport import Answer, HttpTransport
+from registry.client.asking.transport import HttpTransport, ReplicaResponse
 from registry.client.authorities import tls_context
 from registry.client.calling.calls import Calls, Choice
 from registry.client.calling.picking import key_of
@@ -308,7 +308,7 @@ class _Services(msgspec.Struct):
     next: str = ""
 
 
-def _decoded(answer: Answer, kind: type[T]) -> T:
+def _decoded(answer: ReplicaResponse, kind: type[T]) -> T:
     try:
         return decode(answer.body, kind)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:

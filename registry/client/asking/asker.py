@@ -25,7 +25,7 @@ from registry.client.asking.replicas import OwnWrites, Replicas, RetryBudget
 from registry.client.asking.transport import (
     FAILURES,
     NEVER_SENT,
-    Answer,
+    ReplicaResponse,
     Transport,
 )
 from registry.client.decoding import decode
@@ -88,7 +88,7 @@ class Asker:
         # True if the last read was answered by a replica without a leader.
         self._is_old = False
 
-    async def read(self, path: str, *, waits_s: float = 0.0) -> Answer:
+    async def read(self, path: str, *, waits_s: float = 0.0) -> ReplicaResponse:
         """Send a GET, and return an answer that includes this client's own writes.
 
         ``waits_s``: how long the path asks the replica to wait for a change.
@@ -115,7 +115,7 @@ class Asker:
             )
         self._is_old = is_old
 
-    async def look(self, path: str, *, timeout_s: float) -> Answer:
+    async def look(self, path: str, *, timeout_s: float) -> ReplicaResponse:
         """GET something about the replicas, which no write of this client changes."""
         return await self._ask("GET", path, timeout_s=timeout_s)
 
@@ -125,7 +125,7 @@ class Asker:
         path: str,
         body: object = None,
         timeout_s: float | None = None,
-    ) -> Answer:
+    ) -> ReplicaResponse:
         """Send a write. Later reads of this client will include it."""
         before = self.writes.min_index
         answer = await self._ask(method, path, body, timeout_s=timeout_s)
@@ -180,7 +180,7 @@ class Asker:
         timeout_s: float | None,
         try_s: float = TRY_S,
         is_read: bool = False,
-    ) -> Answer:
+    ) -> ReplicaResponse:
         """Return a successful answer. Raises Refused or Unavailable."""
         deadline_s = now_s() + (self._timeout_s if timeout_s is None else timeout_s)
         wait_s = 0.0
@@ -221,7 +221,7 @@ class Asker:
         within_s: float,
         *,
         is_cut_short: bool,
-    ) -> Answer | None:
+    ) -> ReplicaResponse | None:
         """Return the answer of one replica; None if another one must be tried."""
         kind, is_busy = _kind(path), False
         try:
@@ -276,7 +276,7 @@ def now_s() -> float:
     return asyncio.get_running_loop().time()
 
 
-def _is_done(path: str, answer: Answer) -> bool:
+def _is_done(path: str, answer: ReplicaResponse) -> bool:
     """True if a registry says that it did what it was asked."""
     try:
         done = decode(answer.body, _Done)

@@ -37,7 +37,7 @@ NEVER_SENT = (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError)
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class ReplicaResponse:
     """What one replica answered, read whole."""
 
     # The address of the replica.
@@ -58,7 +58,7 @@ class Transport(Protocol):
 
     async def exchange(
         self, url: str, method: str, path: str, body: object, *, within_s: float
-    ) -> Answer:
+    ) -> ReplicaResponse:
         """Send one request. Raises one of FAILURES if there is no answer."""
 
     async def close(self) -> None:
@@ -86,7 +86,7 @@ class HttpTransport:
 
     async def exchange(
         self, url: str, method: str, path: str, body: object, *, within_s: float
-    ) -> Answer:
+    ) -> ReplicaResponse:
         """See Transport."""
         data = None if body is None else msgspec.json.encode(body)
         headers = {} if data is None else {"Content-Type": "application/json"}
@@ -100,7 +100,7 @@ class HttpTransport:
         ) as response:
             content = await _read(response)
             self._warnings.note(method, path, response.headers, content)
-            return Answer(
+            return ReplicaResponse(
                 url,
                 response.status,
                 content,

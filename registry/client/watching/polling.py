@@ -14,7 +14,7 @@ from urllib.parse import quote
 import msgspec
 
 from registry.client.asking.asker import TRY_S, Asker, now_s
-from registry.client.asking.transport import MAX_CONNECTIONS, Answer
+from registry.client.asking.transport import MAX_CONNECTIONS, ReplicaResponse
 from registry.client.decoding import decode
 from registry.client.errors import Refused, RegistryError
 from registry.client.instance import Instance
@@ -113,7 +113,7 @@ class Polling:
             elif now_s() - asked_s < PAUSE_S:
                 await asyncio.sleep(self._pause_s * (0.75 + random.random() / 2))
 
-    async def _ask(self, name: str, index: int, wait_s: int) -> Answer:
+    async def _ask(self, name: str, index: int, wait_s: int) -> ReplicaResponse:
         path = f"/services/{quote(name, safe='')}?index={index}&wait={wait_s}s"
         # Not for much longer, or a proxy that ends waiting queries would cost minutes.
         async with asyncio.timeout(wait_s + TRY_S):

@@ -17,7 +17,7 @@ import msgspec
 
 from registry.client import Refused, RegistryError, Unavailable
 from registry.client.asking.asker import Asker
-from registry.client.asking.transport import Answer, Transport
+from registry.client.asking.transport import ReplicaResponse, Transport
 from registry.texts.spelling import Names
 
 # For the first question, so that a wrong address is reported soon.
@@ -152,7 +152,7 @@ class Earlier:
         return registered if isinstance(registered, int) else None
 
 
-async def _get(asker: Asker, path: str) -> tuple[Answer, object]:
+async def _get(asker: Asker, path: str) -> tuple[ReplicaResponse, object]:
     try:
         answer = await asker.read(path)
     except Unavailable as error:
@@ -162,14 +162,14 @@ async def _get(asker: Asker, path: str) -> tuple[Answer, object]:
 
 
 def _found(
-    answer: Answer, name: str, instances: list[object] | None
+    answer: ReplicaResponse, name: str, instances: list[object] | None
 ) -> dict[str, Found]:
     with _as_refusal(answer):
         return found_in(name, instances or [], answer.date)
 
 
 @contextmanager
-def _as_refusal(answer: Answer) -> Iterator[None]:
+def _as_refusal(answer: ReplicaResponse) -> Iterator[None]:
     """Raise Refused for an answer that the earlier registry does not give."""
     try:
         yield

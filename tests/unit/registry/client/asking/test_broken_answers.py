@@ -7,7 +7,7 @@ from errno import ECONNREFUSED
 import pytest
 
 from registry.client.asking.asker import Asker
-from registry.client.asking.transport import Answer
+from registry.client.asking.transport import ReplicaResponse
 from registry.client.errors import Unavailable
 from registry.client.instance import Instance
 from registry.client.watching.polling import Polling
@@ -22,9 +22,9 @@ class _Nonsense:
 
     async def exchange(
         self, url: str, method: str, path: str, body: object, *, within_s: float
-    ) -> Answer:
+    ) -> ReplicaResponse:
         """Answer the same to everything."""
-        return Answer(url, 200, NO_TEXT)
+        return ReplicaResponse(url, 200, NO_TEXT)
 
     async def close(self) -> None:
         """Nothing to let go of."""
@@ -48,11 +48,11 @@ class _Crowded:
 
     async def exchange(
         self, url: str, method: str, path: str, body: object, *, within_s: float
-    ) -> Answer:
+    ) -> ReplicaResponse:
         """See Transport."""
         if method == "GET":
-            return Answer(url, 503, b'{"code": "overloaded"}')
-        return Answer(url, 200, b"{}")
+            return ReplicaResponse(url, 503, b'{"code": "overloaded"}')
+        return ReplicaResponse(url, 200, b"{}")
 
     async def close(self) -> None:
         """Nothing to let go of."""
@@ -75,9 +75,11 @@ class _Recovered:
 
     async def exchange(
         self, url: str, method: str, path: str, body: object, *, within_s: float
-    ) -> Answer:
+    ) -> ReplicaResponse:
         """See Transport."""
-        return Answer(url, next(self.statuses), b'{"detail": "there is no leader"}')
+        return ReplicaResponse(
+            url, next(self.statuses), b'{"detail": "there is no leader"}'
+        )
 
     async def close(self) -> None:
         """Nothing to let go of."""
@@ -98,7 +100,7 @@ class _Closed:
 
     async def exchange(
         self, url: str, method: str, path: str, body: object, *, within_s: float
-    ) -> Answer:
+    ) -> ReplicaResponse:
         """See Transport."""
         async with asyncio.timeout(within_s):
             await asyncio.sleep(0.7)

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 import pytest
 
 from registry.client.asking.asker import Asker
-from registry.client.asking.transport import Answer
+from registry.client.asking.transport import ReplicaResponse
 from registry.client.errors import Unavailable
 from registry.client.presence.hosts import OwnHost
 from registry.client.presence.network import Network, Remote
@@ -64,11 +64,11 @@ class Cluster:
 
     async def exchange(
         self, url: str, method: str, path: str, body: object, *, within_s: float
-    ) -> Answer:
+    ) -> ReplicaResponse:
         """See Transport."""
         assert path == "/cluster"
         self.asked += 1
-        return Answer(url, self.status, self.body)
+        return ReplicaResponse(url, self.status, self.body)
 
     async def close(self) -> None:
         """Nothing to let go of."""

@@ -11,7 +11,7 @@ from typing import Any, cast
 import pytest
 
 from registry.client.asking.asker import Asker
-from registry.client.asking.transport import Answer, HttpTransport
+from registry.client.asking.transport import HttpTransport, ReplicaResponse
 from registry.client.errors import ClientClosed
 from registry.client.watching.feed import Feed
 from tests.support.simulation.virtual import virtually
@@ -123,16 +123,16 @@ class Rebuilt:
 
     async def exchange(
         self, url: str, method: str, path: str, body: object, *, within_s: float
-    ) -> Answer:
+    ) -> ReplicaResponse:
         """Answer a blocking query."""
         index = int(path.partition("index=")[2].partition("&")[0])
         if index > self.index:
-            return Answer(url, 409, b'{"code": "index_unknown_history"}')
+            return ReplicaResponse(url, 409, b'{"code": "index_unknown_history"}')
         if index == self.index:
             await asyncio.sleep(1.0)
         listed = [{"service_id": "", "host": "a", "port": port} for port in self.ports]
         text = json.dumps({"instances": listed}).encode()
-        return Answer(url, 200, text, index=self.index)
+        return ReplicaResponse(url, 200, text, index=self.index)
 
 
 @virtually
@@ -213,7 +213,7 @@ class Proxied:
 
     async def exchange(
         self, url: str, method: str, path: str, body: object, *, within_s: float
-    ) -> Answer:
+    ) -> ReplicaResponse:
         """Answer a blocking query, or ``GET /ready``."""
         _, _, wait = path.partition("wait=")
         wait_s = int(wait.partition("s")[0] or 0)
@@ -221,9 +221,11 @@ class Proxied:
         if "index=7" in path:
             await asyncio.sleep(min(wait_s, self._patience_s))
             if wait_s > self._patience_s:
-                return Answer(url, 504, b"<html>Gateway Time-out</html>")
+                return ReplicaResponse(url, 504, b"<html>Gateway Time-out</html>")
         listed = [{"service_id": "", "host": "a", "port": self.port}]
-        return Answer(url, 200, json.dumps({"instances": listed}).encode(), index=7)
+        return ReplicaResponse(
+            url, 200, json.dumps({"instances": listed}).encode(), index=7
+        )
 
 
 @virtually

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from registry.client import Unavailable
-from registry.client.asking.transport import Answer
+from registry.client.asking.transport import ReplicaResponse
 from registry.commands.importing import earlier
 from registry.commands.importing.earlier import (
     Earlier,
@@ -49,7 +49,7 @@ class Transport:
 
     async def exchange(
         self, url: str, method: str, path: str, body: object, *, within_s: float
-    ) -> Answer:
+    ) -> ReplicaResponse:
         """See Transport."""
         document: object
         if url == EARLIER:
@@ -59,7 +59,7 @@ class Transport:
         else:
             status, document = self._here(method, path.partition("?")[0], body)
         text = json.dumps(document).encode()
-        return Answer(
+        return ReplicaResponse(
             url, status, text, index=self._index, date=formatdate(usegmt=True)
         )
 
