@@ -11,7 +11,6 @@ from typing import NamedTuple
 from urllib.parse import urlsplit
 
 import msgspec
-from msgspec import UNSET, UnsetType
 
 from registry.addresses import host_port, is_loopback, split_host_port
 from registry.client.asking.addresses import DEFAULT_URL, MAX_REPLICAS, URL_SETTING
@@ -37,14 +36,13 @@ from registry.commands.replicas import (
 )
 from registry.config.parsers import parse_advertise
 from registry.config.settings import Config
+from registry.services.trouble_rules import is_heard
 
 # With it, a command beside a replica has that replica's certificate.
 CERTIFICATE_SETTING = "SERVICE_REGISTRY_TLS_CERT_FILE"
 # One that hangs must not hold up the others for long.
 EACH_TIMEOUT_S = 3.0
 NO_REGISTRY = "it is not a service registry"
-# Members report to each other every second.
-HEARD_WITHIN_MS = 3_000
 
 
 # -- what is known of a replica
@@ -86,17 +84,12 @@ class Member(msgspec.Struct, frozen=True):
         is_local = is_loopback(urlsplit(self.http).hostname or "localhost")
         return Place(self.http, "" if is_local else self.ip_address)
 
-    @property
-    def is_heard(self) -> bool:
-        """True if it sends messages; a process that hangs keeps its connections."""
-        return self.connected and (self.contact_age_ms or 0) < HEARD_WITHIN_MS
-
 
 def connection_to(member: Mapping[str, object]) -> object:
     """Return True, False, or "silent" if a connected member sends nothing."""
     age_ms = member.get("contact_age_ms")
     if member.get("connected") is True and isinstance(age_ms, int):
-        return age_ms < HEARD_WITHIN_MS or "silent"
+        return is_heard(True, age_ms) or "silent"
     return member.get("connected")
 
 
@@ -128,8 +121,8 @@ class ReplicaStatus(msgspec.Struct, frozen=True):
     open: bool = False
     time_ms: int | None = None
     disk_free_bytes: int | None = None
-    # None: there is no limit. UNSET: the replica does not look at it.
-    disk_free_inodes: int | UnsetType | None = UNSET
+    # None also if the file system has no limit.
+    disk_free_inodes: int | None = None
     sync_p99_ms: float | None = None
     partly_reachable: tuple[PartlyReachable, ...] = ()
     # What it accepts from other replicas: "certificate", "key".
@@ -194,6 +187,17 @@ class ClusterState:
         """The leader of the newest term in which any replica hears one."""
         heard = [status for status in self.statuses if status.hears_leader]
         return max(heard, key=lambda status: status.term).leader if heard else None
+
+    @property
+    def views(self) -> list[tuple[ReplicaStatus, Member]]:
+        """Each replica that answered, paired with each member as it sees that one."""
+        return [(status, one) for status in self.statuses for one in status.members]
+
+    @property
+    def seen_by_leader(self) -> list[Member]:
+        """The members as the leader sees them; empty if no leader has answered."""
+        leader = self.leader
+        return [member for status, member in self.views if status.node_id == leader]
 
 
 # -- the state of all

@@ -1,8 +1,10 @@
 """`registry doctor`: looks at all replicas, says what is wrong and what to do.
 
 To add a finding, write a check for it in `registry.commands.findings`, and add that to
-CHECKS. If replicas report the problem themselves, by a code in ``degraded``, add a row
-to COMPLAINTS in `registry.services.advice` instead. The advice for both is there, too.
+CHECKS. A rule about a single replica belongs in `registry.services.trouble_rules`, so
+that `GET /cluster` shares it. If replicas report the problem themselves, by a code in
+``degraded``, add a row to COMPLAINTS in `registry.services.advice` instead. All advice
+is in that module, too.
 
 Services are judged apart from the cluster, in `registry.commands.findings.services`.
 """
@@ -10,52 +12,26 @@ Services are judged apart from the cluster, in `registry.commands.findings.servi
 from collections.abc import Callable, Iterator, Sequence
 
 import click
+from msgspec.structs import asdict
 
 from registry.commands import failures
 from registry.commands.all_replicas import ClusterState, cluster_state
-from registry.commands.findings.addresses import strays
-from registry.commands.findings.clusters import clusters, histories
-from registry.commands.findings.condition import (
-    behind,
-    clocks,
-    complaints,
-    disks,
-    partly_reachable,
-    unreported,
-)
-from registry.commands.findings.members import even_voters
-from registry.commands.findings.reachability import (
-    duplicates,
-    links,
-    may_have_leader,
-    no_leader,
-    not_asked,
-    not_running,
-    outdated_names,
-    silent,
-)
-from registry.commands.findings.security import (
-    certificates,
-    exposed_secrets,
-    open_http,
-    raft_security,
-)
+from registry.commands.findings import clusters, condition, reachability, security
 from registry.commands.findings.services import Services, services_of
-from registry.commands.findings.versions import versions
-from registry.commands.findings.wording import in_words
 from registry.commands.output import plain, print_json, say
 from registry.commands.replicas import parse_urls, target_options
 from registry.services.advice import Finding
+from registry.texts.enumerations import in_words
 
 WELL = "all is well"
-# Of the cluster, if there is something to say about the services.
+# The verdict instead of WELL if there are notes about services.
 CLUSTER_WELL = "the cluster is well"
 FOUND = failures.CommandFailed.exit_code
 ALL_SILENT = (
     "start the replicas that are down. If one ends again, its log says why: `journalctl"
     " --unit service-registry` on its machine, or the log of its container"
 )
-# Findings to know about that are not failures.
+# These findings are worth knowing, but the cluster is still well.
 NOTES = frozenset(
     {
         "even_voters",
@@ -68,7 +44,7 @@ NOTES = frozenset(
         "upgrade_pending",
     }
 )
-# What could not be checked, so that the cluster may or may not be well.
+# These findings mean that a check was not possible: the cluster may or may not be well.
 UNCHECKED = frozenset(
     {
         "not_asked",
@@ -100,7 +76,7 @@ def doctor(context: click.Context, url: str, output: str) -> None:
         if not error.message.startswith(failures.Silence.OTHER):
             raise
         raise error.with_hint(ALL_SILENT) from None
-    findings = [*findings_of(state), *exposed_secrets(state, urls)]
+    findings = [*findings_of(state), *security.exposed_secrets(state, urls)]
     services = services_of(state, urls)
     is_well = _verdict(state, findings) == WELL
     if output == "json":
@@ -124,8 +100,9 @@ def _lines(
     state: ClusterState, findings: Sequence[Finding], services: Services
 ) -> list[str]:
     answered, total = len(state.statuses), len(state.replicas)
-    nobody = "no leader is known" if may_have_leader(state) else "there is no leader"
-    leader = f"{state.leader} leads" if state.leader else nobody
+    is_unknown = reachability.may_have_leader(state)
+    no_leader = "no leader is known" if is_unknown else "there is no leader"
+    leader = f"{state.leader} leads" if state.leader else no_leader
     verdict = plain(_verdict(state, findings))
     if verdict == WELL and services.notes:
         verdict = CLUSTER_WELL
@@ -157,17 +134,12 @@ def _fields(finding: Finding) -> dict[str, object]:
         severity = "note"
     elif finding.code in UNCHECKED:
         severity = "unchecked"
-    return {
-        "code": finding.code,
-        "text": finding.text,
-        "advice": finding.advice,
-        "severity": severity,
-    }
+    return asdict(finding) | {"severity": severity}
 
 
 def unchecked(state: ClusterState) -> list[str]:
     """Return the replicas that seem to run, but did not tell us their state."""
-    down = not_running(state)
+    down = reachability.not_running(state)
     unanswered = (one.node_id for one in state.replicas if one.status is None)
     return [node_id for node_id in unanswered if node_id not in down]
 
@@ -177,10 +149,25 @@ def findings_of(state: ClusterState) -> list[Finding]:
     return [finding for check in CHECKS for finding in check(state)]
 
 
-Check = Callable[[ClusterState], Iterator[Finding]]
-
-CHECKS: tuple[Check, ...] = (
-    no_leader, clusters, histories, silent, certificates, links, complaints, duplicates,
-    behind, disks, clocks, versions, raft_security, partly_reachable, open_http,
-    not_asked, unreported, outdated_names, strays, even_voters,
-)  # fmt: skip
+CHECKS: tuple[Callable[[ClusterState], Iterator[Finding]], ...] = (
+    reachability.no_leader,
+    clusters.clusters,
+    clusters.histories,
+    reachability.silent,
+    security.certificates,
+    reachability.links,
+    condition.complaints,
+    reachability.duplicates,
+    condition.behind,
+    condition.disks,
+    condition.clocks,
+    condition.versions,
+    security.raft_security,
+    condition.partly_reachable,
+    security.open_http,
+    reachability.not_asked,
+    condition.unreported,
+    reachability.outdated_names,
+    reachability.strays,
+    condition.even_voters,
+)

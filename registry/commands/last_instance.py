@@ -9,10 +9,10 @@ from dataclasses import dataclass
 
 from registry.commands.answer import Answer
 from registry.commands.failures import CommandFailed
-from registry.commands.findings.wording import in_words
 from registry.commands.output import plain, say
 from registry.commands.service_state import READ_TIMEOUT_S, service_state
 from registry.commands.targets import Target, look_up_id
+from registry.texts.enumerations import in_words
 
 MAX_NAMED = 5
 

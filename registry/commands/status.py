@@ -190,12 +190,7 @@ class Moment:
 
     def rows(self) -> list[dict[str, object]]:
         """Return a row per replica, by column; None is unknown."""
-        lags = {
-            member.node_id: member.lag
-            for status in self.state.statuses
-            if status.node_id == self.state.leader
-            for member in status.members
-        }
+        lags = {member.node_id: member.lag for member in self.state.seen_by_leader}
         found = []
         for replica in self.state.replicas:
             status = replica.status

@@ -351,3 +351,8 @@ ADVICE = {
     "local_only": "do it on the replica's own machine, or use tokens",
 }
 CORRECT_THE_REQUEST = "correct the request"
+
+
+def finding(code: str, text: str, **names: str) -> Finding:
+    """Make a finding with the advice for its code; ``names`` fill the advice's gaps."""
+    return Finding(code, text, ADVICE[code].format(**names))

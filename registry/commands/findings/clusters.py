@@ -1,29 +1,28 @@
 """Data directories of different clusters, or with different histories of one."""
 
-from collections.abc import Iterator
+import re
+from collections.abc import Collection, Iterable, Iterator
 
-from registry.commands.all_replicas import ClusterState
-from registry.commands.findings.restores import (
-    copies,
-    is_just_restored,
-    restored_apart,
-    restored_beside,
-    restores_differ,
-)
-from registry.commands.findings.wording import finding, in_words, listed
-from registry.services.advice import OTHER_CLUSTER, Finding
+from registry.commands.all_replicas import ClusterState, ReplicaStatus
+from registry.services.advice import OTHER_CLUSTER, Finding, finding
 from registry.services.trouble_rules import OTHER_HISTORY
+from registry.texts.enumerations import in_words, listed
+
+# The id of a restored cluster: a checksum of its first state, other digits, and where
+# its log begins. Older versions wrote random digits instead of the checksum.
+_RESTORED = re.compile(r"([0-9a-f]{8})[0-9a-f]{8}-[0-9a-f]+")
+_POD = re.compile(r"service-registry-\d+")
 
 
 def clusters(state: ClusterState) -> Iterator[Finding]:
     """Data of several clusters."""
     conflicts, users = conflicts_of(state), in_use(state)
-    for keep, *emptied in copies(state, conflicts):
-        yield from restored_apart(keep, emptied)
+    for keep, *emptied in _copies(state, conflicts):
+        yield _restored_apart(keep, emptied)
         conflicts = _without(conflicts, emptied)
         if not conflicts:
             return
-    if differ := list(restores_differ(state, conflicts)):
+    if differ := list(_restores_differ(state, conflicts)):
         yield from differ
         return
     told: set[str] = set()
@@ -33,8 +32,8 @@ def clusters(state: ClusterState) -> Iterator[Finding]:
         if one in users or not others:
             continue
         told.add(one)
-        if others <= users and is_just_restored(state, one):
-            yield restored_beside(one, sorted(users))
+        if others <= users and _is_just_restored(state, one):
+            yield _restored_beside(one, sorted(users))
         elif others <= users:
             text = f"{one} has data of another cluster, so the others refuse it"
             yield finding(OTHER_CLUSTER, text)
@@ -50,7 +49,7 @@ def clusters(state: ClusterState) -> Iterator[Finding]:
     ids = {status.cluster_id for status in state.statuses if status.cluster_id}
     reported = [s.node_id for s in state.statuses if OTHER_CLUSTER in s.degraded]
     if by := [node_id for node_id in reported if node_id in users]:
-        # Older versions do not say whom.
+        # Older versions do not say which replica they refuse.
         text = "a replica has data of another cluster, so it is refused by"
         yield finding(OTHER_CLUSTER, f"{text} {in_words(by)}")
     elif len(ids) > 1 and not reported:
@@ -61,17 +60,16 @@ def clusters(state: ClusterState) -> Iterator[Finding]:
 def histories(state: ClusterState) -> Iterator[Finding]:
     """Replicas with another history that did not tell us so themselves.
 
-    Only the side without a leader has that in ``degraded``. The other side refuses it
-    before it learns its address, so we cannot ask it unless it was named.
+    Only the side without a leader complains in ``degraded``. The leader's side refuses
+    such a replica before learning its address, so we can ask it only if --url names it.
     """
     if any(OTHER_HISTORY in status.degraded for status in state.statuses):
         return  # See `complaints`.
     asked = {status.node_id for status in state.statuses}
     refusing: dict[str, list[str]] = {}
-    for status in state.statuses:
-        for member in status.members:
-            if member.node_id not in asked and OTHER_HISTORY in member.trouble:
-                refusing.setdefault(member.node_id, []).append(status.node_id)
+    for status, member in state.views:
+        if member.node_id not in asked and OTHER_HISTORY in member.trouble:
+            refusing.setdefault(member.node_id, []).append(status.node_id)
     for node_id, by in refusing.items():
         lack = "lacks" if len(by) == 1 else "lack"
         text = f"{node_id} has acknowledged writes that {in_words(by)} {lack}, and the"
@@ -86,20 +84,19 @@ def _without(conflicts: dict[str, set[str]], gone: list[str]) -> dict[str, set[s
 
 
 def conflicts_of(state: ClusterState) -> dict[str, set[str]]:
-    """Return, by replica, those that have data of another cluster than its own."""
+    """Return for each replica the peers whose data is of another cluster."""
     found: dict[str, set[str]] = {}
-    for status in state.statuses:
-        for member in status.members:
-            if OTHER_CLUSTER in member.trouble:
-                found.setdefault(status.node_id, set()).add(member.node_id)
-                found.setdefault(member.node_id, set()).add(status.node_id)
+    for status, member in state.views:
+        if OTHER_CLUSTER in member.trouble:
+            found.setdefault(status.node_id, set()).add(member.node_id)
+            found.setdefault(member.node_id, set()).add(status.node_id)
     return found
 
 
 def in_use(state: ClusterState) -> set[str]:
     """Return the replicas of the cluster that has a leader.
 
-    Only its data is certainly in use. Without a leader, the replica with the only copy
+    Only their data is surely in use. Without a leader, the replica with the only copy
     of the catalog may be the one that the others refuse.
     """
     led = {
@@ -108,3 +105,77 @@ def in_use(state: ClusterState) -> set[str]:
         if status.hears_leader and status.caught_up
     }
     return {s.node_id for s in state.statuses if {s.cluster_id} == led}
+
+
+# -- a snapshot that was restored on several machines began a cluster on each
+
+
+def _copies(state: ClusterState, conflicts: Iterable[str]) -> Iterator[list[str]]:
+    """Yield each group of replicas that hold the same restored state, unchanged.
+
+    ``conflicts`` are the replicas that refuse each other. Term 0 means that their
+    clusters had no election, so nothing was written since the restore. Then one copy
+    can replace the others, whatever the remaining replicas hold.
+    """
+    same: dict[str, list[str]] = {}
+    for status in state.statuses:
+        if status.node_id in conflicts and (first := _first_state(status)):
+            same.setdefault(first, []).append(status.node_id)
+    yield from (sorted(ids) for ids in same.values() if len(ids) > 1)
+
+
+def _restored_apart(keep: str, others: list[str]) -> Finding:
+    """Advise to keep one of several equal copies, and to empty the others."""
+    text = f"the same state was restored on {in_words([keep, *others])}. Each restore"
+    text = f"{text} began a cluster of its own, so they refuse each other. Nothing was"
+    text = f"{text} written since"
+    return finding("restored_apart", text, keep=keep, empty=_commands(others))
+
+
+def _restores_differ(
+    state: ClusterState, conflicts: Collection[str]
+) -> Iterator[Finding]:
+    """Say how to compare restored states, if every replica in conflict holds one."""
+    restored = [one for one in state.statuses if one.node_id in conflicts]
+    if len(restored) < max(2, len(conflicts)) or not all(map(_first_state, restored)):
+        return
+    keep, *others = sorted(one.node_id for one in restored)
+    text = f"a state was restored on each of {in_words([keep, *others])}, perhaps not"
+    text = f"{text} the same. Each restore began a cluster of its own, so they refuse"
+    text = f"{text} each other"
+    yield finding("restores_differ", text, keep=keep, empty=_commands(others))
+
+
+def _is_just_restored(state: ClusterState, node_id: str) -> bool:
+    """True if this replica holds a restored state that no cluster has used yet."""
+    return any(one.node_id == node_id and _first_state(one) for one in state.statuses)
+
+
+def _restored_beside(node_id: str, running: list[str]) -> Finding:
+    """Let the operator choose a side: the running cluster may have begun empty."""
+    others = in_words(running)
+    text = f"a state was restored on {node_id}, but another cluster runs on {others}"
+    text = f"{text}, and refuses it"
+    return finding("restored_beside", text, node_id=node_id, others=others)
+
+
+def _first_state(status: ReplicaStatus) -> str:
+    """Return the checksum of a restored state; empty if writes may have followed."""
+    restored = _RESTORED.fullmatch(status.cluster_id)
+    return restored[1] if restored and status.term == 0 else ""
+
+
+def _commands(node_ids: list[str]) -> str:
+    """Return the commands that empty the disks of these replicas, and only of these."""
+    if all(_POD.fullmatch(node_id) for node_id in node_ids):
+        claims = " ".join(f"data-{node_id}" for node_id in node_ids)
+        kubectl = "kubectl -n service-registry delete"
+        return (
+            f"`{kubectl} pvc {claims} --wait=false &&"
+            f" {kubectl} pod {' '.join(node_ids)}`"
+        )
+    return (
+        f"on {in_words(node_ids)} only: `systemctl stop service-registry && rm -rf"
+        " /var/lib/service-registry/* && systemctl start service-registry` (or what"
+        " stops it, its own data directory, and what starts it)"
+    )

@@ -1,51 +1,48 @@
-"""How well the replicas that answer are: their disks, clocks, and what they report."""
+"""The condition of the replicas that answer: lag, complaints, disks, clocks, versions.
+
+`trouble_rules` has the rules about a single replica, which `GET /cluster` shares.
+"""
 
 from collections.abc import Iterator
 from itertools import combinations
 
 from registry.addresses import host_port
-from registry.commands.all_replicas import ClusterState, ReplicaStatus
+from registry.commands.all_replicas import ClusterState
 from registry.commands.answer import LEADER_SILENT
 from registry.commands.findings.clusters import conflicts_of, in_use
 from registry.commands.findings.reachability import is_locked_out, not_running
-from registry.commands.findings.wording import finding, in_words, listed
-from registry.services.advice import COMPLAINTS, OTHER_CLUSTER, Finding
-from registry.services.trouble_rules import (
-    BEHIND_ENTRIES,
-    DISK_NEARLY_FULL_BYTES,
-    EXPLAINED,
-    INODES_NEARLY_USED,
-    MIB,
-    SLOW_SYNC_MS,
-    needing_explanation,
-)
+from registry.services import trouble_rules as rules
+from registry.services.advice import COMPLAINTS, OTHER_CLUSTER, Finding, finding
+from registry.texts.enumerations import in_words, listed
 
 SKEW_S = 1.0
 
-# What a replica waits for until enough others run, as ``cluster.describe`` has it.
+# How ``waiting_for`` begins while too few replicas run; ``cluster.describe`` writes it.
 AWAITED = ("a leader", "more members of its cluster", "all members")
+# The schema that a new cluster writes until its members have agreed on one.
+NONE_YET = 1
 
 
 def behind(state: ClusterState) -> Iterator[Finding]:
     """Replicas whose catalog is old."""
     lags = {
-        member.node_id: member.lag
-        for status in state.statuses
-        if status.node_id == state.leader
-        for member in status.members
-        if member.connected and member.lag is not None
+        m.node_id: m.lag
+        for m in state.seen_by_leader
+        if m.connected and m.lag is not None
     }
-    # The leader hears only once a second how far the others are, so it takes one that
-    # has just started for further behind than it is.
+    # Members report their index only once a second, so the leader overestimates the lag
+    # of a replica that has just started. The replica's own index corrects that.
     newest = max((status.index for status in state.statuses), default=0)
     conflicts = conflicts_of(state)
     is_explained = state.leader is None and bool(not_running(state))
     for status in state.statuses:
         node_id = status.node_id
-        if node_id in conflicts or not EXPLAINED.isdisjoint(status.degraded):
-            continue  # COMPLAINTS tells why.
-        if not status.caught_up and is_explained and _awaits_others(status):
+        if node_id in conflicts or not rules.EXPLAINED.isdisjoint(status.degraded):
+            continue  # `complaints` says why.
+        awaits_others = not status.caught_up and status.waiting_for.startswith(AWAITED)
+        if awaits_others and is_explained:
             continue  # See `no_leader` and `silent`.
+        lag = min(lags.get(node_id, 0), newest - status.index)
         if is_locked_out(status, state.leader):
             effect = "it answers no reads"
             if status.caught_up:
@@ -53,41 +50,32 @@ def behind(state: ClusterState) -> Iterator[Finding]:
             text = f"{node_id} cannot connect to a leader, as a key or certificate is"
             yield finding("locked_out", f"{text} refused. So {effect}")
         elif not status.caught_up:
-            text = f"{node_id} has not caught up: it waits for {status.waiting_for}"
-            yield finding("not_caught_up", text)
-        elif (lag := min(lags.get(node_id, 0), newest - status.index)) > BEHIND_ENTRIES:
-            text = f"{node_id} is {lag:,} entries behind the leader"
-            yield finding("behind", text)
+            yield rules.not_caught_up(node_id, status.waiting_for)
+        elif lagging := rules.behind(node_id, lag):
+            yield lagging
         elif LEADER_SILENT in status.degraded and state.leader is not None:
             text = f"{node_id} hears no leader, but others do: its answers may be old"
             yield finding(LEADER_SILENT, text)
 
 
-def _awaits_others(status: ReplicaStatus) -> bool:
-    """True if it only waits for more replicas to run."""
-    return status.waiting_for.startswith(AWAITED)
-
-
 def complaints(state: ClusterState) -> Iterator[Finding]:
-    """What the replicas report themselves."""
-    is_told = bool(conflicts_of(state))
-    users = in_use(state)
-    for code, text in COMPLAINTS.items():
-        for status in state.statuses:
-            if code == OTHER_CLUSTER and (is_told or status.node_id in users):
-                continue  # See `clusters`.
-            if code in needing_explanation(status.degraded):
-                reason = status.reasons.get(code)
-                because = f" ({reason})" if reason else ""
-                yield finding(code, f"{status.node_id}: {text}{because}")
+    """What the replicas report themselves, the most important first."""
+    conflicts, users = conflicts_of(state), in_use(state)
+    found = [
+        one
+        for status in state.statuses
+        for one in rules.complaints(status.node_id, status.degraded, status.reasons)
+        # `clusters` reports these cases, as it knows which side is wrong.
+        if not (one.code == OTHER_CLUSTER and (conflicts or status.node_id in users))
+    ]
+    yield from sorted(found, key=lambda one: list(COMPLAINTS).index(one.code))
 
 
 def unreported(state: ClusterState) -> Iterator[Finding]:
-    """What older versions do not report, and a disk that cannot be asked for its room.
+    """Values that a replica does not report: it is too old, or cannot read its disk.
 
-    While versions differ, that finding says what to do. Free inodes do not count:
-    0.1.0 never reports them, and scripts ask for a cluster that is well before they
-    upgrade it.
+    While versions differ, `versions` says what to do. Missing inodes are no finding:
+    0.1.0 never reports them, and upgrade scripts first ask for a cluster that is well.
     """
     is_mixed = len({status.version for status in state.statuses}) > 1
     silent: dict[str, list[str]] = {}
@@ -106,24 +94,13 @@ def unreported(state: ClusterState) -> Iterator[Finding]:
 def disks(state: ClusterState) -> Iterator[Finding]:
     """Disks that are nearly full, by bytes or by inodes, or slow."""
     for status in state.statuses:
-        node_id = status.node_id
-        free_bytes, sync_ms = status.disk_free_bytes, status.sync_p99_ms
-        is_low = free_bytes is not None and free_bytes < DISK_NEARLY_FULL_BYTES
-        if free_bytes is not None and is_low and "disk_low" not in status.degraded:
-            text = f"{node_id}: the disk is nearly full, {free_bytes // MIB} MiB left"
-            yield finding("disk_nearly_full", text)
-        inodes = status.disk_free_inodes
-        is_scarce = isinstance(inodes, int) and inodes < INODES_NEARLY_USED
-        if is_scarce and "inodes_low" not in status.degraded:
-            text = f"{node_id}: the disk has only {inodes:,} free inodes left"
-            yield finding("inodes_nearly_used", text)
-        if sync_ms is not None and sync_ms > SLOW_SYNC_MS:
-            text = f"{node_id}: the disk is slow, a sync takes up to {sync_ms:.0f} ms"
-            yield finding("slow_disk", text)
+        free = status.disk_free_bytes, status.disk_free_inodes
+        yield from rules.scarce_room(status.node_id, status.degraded, *free)
+        yield from rules.slow_disk(status.node_id, status.sync_p99_ms)
 
 
 def clocks(state: ClusterState) -> Iterator[Finding]:
-    """Only the two that are furthest apart: one wrong clock is one finding."""
+    """Only the two clocks that are furthest apart: one wrong clock is one finding."""
     timed = [r for r in state.replicas if r.status and r.status.time_ms is not None]
     for replica in timed:
         if replica.clock_error_s > SKEW_S:
@@ -149,3 +126,38 @@ def partly_reachable(state: ClusterState) -> Iterator[Finding]:
         for one in status.partly_reachable:
             text = f"{one.name} at {host_port(one.host, one.port)} is {one.cause}"
             yield finding("partly_reachable", text)
+
+
+def versions(state: ClusterState) -> Iterator[Finding]:
+    """Versions that differ, and upgrades that wait to be finalized."""
+    ids: dict[str, list[str]] = {}
+    for status in state.statuses:
+        version = status.version or "an older version"
+        ids.setdefault(f"{version} (schema {status.schema})", []).append(status.node_id)
+    understood = max((status.schema for status in state.statuses), default=0)
+    # A replica that lags may not have read in its log yet that the upgrade is final.
+    written = max((s.written_schema for s in state.statuses if s.caught_up), default=0)
+    if len(ids) > 1:
+        named = "; ".join(f"{listed(those)}: {name}" for name, those in ids.items())
+        yield finding("mixed_versions", f"versions differ: {named}")
+    if state.leader and NONE_YET == written < understood:
+        text = "this new cluster has not reached all of its members at once yet"
+        if missing := [m.node_id for m in state.seen_by_leader if not m.connected]:
+            text = f"{text}: {listed(missing)} cannot be reached"
+        text = f"{text}. Until then some requests are refused, such as new policies"
+        yield finding("members_unknown", text)
+    elif len(ids) > 1 or not state.is_complete:
+        return  # The others may have another version.
+    elif state.leader and 0 < written < understood:
+        text = "all replicas are upgraded, but new features wait: it is not finalized"
+        yield finding("upgrade_pending", text)
+
+
+def even_voters(state: ClusterState) -> Iterator[Finding]:
+    """An even number of voters, which is normal only while members change."""
+    for status in state.statuses:
+        voters = sum(member.votes for member in status.members)
+        if status.node_id == state.leader and voters and voters % 2 == 0:
+            spare = voters // 2 - 1
+            text = f"{voters} replicas vote: {spare or 'none'} may fail, as with"
+            yield finding("even_voters", f"{text} {voters - 1}")

@@ -18,16 +18,16 @@ from registry.commands.all_replicas import (
 )
 from registry.commands.findings.clusters import conflicts_of, in_use
 from registry.commands.findings.security import certificate_refusal
-from registry.commands.findings.wording import finding, listed
-from registry.services.advice import ADVICE, Finding
-from registry.services.trouble_rules import OTHER_HISTORY, TO_FOUND
+from registry.services import trouble_rules as rules
+from registry.services.advice import ADVICE, Finding, finding
+from registry.texts.enumerations import listed
 
 REFUSED = "hello_refused"
 DUPLICATE = "duplicate_id"
 NO_ANSWER = reasons.reason(TimeoutError())
 # While a replica reports one of these, any disk may have the only copy of some writes.
-HOLDS_ONLY_COPY = frozenset({OTHER_HISTORY, "rolled_back"})
-# As ``cluster.describe`` has it.
+HOLDS_ONLY_COPY = frozenset({rules.OTHER_HISTORY, "rolled_back"})
+# Part of ``waiting_for``; ``cluster.describe`` writes it.
 DISK_WAS_EMPTY = "this disk was empty"
 # By the setting that would let us in: what we lack, and what to do.
 LACKING = {
@@ -58,19 +58,17 @@ def no_leader(state: ClusterState) -> Iterator[Finding]:
     running, needed = total - len(down), total // 2 + 1
     empty = [s.node_id for s in state.statuses if DISK_WAS_EMPTY in s.waiting_for]
     if is_new(state):
-        text = f"there is no cluster yet: {running} of {total} replicas run"
-        yield finding("not_founded", text)
+        yield rules.not_founded(running, total)
     elif running < needed:
         text = f"no quorum: {running} of {total} replicas run, and {needed} are needed"
         can_read = any(status.caught_up for status in state.statuses)
-        works = "Reads go on, writes fail" if can_read else "Reads and writes fail"
-        text = f"{text}. {works}"
+        text = f"{text}. {rules.without_majority(can_read=can_read)}"
         yield finding("no_quorum", text, replicas=listed(down))
     elif empty and running - len(empty) < needed:
         text = f"{listed(empty)} came back with empty disks: the replicas that have"
         yield finding("majority_lost", f"{text} all writes are no majority")
     elif not conflicts_of(state) and not may_have_leader(state):
-        yield finding("no_leader", "there is no leader now, so writes wait")
+        yield rules.NO_LEADER
 
 
 def may_have_leader(state: ClusterState) -> bool:
@@ -82,11 +80,11 @@ def may_have_leader(state: ClusterState) -> bool:
 def is_new(state: ClusterState) -> bool:
     """True if the replicas that answer wait for others, to found the cluster."""
     waiting = [status.waiting_for for status in state.statuses]
-    return bool(waiting) and all(TO_FOUND in one for one in waiting)
+    return bool(waiting) and all(rules.TO_FOUND in one for one in waiting)
 
 
 def not_running(state: ClusterState) -> list[str]:
-    """Return the replicas of which nothing shows that they run."""
+    """Return the replicas that show no sign of life, neither to us nor to a peer."""
     unauthenticated = _unauthenticated(state)
     return [
         r.node_id
@@ -119,9 +117,8 @@ def silent(state: ClusterState) -> Iterator[Finding]:
 
 
 def _trouble(state: ClusterState, replica: Replica) -> str:
-    """Return why another replica cannot connect to this one; empty: none says it."""
-    members = (member for status in state.statuses for member in status.members)
-    return next((m.trouble for m in members if m.node_id == replica.node_id), "")
+    """Return why a peer cannot connect to this replica; empty if no peer says why."""
+    return next((m.trouble for _, m in state.views if m.node_id == replica.node_id), "")
 
 
 def _down(state: ClusterState, replica: Replica, text: str) -> Iterator[Finding]:
@@ -140,26 +137,21 @@ def _down(state: ClusterState, replica: Replica, text: str) -> Iterator[Finding]
 
 
 def _greeted(state: ClusterState, node_id: str) -> set[bool | None]:
-    """Return what the others say: whether it has greeted them since their start.
+    """Return the peers' answers to "has this replica greeted you since your start?".
 
-    None is from an older version, which does not say it.
+    Older versions do not say, which gives None.
     """
-    return {
-        member.greeted
-        for status in state.statuses
-        for member in status.members
-        if member.node_id == node_id != status.node_id
-    }
+    return {m.greeted for by, m in state.views if m.node_id == node_id != by.node_id}
 
 
 def _may_have_newer_writes(state: ClusterState, node_id: str) -> bool:
-    """True if no replica can know, as their disks may be older than they were."""
+    """True if no peer has met this replica since starting, perhaps on an old disk."""
     has_begun = any(status.cluster_id and status.term for status in state.statuses)
     return has_begun and _greeted(state, node_id) == {False}
 
 
 def _can_be_replaced(state: ClusterState, node_id: str) -> bool:
-    """True if its disk certainly has no writes that the others lack."""
+    """True if this replica's disk certainly has no writes that the others lack."""
     reported = {code for status in state.statuses for code in status.degraded}
     return (
         state.leader is not None
@@ -169,7 +161,7 @@ def _can_be_replaced(state: ClusterState, node_id: str) -> bool:
 
 
 def _silent_here(state: ClusterState, replica: Replica, others: str) -> Finding:
-    """Is it the replica's fault, or do we only have no way to it?"""
+    """Judge a replica that only its peers reach: is it at fault, or is our address?"""
     node_id, url = replica.node_id, replica.url
     if replica.reason.startswith(UNKNOWN_HOST):
         text = f"{node_id}: not asked at {url}, as {replica.reason}; {others}"
@@ -192,26 +184,25 @@ def outdated_names(state: ClusterState) -> Iterator[Finding]:
 
 
 def _peers_in_contact(state: ClusterState, node_id: str) -> list[str]:
-    """Return the replicas that hear this one, or that it has refused."""
+    """Return the peers that hear this replica, or that it has refused."""
     return [
         status.node_id
-        for status in state.statuses
-        for member in status.members
+        for status, member in state.views
         if member.node_id == node_id != status.node_id
-        and (member.is_heard or REFUSED in member.trouble)
+        if rules.is_heard(member.connected, member.contact_age_ms)
+        or REFUSED in member.trouble
     ]
 
 
 def _unauthenticated(state: ClusterState) -> set[str]:
     """Return the replicas that run, but that a peer refuses for their key."""
-    members = (member for status in state.statuses for member in status.members)
-    return {member.node_id for member in members if _is_unauthenticated(member)}
+    return {member.node_id for _, member in state.views if _is_unauthenticated(member)}
 
 
 def is_locked_out(status: ReplicaStatus, leader: str | None) -> bool:
     """True if a refused key or certificate keeps this replica from the leader.
 
-    If no leader is known, it must keep it from all others.
+    If no leader is known, the replica must be locked out by all other members.
     """
     others = [one for one in status.members if one.node_id != status.node_id]
     needed = [one for one in others if leader in (None, one.node_id)]
@@ -223,18 +214,17 @@ def is_locked_out(status: ReplicaStatus, leader: str | None) -> bool:
 def _is_unauthenticated(member: Member) -> bool:
     if certificate_refusal(member) is not None:
         return True
-    reason = member.trouble.partition(": ")[2]  # After an address, as hockey:8101.
+    reason = member.trouble.partition(": ")[2]  # The address may be hockey:8101.
     return "key" in reason or "certificate" in reason
 
 
 def _is_local_elsewhere(state: ClusterState, replica: Replica) -> bool:
-    """True if its address is valid on its own machine only, and we are not there.
+    """True if the replica has a loopback address, and we are on another machine.
 
-    We are in a container then, and the replica's port is published to its host.
+    This happens in a container, if the replica's port is published to the host.
     """
     host = urlsplit(replica.url).hostname or ""
-    members = (one for status in state.statuses for one in status.members)
-    raft = next((one.raft for one in members if one.node_id == replica.node_id), "")
+    raft = next((m.raft for _, m in state.views if m.node_id == replica.node_id), "")
     is_here = is_loopback((split_host_port(raft) or ("", 0))[0])
     return replica.reason == NOT_LISTENING and is_loopback(host) and not is_here
 
@@ -266,14 +256,15 @@ def not_asked(state: ClusterState) -> Iterator[Finding]:
 def duplicates(state: ClusterState) -> Iterator[Finding]:
     """Second processes with the id of a member that runs, which the others refuse.
 
-    We may not know where it is. It takes the place of the member when that restarts.
+    Such a process takes the member's place when the member restarts. We may not know
+    its address.
     """
     refusing: dict[str, list[str]] = {}
-    for status in state.statuses:
-        for member in status.members:
-            # Else the refused one is the replica that we have asked: see `complaints`.
-            if member.connected and f"{REFUSED}: {DUPLICATE}" in member.trouble:
-                refusing.setdefault(member.node_id, []).append(status.node_id)
+    for status, member in state.views:
+        # Without a connection, the replica that we asked is itself the second process.
+        # It then complains: see `complaints`.
+        if member.connected and f"{REFUSED}: {DUPLICATE}" in member.trouble:
+            refusing.setdefault(member.node_id, []).append(status.node_id)
     for node_id, by in refusing.items():
         text = f"a second process runs as {node_id}, and is refused by {listed(by)}"
         yield finding(DUPLICATE, text)
@@ -286,21 +277,31 @@ def links(state: ClusterState) -> Iterator[Finding]:
     # The other side may still report an older error: see `certificates`.
     refused = {
         frozenset((status.node_id, member.node_id))
-        for status in state.statuses
-        for member in status.members
+        for status, member in state.views
         if certificate_refusal(member) is not None
     }
-    for status in state.statuses:
-        for member in status.members:
-            if member.node_id in conflicts.get(status.node_id, ()):
-                continue
-            # A replica reports by itself who refuses it: see COMPLAINTS.
-            if not member.trouble or REFUSED in member.trouble:
-                continue
-            if frozenset((status.node_id, member.node_id)) in refused:
-                continue
-            text = f"{status.node_id} cannot reach {member.node_id} ({member.trouble})"
-            if _is_unauthenticated(member):
-                yield finding("not_authenticated", text)
-            elif member.node_id in running:
-                yield finding("no_link", text)
+    for status, member in state.views:
+        if member.node_id in conflicts.get(status.node_id, ()):
+            continue
+        # A refused replica complains itself: see `complaints`.
+        if not member.trouble or REFUSED in member.trouble:
+            continue
+        if frozenset((status.node_id, member.node_id)) in refused:
+            continue
+        text = f"{status.node_id} cannot reach {member.node_id} ({member.trouble})"
+        if _is_unauthenticated(member):
+            yield finding("not_authenticated", text)
+        elif member.node_id in running:
+            yield finding("no_link", text)
+
+
+def strays(state: ClusterState) -> Iterator[Finding]:
+    """Addresses of --url at which nothing answers, and which belong to no member.
+
+    They are not reported while a member is silent: it may have a second address.
+    """
+    if not state.is_complete:
+        return
+    for one in state.strays:
+        text = f"{one.url} is no member's address, and was not checked: {one.reason}"
+        yield finding("stray_address", text)

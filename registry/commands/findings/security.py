@@ -4,15 +4,15 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from registry.commands.all_replicas import ClusterState, Member, ask_answering
-from registry.commands.findings.wording import finding, listed
-from registry.services.advice import Finding
+from registry.services.advice import Finding, finding
+from registry.texts.enumerations import listed
 
 # How a replica authenticates others, in ``raft_security`` and ``secured_by``.
 CERTIFICATE, KEY = "certificate", "key"
-# In the trouble of a member, before the reason; as ``cluster.links.verdicts`` has them.
+# These precede the reason in a member's ``trouble``; see ``cluster.links.verdicts``.
 THEIRS_REFUSED = "we do not trust its certificate"
 OURS_REFUSED = "it refuses our certificate"
-# Replicas report it themselves by ``raft_certificate_ends``.
+# A replica reports this reason itself, as ``raft_certificate_ends``.
 EXPIRED = "it has expired"
 
 
@@ -37,20 +37,18 @@ def certificate_refusal(member: Member) -> Refusal | None:
 def certificates(state: ClusterState) -> Iterator[Finding]:
     """Certificates that other replicas refuse, or would for a new connection.
 
-    Both sides report it, and the one that refuses knows the reason best.
+    Both sides report a refusal, and the refusing side knows the reason best.
     """
     refused: dict[str, dict[str, str]] = {}
-    for status in state.statuses:
-        for member in status.members:
-            refusal = certificate_refusal(member)
-            if refusal is None:
-                continue
-            owner, by = member.node_id, status.node_id
-            if not refusal.is_theirs:
-                owner, by = by, owner
-            reasons = refused.setdefault(owner, {})
-            if refusal.is_theirs or by not in reasons:
-                reasons[by] = refusal.reason
+    for status, member in state.views:
+        if (refusal := certificate_refusal(member)) is None:
+            continue
+        owner, by = member.node_id, status.node_id
+        if not refusal.is_theirs:
+            owner, by = by, owner
+        reasons = refused.setdefault(owner, {})
+        if refusal.is_theirs or by not in reasons:
+            reasons[by] = refusal.reason
     others = len(state.replicas) - 1
     judges = {by for reasons in refused.values() for by in reasons}
     for judge in sorted(judges):
@@ -65,7 +63,7 @@ def certificates(state: ClusterState) -> Iterator[Finding]:
         codes = degraded.get(owner, ())
         is_expired = "raft_certificate_ends" in codes and why.startswith(EXPIRED)
         if "raft_certificate_refused" in codes or is_expired:
-            continue  # It says so itself: see COMPLAINTS.
+            continue  # The owner complains itself: see `complaints`.
         text = f"{owner}: its certificate for the other replicas is refused by {by}:"
         text = f"{text} {why}. Open connections stay, but there are no new ones"
         yield finding("certificate_refused", text, node_id=owner, by=by)
@@ -74,16 +72,15 @@ def certificates(state: ClusterState) -> Iterator[Finding]:
 def raft_security(state: ClusterState) -> Iterator[Finding]:
     """How far the switch from the shared Raft key to certificates is.
 
-    It ends when the key is removed. That must cut no connection, so it is advised only
-    if every replica was asked.
+    The last step is to remove the key. That must cut no connection, so we advise it
+    only if every replica was asked.
     """
     accepted = {s.node_id: s.raft_security or () for s in state.statuses}
     certified = [n for n, ways in accepted.items() if CERTIFICATE in ways]
     with_key = [n for n, ways in accepted.items() if KEY in ways]
     links = [
         (status.node_id, member.node_id, member.secured_by)
-        for status in state.statuses
-        for member in status.members
+        for status, member in state.views
         if member.node_id != status.node_id
     ]
     named: set[frozenset[str]] = set()
@@ -111,7 +108,7 @@ def raft_security(state: ClusterState) -> Iterator[Finding]:
 
 
 def open_http(state: ClusterState) -> Iterator[Finding]:
-    """One finding for all replicas."""
+    """HTTP ports without authentication; one finding covers all replicas."""
     open_to_all = [status.node_id for status in state.statuses if status.open]
     if open_to_all:
         text = f"{listed(open_to_all)}: every client that reaches the HTTP port may"
@@ -121,7 +118,7 @@ def open_http(state: ClusterState) -> Iterator[Finding]:
 def exposed_secrets(state: ClusterState, named: Sequence[str]) -> Iterator[Finding]:
     """Secrets of checks that snapshots show to clients without the right ``backup``.
 
-    Unlike the checks above it asks the replicas, as each has its own file of tokens.
+    Unlike the other checks, this one asks the replicas: each has its own tokens file.
     ``named`` are the user's addresses.
     """
     answers = ask_answering(state, named, "/access/snapshot")

@@ -1,6 +1,7 @@
 """What can be said about the services: which of them have no instance to call.
 
-This is apart from the state of the cluster: a service may be down, or drained on
+These notes do not count for the cluster's verdict: a
+service may be down, or drained on
 purpose, while the registry is well.
 """
 
@@ -9,10 +10,11 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
+from msgspec.structs import asdict
+
 from registry.commands.all_replicas import ClusterState
 from registry.commands.answer import Answer
 from registry.commands.failures import CommandFailed
-from registry.commands.findings.wording import finding, listed
 from registry.commands.output import address_of, plain
 from registry.commands.replicas import ask, ask_pages
 from registry.commands.service_state import (
@@ -21,18 +23,19 @@ from registry.commands.service_state import (
     service_state,
 )
 from registry.model import CUT_OFF, Status
-from registry.services.advice import Finding
+from registry.services.advice import Finding, finding
+from registry.texts.enumerations import listed
 
 # How many services are looked at one by one, and how many of those are described.
 MAX_EXAMINED = 20
 MAX_DESCRIBED = 5
-# Of the others.
+# How many more services are named without details.
 MAX_NAMED = 10
-# In the answer for programs.
+# How many services the JSON output lists.
 MAX_LISTED = 100
 MAX_BREAKERS = 1_000
 OLD_LISTS = "no replica that answers hears a leader, so their lists may be old"
-# What was probably not done on purpose comes first.
+# Statuses that are probably not intended come first.
 URGENCY: tuple[object, ...] = (Status.UNHEALTHY, Status.STARTING, Status.DRAINING)
 
 
@@ -54,19 +57,14 @@ class Services:
     notes: tuple[ServiceNote, ...] = ()
 
     def fields(self) -> dict[str, object]:
-        """Return them for programs."""
+        """Return the object ``services`` of the JSON output."""
         is_known = self.count is not None
         return {
             "count": self.count,
             "none_healthy": list(self.none_healthy[:MAX_LISTED]) if is_known else None,
             "none_healthy_count": len(self.none_healthy) if is_known else None,
             "notes": [
-                {
-                    "code": note.finding.code,
-                    "text": note.finding.text,
-                    "advice": note.finding.advice,
-                    "services": list(note.lines),
-                }
+                asdict(note.finding) | {"services": list(note.lines)}
                 for note in self.notes
             ],
         }
@@ -117,9 +115,8 @@ def _without_healthy(
     known = {state.name for state in described}
     others = [plain(name) for name in names if name not in known]
     if others:
-        more = f" and {len(others) - MAX_NAMED} more" * (len(others) > MAX_NAMED)
         also = "also " if lines else ""
-        lines.append(f"{also}{listed(others[:MAX_NAMED])}{more}")
+        lines.append(f"{also}{listed(others, MAX_NAMED)}")
     have = "has" if len(names) == 1 else "have"
     text = f"{len(names)} of {total} services {have} no healthy instance"
     first = described[0].name if described else names[0]
@@ -144,16 +141,15 @@ def _all_cut_off(
     found = [s.name for s in _examined(urls, suspects) if 0 < s.healthy <= s.cut_off]
     if found:
         text = "breakers cut off all healthy instances of"
-        more = f" and {len(found) - MAX_NAMED} more" * (len(found) > MAX_NAMED)
-        names = listed([plain(name) for name in found[:MAX_NAMED]])
-        yield ServiceNote(finding("panic", f"{text} {names}{more}"))
+        names = listed([plain(name) for name in found], MAX_NAMED)
+        yield ServiceNote(finding("panic", f"{text} {names}"))
     if len(suspects) > MAX_EXAMINED or breakers.field("next"):
         text = "so many breakers are open that not all of their services were checked"
         yield ServiceNote(Finding("services_unknown", text, "`registry breakers`"))
 
 
 def _examined(urls: list[str], names: Sequence[str]) -> Iterator[ServiceState]:
-    """Look at the first of these services, until there is no answer.
+    """Look at the first few of these services; stop when a request fails.
 
     The others are named without details.
     """

@@ -4,7 +4,6 @@ import re
 from dataclasses import replace
 
 import pytest
-from msgspec import UNSET
 
 from cluster.links import verdicts
 from cluster.links.verdicts import OURS_REFUSED, THEIRS_REFUSED, UNKNOWN_AUTHORITY
@@ -30,10 +29,10 @@ from registry.commands.findings.reachability import (
     DISK_WAS_EMPTY,
     LACKING,
     NO_ANSWER,
-    TO_FOUND,
     may_have_leader,
 )
 from registry.services.advice import ADVICE, COMPLAINTS
+from registry.services.trouble_rules import TO_FOUND
 from tests.support.fakes.cluster_documents import (
     CUT_OFF,
     IDS,
@@ -374,7 +373,7 @@ def test_clock_skew_is_reported_only_beyond_the_measuring_error() -> None:
 
 def test_older_version_without_newer_fields_is_only_called_mixed() -> None:
     old = {"version": "", "schema": 0, "time_ms": None}
-    old |= {"disk_free_bytes": None, "sync_p99_ms": None, "disk_free_inodes": UNSET}
+    old |= {"disk_free_bytes": None, "sync_p99_ms": None, "disk_free_inodes": None}
 
     assert [one.code for one in findings_of(cluster({"c": old}))] == ["mixed_versions"]
 
@@ -382,7 +381,7 @@ def test_older_version_without_newer_fields_is_only_called_mixed() -> None:
 def test_older_cluster_is_not_called_checked() -> None:
     """A newer command line asks it, for example before an upgrade."""
     old: dict[str, object] = {"version": "", "time_ms": None, "disk_free_bytes": None}
-    old["disk_free_inodes"] = UNSET
+    old["disk_free_inodes"] = None
     (found,) = findings_of(cluster(dict.fromkeys(IDS, old)))
 
     assert found.code in UNCHECKED
@@ -390,7 +389,7 @@ def test_older_cluster_is_not_called_checked() -> None:
 
 
 def test_cluster_of_the_first_release_is_well_without_reporting_inodes() -> None:
-    first: dict[str, object] = {"disk_free_inodes": UNSET}
+    first: dict[str, object] = {"disk_free_inodes": None}
 
     assert findings_of(cluster(dict.fromkeys(IDS, first))) == []
 
@@ -690,8 +689,9 @@ def test_reason_stands_behind_a_complaint() -> None:
 
 def test_every_finding_has_a_row_here() -> None:
     modules = (TOP / "registry" / "commands" / "findings").glob("*.py")
-    source = "".join(module.read_text() for module in modules)
-    codes = set(re.findall(r'yield _?[fF]inding\(\s*"(\w+)"', source))
+    shared = TOP / "registry" / "services" / "trouble_rules.py"
+    source = "".join(module.read_text() for module in (*modules, shared))
+    codes = set(re.findall(r'(?:yield|return|=) _?[fF]inding\(\s*"(\w+)"', source))
 
     assert codes - {code for code, _, _ in FINDINGS} == {
         "clock_skew",
@@ -704,6 +704,7 @@ def test_every_finding_has_a_row_here() -> None:
         "not_yet_started",
         "outdated_name",
         "restored_apart",
+        "restored_beside",
         "restores_differ",
         "slow_answer",
         "stray_address",
