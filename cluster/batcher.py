@@ -58,7 +58,7 @@ class Verdict(Enum):
     UNKNOWN = auto()
 
 
-Answer = Callable[[Verdict, BatchResult | None], None]
+OnVerdict = Callable[[Verdict, BatchResult | None], None]
 
 
 class Waiter(msgspec.Struct):
@@ -244,7 +244,7 @@ class Batcher:
         self,
         node_id: str,
         incarnation: bytes,
-        submit: Callable[[bytes, Answer], Callable[[], None]],
+        submit: Callable[[bytes, OnVerdict], Callable[[], None]],
         *,
         timing: Timing,
         limits: Limits,

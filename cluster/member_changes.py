@@ -7,7 +7,7 @@ committed list, and proposes the step that is still missing.
 
 import asyncio
 from collections.abc import Callable
-from typing import Any, Protocol
+from typing import Protocol
 
 from cluster import members
 from cluster.entry import MEMBERS
@@ -151,7 +151,7 @@ class MemberChanges:
         core = self._node.core
         answered: asyncio.Future[int] = asyncio.get_running_loop().create_future()
 
-        def on_library(_: Any, reason: int) -> None:
+        def on_library(_: object, reason: int) -> None:
             if reason == FAIL_REASON.REQUEST_DENIED and core.denial is not None:
                 reason = DENIED + core.denial
             if not answered.done():

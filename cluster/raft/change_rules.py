@@ -11,9 +11,9 @@
 """
 
 from collections.abc import Callable
-from typing import Any
 
 from cluster.members import Denial, Members
+from cluster.raft.core import RaftCore
 from cluster.raft.member_lists import MemberLists
 
 
@@ -22,7 +22,7 @@ class ChangeRules:
 
     def __init__(
         self,
-        core: Any,
+        core: RaftCore,
         member_lists: MemberLists,
         node_id: str,
         *,
@@ -59,7 +59,7 @@ class ChangeRules:
         return None
 
     def _is_own_term(self) -> bool:
-        return bool(self._core.applied_term == self._core.term)
+        return self._core.applied_term == self._core.term
 
     def _is_settled(self) -> bool:
         return self._member_lists.is_settled

@@ -7,7 +7,6 @@ appends are sent, and how members change.
 """
 
 from collections.abc import Callable
-from typing import Any
 
 from cluster import members
 from cluster.config import Timing
@@ -16,9 +15,8 @@ from cluster.members import Denial, Members
 from cluster.raft import library
 from cluster.raft.appends import Appends
 from cluster.raft.journal import RaftJournal
-from cluster.raft.library import FAIL_REASON, Answer, LibraryCore, Member, SyncObjConf
+from cluster.raft.library import FAIL_REASON, LibraryCallback, LibraryCore, NodeId
 from cluster.raft.quorum import Quorum
-from cluster.raft.transport import RaftTransport
 
 # After this much time in ``apply`` the remaining entries wait for the next tick.
 APPLY_SLICE_S = 0.002
@@ -51,18 +49,19 @@ class RaftCore(LibraryCore):
     def __init__(
         self,
         journal: RaftJournal,
-        transport: RaftTransport,
+        transport: library.Transport,
+        nodes: library.Nodes,
         appends: Appends,
         node_id: str,
         timing: Timing,
         *,
         applied: tuple[int, int],
-        apply_entry: Callable[[int, bytes], Any],
+        apply_entry: Callable[[int, bytes], object],
         state_changed: Callable[[int, int], None],
         want_tick: Callable[[], None],
     ) -> None:
         self._journal = journal
-        self._nodes = transport.nodes
+        self._nodes = nodes
         self._appends = appends
         self._append_period_s = timing.append_period_s
         # An ack need not be repeated within this time.
@@ -86,7 +85,7 @@ class RaftCore(LibraryCore):
         self.applying = True
         # Index and term of the last applied entry.
         applied_index, self.applied_term = applied
-        conf = SyncObjConf(
+        conf = library.SyncObjConf(
             autoTick=False,
             appendEntriesUseBatch=True,  # `send_news` sends them
             appendEntriesPeriod=timing.append_period_s,
@@ -101,8 +100,8 @@ class RaftCore(LibraryCore):
             useFork=False,
             onStateChanged=self.state_changed,
         )
-        me = Member(node_id)
-        others = list(transport.nodes.values())
+        me = NodeId(node_id)
+        others = list(nodes.values())
         library.with_journal(
             journal,
             lambda: super(RaftCore, self).__init__(
@@ -111,7 +110,6 @@ class RaftCore(LibraryCore):
         )
         self.applied_index = applied_index
         self.commit_index = journal.getRaftCommitIndex()
-        transport.core = self
         self.quorum = Quorum(self, node_id, journal.member_lists.present)
         journal.member_lists.changed = self.quorum.follow
         if not self.quorum.voters:  # the only voter: lead at once
@@ -121,16 +119,17 @@ class RaftCore(LibraryCore):
 
     @property
     def last_index(self) -> int:
-        """Index of the newest entry in the log."""
         return self._journal.last_index
 
-    def propose(self, payload: bytes, answer: Answer, kind: bytes = REGULAR) -> None:
+    def propose(
+        self, payload: bytes, answer: LibraryCallback, kind: bytes = REGULAR
+    ) -> None:
         """Propose an entry. ``answer`` is called once, or never."""
         self.queue_proposal(payload, answer, kind[0])
         self._want_tick()
 
     def queue_proposal(
-        self, command: bytes, answer: Any, kind: int | None = None
+        self, command: bytes, answer: library.ReplyTo, kind: int | None = None
     ) -> None:
         """See LibraryCore."""
         self.has_proposals = True
@@ -149,7 +148,7 @@ class RaftCore(LibraryCore):
         # The library stops after an append period, though more may wait.
         self.has_proposals = library.now_s() - began_s >= self._append_period_s
 
-    def forget(self, answer: Answer) -> None:
+    def forget(self, answer: LibraryCallback) -> None:
         """Remove a proposal's answer from the library's tables, which it never
         cleans.
         """
@@ -209,7 +208,7 @@ class RaftCore(LibraryCore):
         if self.next_index[node] <= self._journal.handed_index:
             self._send_to(node, alive=False)
 
-    def _send_to(self, node: Member, *, alive: bool) -> None:
+    def _send_to(self, node: NodeId, *, alive: bool) -> None:
         self.next_index[node] = self._appends.send(
             node, self.next_index[node], self.term, self.committed_index, alive=alive
         )

@@ -10,9 +10,9 @@
 """
 
 from collections.abc import Callable
-from typing import Any
 
 from cluster.raft import library
+from cluster.raft.core import RaftCore
 from cluster.raft.journal import RaftJournal
 from cluster.raft.outbox import Outbox
 from cluster.raft.wire import NewerTerm, PreVote, PreVoteGranted
@@ -32,7 +32,7 @@ class Election:
 
     def __init__(
         self,
-        core: Any,
+        core: RaftCore,
         journal: RaftJournal,
         outbox: Outbox,
         *,

@@ -45,6 +45,8 @@ _NEWS = (wire.KeepAlive, wire.LogEnd, wire.Condition)
 _OF_VOTERS = (wire.RequestVote, wire.PreVote)
 # Most of these leave no work for a turn.
 _ROUTINE = (wire.Append, wire.Ack, wire.ForwardAnswer, *_NEWS)
+# Each handler takes one class of messages, which a table's type cannot express.
+_Handler = Callable[[str, Any], None]  # type: ignore[explicit-any]
 
 
 class Node(Protocol):
@@ -95,7 +97,7 @@ class Gateway:
         self._incarnation = incarnation
         self._next_keep_alive_s = 0.0
         self._dialled = frozenset(node.config.peers)
-        self._table: dict[type, Callable[[str, Any], None]] = {}
+        self._table: dict[type, _Handler] = {}
         # Processes of leaders whose entries contradict committed ones, by node id. The
         # next process may have another disk.
         self._contradicting: dict[str, bytes] = {}

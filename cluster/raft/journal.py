@@ -14,14 +14,21 @@ from cluster.raft.high_water import HighWater
 from cluster.raft.history import History, Run
 from cluster.raft.library import Journal
 from cluster.raft.member_lists import MemberLists
-from cluster.storage.records import Commit, Entry, HardState, Record, Reset, Truncate
+from cluster.storage.records import (
+    Commit,
+    EntryRecord,
+    HardState,
+    Record,
+    Reset,
+    Truncate,
+)
 from cluster.storage.snapshot_file import SnapshotMeta
 
 # The most entries in one slice; the library reads in slices.
 MAX_SLICE = 4096
 
 
-class RaftJournal(Journal):  # type: ignore[misc]
+class RaftJournal(Journal):
     """Entries in memory, and records on their way to the disk.
 
     1. ``log`` has at least one entry after the start, and its indexes have no gap.
@@ -166,7 +173,7 @@ class RaftJournal(Journal):  # type: ignore[misc]
     def add(self, command: bytes, index: int, term: int) -> None:
         """Append an entry."""
         self.log.append((command, index, term))
-        self._append(Entry(index, term, command))
+        self._append(EntryRecord(index, term, command))
         self._added_bytes += len(command)
         self.history.added(command, index, term)
         if command[:1] == MEMBERS:
@@ -196,8 +203,8 @@ class RaftJournal(Journal):  # type: ignore[misc]
     @overload
     def __getitem__(self, item: int) -> LogEntry: ...
     @overload
-    def __getitem__(self, item: slice) -> list[LogEntry]: ...
-    def __getitem__(self, item: int | slice) -> LogEntry | list[LogEntry]:
+    def __getitem__(self, item: "slice[int | None]") -> list[LogEntry]: ...
+    def __getitem__(self, item: "int | slice[int | None]") -> LogEntry | list[LogEntry]:
         """Return an entry, or a slice of at most MAX_SLICE entries."""
         if isinstance(item, slice) and item.stop is None and item.start is not None:
             return self.log[item.start : item.start + MAX_SLICE]

@@ -27,21 +27,10 @@ from pysyncobj.transport import Transport
 from pysyncobj.version import VERSION
 
 from cluster.errors import StartRefused
+from cluster.members import Members
 
-__all__ = [
-    "CANDIDATE",
-    "FAIL_REASON",
-    "FOLLOWER",
-    "LEADER",
-    "Journal",
-    "LibraryCore",
-    "Member",
-    "Node",
-    "SyncObjConf",
-    "Transport",
-    "install",
-    "with_journal",
-]
+# The library's own names that the rest of the package uses.
+__all__ = ["FAIL_REASON", "Journal", "Node", "SyncObjConf", "Transport"]
 
 SUPPORTED_VERSION = "0.3.17"
 
@@ -52,7 +41,12 @@ socket.inet_ntop = _socket.inet_ntop
 FOLLOWER, CANDIDATE, LEADER = 0, 1, 2
 
 # ``answer(result, reason)``: how the library answers a proposal; reason 0 is success.
-Answer = Callable[[Any, int], None]
+LibraryCallback = Callable[[Any, int], None]
+# Where the answer to a proposal goes: to a callback, or to the follower that forwarded
+# the proposal, under its request id.
+ReplyTo = LibraryCallback | tuple[Node, int]
+# The key "type" says which other keys a message of the library has.
+LibraryMessage = dict[str, Any]
 
 # Private attributes that ``LibraryCore`` gives a plain name.
 ATTRIBUTES: set[str] = set()
@@ -88,7 +82,7 @@ GLOBALS = (
 )
 
 
-class Member(str, Node):  # type: ignore[misc]
+class NodeId(str, Node):
     """A node that is its id, so that C code compares and hashes it: the library keeps
     what it knows of a peer in dictionaries by node.
     """
@@ -108,11 +102,11 @@ class Member(str, Node):  # type: ignore[misc]
         return str(self)
 
 
-class Nodes(dict[str, Member]):
+class Nodes(dict[str, NodeId]):
     """Nodes by id, made when they are first asked for."""
 
-    def __missing__(self, node_id: str) -> Member:
-        node = self[node_id] = Member(node_id)
+    def __missing__(self, node_id: str) -> NodeId:
+        node = self[node_id] = NodeId(node_id)
         return node
 
 
@@ -127,7 +121,7 @@ def _private(name: str) -> Any:
     return property(attrgetter(attribute), change)
 
 
-class LibraryCore(SyncObj):  # type: ignore[misc]
+class LibraryCore(SyncObj):
     """The library's Raft core with plain names for its state and its steps.
 
     A subclass repairs a step by overriding it. Steps that this project never uses
@@ -159,28 +153,35 @@ class LibraryCore(SyncObj):  # type: ignore[misc]
     is_asked_to_lead: bool = _private("transferInProgress")
 
     # The other members, and those to which messages can be sent.
-    other_voters: set[Member] = _private("otherNodes")
-    joining_members: set[Member] = _private("readonlyNodes")
-    connected_members: set[Member] = _private("connectedNodes")
+    other_voters: set[NodeId] = _private("otherNodes")
+    joining_members: set[NodeId] = _private("readonlyNodes")
+    connected_members: set[NodeId] = _private("connectedNodes")
 
     # A leader's nextIndex[] and matchIndex[], and when each follower last answered.
-    next_index: dict[Member, int] = _private("raftNextIndex")
-    match_index: dict[Member, int] = _private("raftMatchIndex")
-    answered_s: dict[Member, float] = _private("lastResponseTime")
+    next_index: dict[NodeId, int] = _private("raftNextIndex")
+    match_index: dict[NodeId, int] = _private("raftMatchIndex")
+    answered_s: dict[NodeId, float] = _private("lastResponseTime")
 
     # Proposals that were forwarded to the leader and not answered yet, by request id.
-    forwarded: dict[int, Answer] = _private("commandsWaitingReply")
+    forwarded: dict[int, LibraryCallback] = _private("commandsWaitingReply")
     last_request_id: int = _private("commandsLocalCounter")
     # Proposals with a place in the log, by index: (term of the entry, answer).
-    uncommitted: dict[int, list[tuple[int, Answer]]] = _private("commandsWaitingCommit")
+    uncommitted: dict[int, list[tuple[int, LibraryCallback]]] = _private(
+        "commandsWaitingCommit"
+    )
 
-    _leader: Member | None = _private("raftLeader")
+    _leader: NodeId | None = _private("raftLeader")
 
     @property
     def leader(self) -> str | None:
         """Id of the leader as last heard, None while there is none."""
         node = self._leader
         return None if node is None else str(node)
+
+    @property
+    def last_index(self) -> int:
+        """Index of the newest entry in the log, which the subclass owns."""
+        raise NotImplementedError
 
     def set_term(self, term: int, voted_for: str | None) -> None:
         """Enter ``term`` with a vote, and record both in the journal."""
@@ -203,7 +204,7 @@ class LibraryCore(SyncObj):  # type: ignore[misc]
 
     def may_start_election(self) -> bool:
         """Return False to stop an election that the library is about to begin."""
-        return bool(super()._SyncObj__connectedToAnyone())
+        return super()._SyncObj__connectedToAnyone()
 
     def apply_committed(self) -> None:
         """Apply committed entries, and answer their proposals."""
@@ -214,7 +215,7 @@ class LibraryCore(SyncObj):  # type: ignore[misc]
         super()._SyncObj__sendAppendEntries()
 
     def queue_proposal(
-        self, command: bytes, answer: Any, kind: int | None = None
+        self, command: bytes, answer: ReplyTo, kind: int | None = None
     ) -> None:
         """Queue a proposal of this replica, or one that a follower forwarded."""
         super()._applyCommand(command, answer, kind)
@@ -223,11 +224,11 @@ class LibraryCore(SyncObj):  # type: ignore[misc]
         """Append queued proposals as leader, or forward them to the leader."""
         super()._checkCommandsToApply()
 
-    def member_change_in(self, command: bytes) -> Any:
+    def member_change_in(self, command: bytes) -> Members | None:
         """Return the change of members in a proposal, None if it is none."""
         raise NotImplementedError
 
-    def may_change_members(self, wanted: Any) -> bool:
+    def may_change_members(self, wanted: Members) -> bool:
         """Return False to refuse a change of members that was proposed."""
         raise NotImplementedError
 
@@ -308,12 +309,12 @@ def install(
 
 def now_s() -> float:
     """Return the library's time, so that our deadlines compare with its own."""
-    return float(_library.monotonicTime())
+    return _library.monotonicTime()
 
 
 def random_unit() -> float:
     """Return a number in [0, 1) from the library's random numbers."""
-    return float(_library.random.random())
+    return _library.random.random()
 
 
 def with_journal(journal: Journal, build: Callable[[], None]) -> None:

@@ -125,6 +125,7 @@ class RaftNode:
         self.core = RaftCore(
             self.journal,
             self.transport,
+            self.transport.nodes,
             self.appends,
             config.node_id,
             config.timing,
@@ -133,6 +134,7 @@ class RaftNode:
             state_changed=self._state_changed,
             want_tick=self.wake,
         )
+        self.transport.core = self.core
         self.nearness = Nearness(
             self.core,
             self.transport,

@@ -2,10 +2,10 @@
 
 import asyncio
 from collections.abc import Callable
-from typing import Any
 
-from cluster.batcher import Answer, Verdict
+from cluster.batcher import OnVerdict, Verdict
 from cluster.identity import Standing
+from cluster.ledger import BatchResult
 from cluster.raft.library import FAIL_REASON
 from cluster.raft.node import RaftNode
 
@@ -22,14 +22,14 @@ _VERDICTS = {
 }
 
 
-def submit(node: RaftNode, payload: bytes, answer: Answer) -> Callable[[], None]:
+def submit(node: RaftNode, payload: bytes, answer: OnVerdict) -> Callable[[], None]:
     """Propose once. ``answer`` may never be called; the result cancels it."""
     core = node.core
     if node.identity.standing is Standing.EMPTY:  # no cluster yet, and no ticks
         refusal = asyncio.get_running_loop().call_soon(answer, Verdict.REFUSED, None)
         return refusal.cancel
 
-    def on_library(result: Any, reason: int) -> None:
+    def on_library(result: BatchResult | None, reason: int) -> None:
         answer(_VERDICTS.get(reason, Verdict.UNKNOWN), result)
 
     core.propose(payload, on_library)

@@ -4,11 +4,9 @@ The library's own changes of members are not used: it takes them from any sender
 forgets them at a restart.
 """
 
-from typing import Any
-
 from cluster.members import Members
 from cluster.raft import library
-from cluster.raft.library import Member
+from cluster.raft.library import LibraryCore, NodeId
 
 
 class Quorum:
@@ -17,11 +15,11 @@ class Quorum:
     Invariant: a leader has an entry in each of the library's tables for each follower.
     """
 
-    def __init__(self, core: Any, node_id: str, members: Members) -> None:
+    def __init__(self, core: LibraryCore, node_id: str, members: Members) -> None:
         # The members that get the log, in a fixed order (the library has a set).
-        self.followers: tuple[Member, ...] = ()
+        self.followers: tuple[NodeId, ...] = ()
         # Those of them that count for a majority.
-        self.voters: tuple[Member, ...] = ()
+        self.voters: tuple[NodeId, ...] = ()
         # True if this replica votes itself.
         self.is_voter = False
         self._core = core
@@ -42,9 +40,9 @@ class Quorum:
         if len(self.followers) >= len(members.ids):
             self._follow(members, set())
 
-    def _follow(self, members: Members, leaving: set[Member]) -> None:
+    def _follow(self, members: Members, leaving: set[NodeId]) -> None:
         core = self._core
-        there = [Member(one) for one in members.ids if one != self._node_id]
+        there = [NodeId(one) for one in members.ids if one != self._node_id]
         others = sorted({*there, *leaving}, key=str)
         self.followers = tuple(others)
         self.voters = tuple(one for one in there if one not in members.joining)
@@ -52,33 +50,29 @@ class Quorum:
         self._needed = (len(self.voters) + 1) // 2
         _become(core.other_voters, {*self.voters})
         _become(core.joining_members, {*others} - {*self.voters})
-        tables = (
-            core.next_index,
-            core.match_index,
-            core.answered_s,
-        )
-        for table in tables:
+        for table in (core.next_index, core.match_index, core.answered_s):
             for node in table.keys() - {*others}:
                 del table[node]
         if core.is_leader:
-            first = (core.last_index + 1, 0, library.now_s())
-            for table, value in zip(tables, first, strict=True):
-                for node in others:
-                    table.setdefault(node, value)
+            next_index, now_s = core.last_index + 1, library.now_s()
+            for node in others:
+                core.next_index.setdefault(node, next_index)
+                core.match_index.setdefault(node, 0)
+                core.answered_s.setdefault(node, now_s)
 
     def majority_index(self) -> int:
         """Return the last index that a majority has, this leader included."""
         if not self.voters:
-            return int(self._core.last_index)
+            return self._core.last_index
         match = self._core.match_index
         matched = sorted([match[node] for node in self.voters])
-        return int(matched[-self._needed])
+        return matched[-self._needed]
 
     def heard_s(self) -> float:
         """Return when a majority had last answered this leader (the library's time)."""
         answered = self._core.answered_s
         heard = sorted([answered.get(node, 0.0) for node in self.voters], reverse=True)
-        return float(heard[self._needed - 1]) if heard else 0.0
+        return heard[self._needed - 1] if heard else 0.0
 
     def is_heard(self, node_id: str, *, within_s: float) -> bool:
         """True if a follower has answered this leader within ``within_s``.
@@ -86,14 +80,14 @@ class Quorum:
         False if it has acknowledged nothing yet: at an election, the library notes an
         answer of every member, even of a former leader that has just died.
         """
-        core, node = self._core, Member(node_id)
+        core, node = self._core, NodeId(node_id)
         if not core.match_index.get(node, 0):
             return False
         at_s = core.answered_s.get(node, 0.0)
-        return bool(library.now_s() - at_s <= within_s)
+        return library.now_s() - at_s <= within_s
 
 
-def _become(nodes: set[Member], wanted: set[Member]) -> None:
+def _become(nodes: set[NodeId], wanted: set[NodeId]) -> None:
     """Change a set of the library in place."""
     nodes -= nodes - wanted
     nodes |= wanted - nodes

@@ -38,12 +38,12 @@ before its loss may be known only to the leader that it promised it to.
 """
 
 from collections.abc import Callable
-from typing import Any
 
 from cluster.config import Timing
 from cluster.identity import Identity, Standing
 from cluster.ports import Report
 from cluster.raft import library
+from cluster.raft.core import RaftCore
 from cluster.raft.high_water import HighWater
 from cluster.raft.journal import RaftJournal
 from cluster.raft.leader_contact import LeaderContact
@@ -57,7 +57,7 @@ class Rollback:
 
     def __init__(
         self,
-        core: Any,
+        core: RaftCore,
         journal: RaftJournal,
         peers: Peers,
         leader_contact: LeaderContact,

@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Callable
-from typing import Any
 
 from cluster.raft.core import RaftCore
 from cluster.raft.eligibility import Eligibility
@@ -27,7 +26,7 @@ class Schedule:
         leader_contact: LeaderContact,
         eligibility: Eligibility,
     ) -> None:
-        self._core: Any = core
+        self._core = core
         self._eligibility = eligibility
         self._journal = journal
         self._writer = writer
@@ -58,9 +57,7 @@ class Schedule:
             or not self._leader_contact.caught_up
         ):
             return now_s
-        if core.is_leader:
-            return float(core.next_append_s)
-        return float(core.election_deadline_s)
+        return core.next_append_s if core.is_leader else core.election_deadline_s
 
     def _has_entries_to_commit(self) -> bool:
         core = self._core
@@ -69,7 +66,7 @@ class Schedule:
             if core.quorum.majority_index() > commit:
                 return True
             commit = min(commit, self._journal.durable_index)
-        return bool(commit > core.applied_index)
+        return commit > core.applied_index
 
 
 class Timer:

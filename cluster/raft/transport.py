@@ -3,14 +3,13 @@
 P1 to P7 are the defects of PySyncObj 0.3.17 as docs/raft.md numbers them.
 """
 
-from typing import Any
-
 from cluster.entry import LogEntry
 from cluster.members import Denial
 from cluster.raft import library
 from cluster.raft.appends import Appends
+from cluster.raft.core import RaftCore
 from cluster.raft.journal import RaftJournal
-from cluster.raft.library import FAIL_REASON, Member, Transport
+from cluster.raft.library import FAIL_REASON, LibraryMessage, NodeId, Transport
 from cluster.raft.outbox import Outbox
 from cluster.raft.wire import (
     Ack,
@@ -29,10 +28,13 @@ DENIED = 100
 MAX_UNSYNCED_BYTES = 16 * 1024 * 1024
 
 
-class RaftTransport(Transport):  # type: ignore[misc]
+class RaftTransport(Transport):
     """Implements the library's Transport over an outbox; `Appends` sends the
     appends.
     """
+
+    # The node sets this: the core is built later, because it needs its transport.
+    core: RaftCore
 
     def __init__(
         self,
@@ -44,8 +46,7 @@ class RaftTransport(Transport):  # type: ignore[misc]
         request_base: int,
     ) -> None:
         super().__init__(None, None, [])
-        self.core: Any = None
-        self.nodes = library.Nodes({peer: Member(peer) for peer in peers})
+        self.nodes = library.Nodes({peer: NodeId(peer) for peer in peers})
         # When the last append of a leader came (the library's time).
         self.last_append_s: float | None = None
         # When the last one came whose committed entries our log has.
@@ -76,7 +77,7 @@ class RaftTransport(Transport):  # type: ignore[misc]
 
     # -- outgoing
 
-    def send(self, node: Member, message: dict[str, Any]) -> bool:
+    def send(self, node: NodeId, message: LibraryMessage) -> bool:
         """Translate a message of the library, and send it as soon as it may leave."""
         peer = str(node)
         kind = message["type"]
@@ -102,7 +103,7 @@ class RaftTransport(Transport):  # type: ignore[misc]
                 self._votes.asked(message["term"], now_s=library.now_s())
         return self._outbox.send_when_synced(peer, out)
 
-    def _ack(self, message: dict[str, Any]) -> Ack:
+    def _ack(self, message: LibraryMessage) -> Ack:
         next_index, reset = message["next_node_idx"], message["reset"]
         if self._ack_instead is not None:  # P2: claim only what this append proved
             next_index, reset = self._ack_instead, False
@@ -326,7 +327,7 @@ class RaftTransport(Transport):  # type: ignore[misc]
         """Do nothing: the replica closes the links."""
 
 
-def to_message(message: dict[str, Any], denial: Denial | None = None) -> Message:
+def to_message(message: LibraryMessage, denial: Denial | None = None) -> Message:
     """Return a message of the library as ours.
 
     Raises RuntimeError for an unexpected one. Acks and forwarded proposals need

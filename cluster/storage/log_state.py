@@ -6,7 +6,7 @@ headers that it reads, and so detects lost records.
 
 from collections.abc import Iterable
 
-from cluster.storage.records import Commit, Entry, HardState, Record, Truncate
+from cluster.storage.records import Commit, EntryRecord, HardState, Record, Truncate
 from cluster.storage.segment import SegmentHeader
 
 
@@ -70,7 +70,7 @@ class LogState:
         """
         runs = self._runs
         for record in records:
-            if isinstance(record, Entry):
+            if isinstance(record, EntryRecord):
                 if record.index != self.last_index + 1:
                     raise ValueError(
                         f"entry {record.index} follows entry {self.last_index}"

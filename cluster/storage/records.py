@@ -20,7 +20,7 @@ _HARD_STATE_HEAD = struct.Struct("<BQH")
 _NO_VOTE = 0xFFFF
 
 
-class Entry(msgspec.Struct, frozen=True, gc=False):
+class EntryRecord(msgspec.Struct, frozen=True, gc=False):
     """One log entry."""
 
     index: int
@@ -54,14 +54,14 @@ class Reset(msgspec.Struct, frozen=True, gc=False):
     term: int
 
 
-Record = Entry | Truncate | HardState | Commit | Reset
+Record = EntryRecord | Truncate | HardState | Commit | Reset
 
 
 def encode(records: Sequence[Record]) -> bytes:
     """Return the payload of a batch."""
     parts: list[bytes] = []
     for record in records:
-        if isinstance(record, Entry):
+        if isinstance(record, EntryRecord):
             command = record.command
             parts += (
                 _ENTRY_HEAD.pack(_ENTRY, record.index, record.term, len(command)),
@@ -102,7 +102,7 @@ def decode(data: bytes, start: int, end: int) -> list[Record]:
             if kind == _ENTRY:
                 _, index, term, length = _ENTRY_HEAD.unpack_from(data, place)
                 place += _ENTRY_HEAD.size + length
-                records.append(Entry(index, term, data[place - length : place]))
+                records.append(EntryRecord(index, term, data[place - length : place]))
             elif kind == _COMMIT:
                 records.append(Commit(_INDEX.unpack_from(data, place)[1]))
                 place += _INDEX.size

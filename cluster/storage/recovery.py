@@ -28,7 +28,7 @@ from cluster.storage.batch import HEAD_BYTES
 from cluster.storage.end_marker import EndMarker
 from cluster.storage.exhaustion import is_full
 from cluster.storage.log_state import LogState
-from cluster.storage.records import NO_OP, Entry, Record, Reset, Truncate, decode
+from cluster.storage.records import NO_OP, EntryRecord, Record, Reset, Truncate, decode
 from cluster.storage.reserve import release
 from cluster.storage.segment import (
     TEMPORARY,
@@ -156,7 +156,7 @@ class Replay:
     def _collect(self, records: list[Record]) -> None:
         entries = self.entries
         for record in records:
-            if isinstance(record, Entry):
+            if isinstance(record, EntryRecord):
                 entries.append((record.command, record.index, record.term))
             elif isinstance(record, Truncate):
                 if entries:
@@ -168,7 +168,7 @@ class Replay:
 def note_records(segments: list[LiveSegment], records: Sequence[Record]) -> None:
     """Update ``last_index`` of the segments after ``records`` in the last one."""
     for record in records:
-        if isinstance(record, Entry):
+        if isinstance(record, EntryRecord):
             segments[-1].last_index = record.index
         elif isinstance(record, Truncate):
             for segment in segments:

@@ -2,7 +2,7 @@
 
 from cluster.batcher import Verdict
 from cluster.members import Members
-from cluster.raft.library import Member
+from cluster.raft.library import NodeId
 from cluster.raft.quorum import Quorum
 from tests.scenarios.support_actor import Attempt
 from tests.scenarios.support_stage import Stage
@@ -11,7 +11,7 @@ from tests.scenarios.support_stage import Stage
 class LeavesAtOnce(Quorum):
     """Without the rule: a leader sends nothing to a member that it removes."""
 
-    def _follow(self, members: Members, leaving: set[Member]) -> None:
+    def _follow(self, members: Members, leaving: set[NodeId]) -> None:
         super()._follow(members, set())
 
 

@@ -8,7 +8,7 @@ from click.testing import CliRunner, Result
 
 from cluster.identity import Identity, Standing
 from cluster.storage.files import DirectoryFiles
-from cluster.storage.records import NO_OP, Entry
+from cluster.storage.records import NO_OP, EntryRecord
 from cluster.storage.wal import Wal
 from registry.commands.root import root
 
@@ -25,7 +25,7 @@ def stopped(directory: Path, standing: Standing) -> Path:
     directory.mkdir(mode=0o700)
     wal, _ = Wal.recover(DirectoryFiles(directory))
     wal.write_identity(Identity("a", "cafe", 1, MEMBERS, standing))
-    wal.write([Entry(1, 0, NO_OP)])
+    wal.write([EntryRecord(1, 0, NO_OP)])
     wal.close()
     return directory
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from cluster.config import Limits
 from cluster.identity import Identity, Standing
 from cluster.storage.files import DirectoryFiles
-from cluster.storage.records import Entry, HardState
+from cluster.storage.records import EntryRecord, HardState
 from cluster.storage.wal import Wal
 
 wal, found = Wal.recover(DirectoryFiles(Path(sys.argv[1])), Limits(segment_bytes=4096))
@@ -22,7 +22,7 @@ if found.identity is None:
 index = found.entries[-1][1] if found.entries else 0
 while True:
     index += 1
-    wal.write([Entry(index, 1, b"x" * 200), HardState(index, "a")])
+    wal.write([EntryRecord(index, 1, b"x" * 200), HardState(index, "a")])
     print(index, flush=True)
 """
 

@@ -10,10 +10,10 @@ import msgspec
 import pytest
 
 from cluster.batcher import (
-    Answer,
     Batcher,
     BatchInFlight,
     CommandQueue,
+    OnVerdict,
     Verdict,
     Waiter,
 )
@@ -31,7 +31,7 @@ class Submissions:
     def __init__(self, limits: Limits | None = None) -> None:
         self.schema = 3
         self.payloads: list[bytes] = []
-        self.answers: list[Answer] = []
+        self.answers: list[OnVerdict] = []
         self.forgotten: list[int] = []
         self.batcher = Batcher(
             "a",
@@ -42,7 +42,7 @@ class Submissions:
             schema=lambda: self.schema,
         )
 
-    def submit(self, payload: bytes, answer: Answer) -> Callable[[], None]:
+    def submit(self, payload: bytes, answer: OnVerdict) -> Callable[[], None]:
         """Note an attempt."""
         number = len(self.payloads)
         self.payloads.append(payload)

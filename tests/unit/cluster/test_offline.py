@@ -14,7 +14,7 @@ from cluster.identity import Identity, Standing, first_index
 from cluster.ledger import Batch, Ledger, encode_batch
 from cluster.raft.recovery import RESTORING, align, identity_for
 from cluster.state_machine import POSITIONS_PER_INDEX
-from cluster.storage.records import Commit, Entry
+from cluster.storage.records import Commit, EntryRecord
 from cluster.storage.snapshot_file import SavedMeta, SnapshotMeta, encoded
 from cluster.storage.snapshots import SnapshotStore, snapshot_name
 from cluster.storage.wal import Wal
@@ -34,7 +34,7 @@ def survivor() -> SimFiles:
     files = SimFiles()
     wal = founded(files)
     entries = [
-        Entry(
+        EntryRecord(
             number + 1, 1, REGULAR + encode_batch(Batch(1, "a", b"life", number, [c]))
         )
         for number, c in enumerate(COMMANDS, 1)

@@ -4,7 +4,7 @@ import pytest
 
 from cluster.entry import NO_OP
 from cluster.raft.journal import MAX_SLICE, RaftJournal
-from cluster.storage.records import Commit, Entry, HardState, Reset, Truncate
+from cluster.storage.records import Commit, EntryRecord, HardState, Reset, Truncate
 from cluster.storage.snapshot_file import SnapshotMeta
 
 
@@ -40,10 +40,10 @@ def test_each_change_becomes_a_record_in_order() -> None:
     records, _ = journal.take()
 
     assert records == [
-        Entry(3, 1, b"\x00a"),
+        EntryRecord(3, 1, b"\x00a"),
         HardState(2, "c"),
         Truncate(3),
-        Entry(3, 2, b"\x00b"),
+        EntryRecord(3, 2, b"\x00b"),
     ]
     assert not journal.has_pending
 
@@ -92,8 +92,8 @@ def test_the_next_sync_writes_the_commit_index() -> None:
     journal.add(b"\x00b", 5, 1)
     second, _ = journal.take()
 
-    assert first == [Entry(4, 1, b"\x00a"), Commit(3)]
-    assert second == [Entry(5, 1, b"\x00b")]
+    assert first == [EntryRecord(4, 1, b"\x00a"), Commit(3)]
+    assert second == [EntryRecord(5, 1, b"\x00b")]
 
 
 def test_the_commit_index_never_goes_back() -> None:

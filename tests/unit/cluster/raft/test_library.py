@@ -12,7 +12,7 @@ import pytest
 from pysyncobj.version import VERSION
 
 from cluster.raft import library
-from cluster.raft.library import Member, Node, missing_names
+from cluster.raft.library import Node, NodeId, missing_names
 
 
 def module(**globals_: object) -> ModuleType:
@@ -87,11 +87,11 @@ def test_only_one_file_uses_the_private_members_of_the_library() -> None:
 
 
 def test_a_member_is_its_id() -> None:
-    member = Member("a")
+    member = NodeId("a")
     places: dict[str, int] = {member: 1}
 
     assert places["a"] == 1
-    assert member == Member("a") != Member("b")
+    assert member == NodeId("a") != NodeId("b")
     assert isinstance(member, Node)
     assert type(member.id) is str
 

@@ -13,7 +13,7 @@ from cluster.ports import Links, Surroundings
 from cluster.raft import library
 from cluster.raft.journal import RaftJournal
 from cluster.raft.log_writer import LogWriter
-from cluster.storage.records import Entry, Record
+from cluster.storage.records import EntryRecord, Record
 from tests.scenarios.support_hands import Died, HandClock, HandWorker, die
 from tests.support.simulation.files import SimFiles
 from tests.support.simulation.virtual import virtually
@@ -84,7 +84,7 @@ def test_records_of_one_sync_gather_while_the_former_runs() -> None:
     log.writer.write()
     log.worker.release()
 
-    entries = [record for record in log.written[1] if isinstance(record, Entry)]
+    entries = [record for record in log.written[1] if isinstance(record, EntryRecord)]
     assert [entry.index for entry in entries] == [2, 3, 4]
     assert log.writer.syncs == 2
 

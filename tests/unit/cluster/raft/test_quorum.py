@@ -4,7 +4,7 @@ from typing import Any
 
 from cluster.members import Members
 from cluster.raft import library
-from cluster.raft.library import Member
+from cluster.raft.library import NodeId
 from cluster.raft.quorum import Quorum
 from tests.scenarios.support_hands import HandClock
 
@@ -19,11 +19,11 @@ class Core:
         library.install(clock.now_s)
         self.is_leader = is_leader
         self.last_index = 20
-        self.other_voters = {Member("b"), Member("c")}
-        self.joining_members: set[Member] = set()
-        self.next_index = {Member("b"): 10, Member("c"): 8}
-        self.match_index = {Member("b"): 9, Member("c"): 7}
-        self.answered_s = {Member("b"): 5.0, Member("c"): 3.0}
+        self.other_voters = {NodeId("b"), NodeId("c")}
+        self.joining_members: set[NodeId] = set()
+        self.next_index = {NodeId("b"): 10, NodeId("c"): 8}
+        self.match_index = {NodeId("b"): 9, NodeId("c"): 7}
+        self.answered_s = {NodeId("b"): 5.0, NodeId("c"): 3.0}
 
 
 def quorum(core: Any, members: Members = THREE) -> Quorum:
@@ -35,15 +35,15 @@ def test_a_joining_member_gets_the_log_and_does_not_count() -> None:
     core = Core()
     counted = quorum(core)
     counted.follow(THREE.add("d"))
-    core.match_index[Member("d")] = 20
+    core.match_index[NodeId("d")] = 20
 
     assert counted.followers == ("b", "c", "d")
     assert counted.voters == ("b", "c")
-    assert core.next_index[Member("d")] == 21
+    assert core.next_index[NodeId("d")] == 21
     assert counted.majority_index() == 9
     counted.follow(THREE.add("d").promote("d"))
     assert counted.majority_index() == 9
-    core.match_index[Member("c")] = 15
+    core.match_index[NodeId("c")] = 15
     assert counted.majority_index() == 15
 
 
@@ -64,7 +64,7 @@ def test_a_member_without_an_answer_since_the_election_is_not_heard() -> None:
     core = Core()
     for node in core.answered_s:
         core.answered_s[node] = library.now_s()
-    core.match_index[Member("c")] = 0
+    core.match_index[NodeId("c")] = 0
     counted = quorum(core)
 
     assert counted.is_heard("b", within_s=0.5)

@@ -7,7 +7,7 @@ from cluster.identity import Identity, Standing
 from cluster.storage.records import (
     NO_OP,
     Commit,
-    Entry,
+    EntryRecord,
     HardState,
     Record,
     Reset,
@@ -22,16 +22,16 @@ ALICE = Identity("a", "c1", 1, ("a", "b", "c"), Standing.MEMBER)
 SMALL = Limits(segment_bytes=300)
 
 
-def entry(index: int, term: int = 1) -> Entry:
+def entry(index: int, term: int = 1) -> EntryRecord:
     """Return an entry with its index and term as the command."""
-    return Entry(index, term, b"command %d of term %d" % (index, term))
+    return EntryRecord(index, term, b"command %d of term %d" % (index, term))
 
 
 def founded(files: SimFiles, limits: Limits = SMALL) -> Wal:
     """Return the log of a new member, its first entry written."""
     wal, _ = Wal.recover(files, limits)
     wal.write_identity(ALICE)
-    wal.write([Entry(1, 0, NO_OP)])
+    wal.write([EntryRecord(1, 0, NO_OP)])
     return wal
 
 
@@ -65,7 +65,7 @@ class Model:
         """Return the model with ``records`` written."""
         model = self
         for record in records:
-            if isinstance(record, Entry):
+            if isinstance(record, EntryRecord):
                 added = (record.command, record.index, record.term)
                 model = replace(model, entries=(*model.entries, added))
             elif isinstance(record, Truncate):

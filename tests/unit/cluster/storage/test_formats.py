@@ -6,7 +6,14 @@ The samples in ``tests/formats`` are never changed: a new format adds new ones.
 from pathlib import Path
 
 from cluster.identity import Identity, Standing
-from cluster.storage.records import NO_OP, Commit, Entry, HardState, Reset, Truncate
+from cluster.storage.records import (
+    NO_OP,
+    Commit,
+    EntryRecord,
+    HardState,
+    Reset,
+    Truncate,
+)
 from cluster.storage.snapshot_file import SnapshotMeta
 from cluster.storage.snapshots import SnapshotStore
 from cluster.storage.wal import Wal
@@ -30,11 +37,11 @@ def write_log(files: SimFiles) -> None:
     """Write the log of the sample: every kind of record, two segments."""
     wal, _ = Wal.recover(files)
     wal.write_identity(Identity("node-a"))
-    wal.write([Entry(1, 0, NO_OP), HardState(1, None)])
+    wal.write([EntryRecord(1, 0, NO_OP), HardState(1, None)])
     wal.write_identity(MEMBER)
-    wal.write([HardState(3, "node-b"), Entry(2, 1, b"lost"), Commit(1)])
-    wal.write([Truncate(2), Entry(2, 3, b"kept")])
-    wal.write([Reset(40, 3), Entry(41, 3, bytes(range(256))), Commit(41)])
+    wal.write([HardState(3, "node-b"), EntryRecord(2, 1, b"lost"), Commit(1)])
+    wal.write([Truncate(2), EntryRecord(2, 3, b"kept")])
+    wal.write([Reset(40, 3), EntryRecord(41, 3, bytes(range(256))), Commit(41)])
     wal.close()
 
 

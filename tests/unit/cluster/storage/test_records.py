@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from cluster.storage.records import (
     Commit,
-    Entry,
+    EntryRecord,
     HardState,
     Record,
     Reset,
@@ -17,7 +17,7 @@ from cluster.storage.records import (
 
 NUMBER = st.integers(0, 2**64 - 1)
 RECORD: st.SearchStrategy[Record] = st.one_of(
-    st.builds(Entry, NUMBER, NUMBER, st.binary(max_size=40)),
+    st.builds(EntryRecord, NUMBER, NUMBER, st.binary(max_size=40)),
     st.builds(Truncate, NUMBER),
     st.builds(HardState, NUMBER, st.none() | st.text(max_size=20)),
     st.builds(Commit, NUMBER),

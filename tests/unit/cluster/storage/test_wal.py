@@ -7,7 +7,7 @@ from cluster.identity import Identity, Standing
 from cluster.storage.records import (
     NO_OP,
     Commit,
-    Entry,
+    EntryRecord,
     HardState,
     Reset,
     Truncate,
@@ -260,7 +260,7 @@ def test_foreign_files_are_left_alone() -> None:
 def test_an_entry_may_be_longer_than_a_segment() -> None:
     files = SimFiles()
     wal = founded(files)
-    wal.write([Entry(2, 1, b"x" * 5_000)])
+    wal.write([EntryRecord(2, 1, b"x" * 5_000)])
     wal.write([entry(3)])
 
     assert indexes(recover(files)) == [1, 2, 3]

@@ -11,7 +11,14 @@ import pytest
 from cluster.errors import DiskCorrupt
 from cluster.identity import Identity
 from cluster.storage.exhaustion import lacking
-from cluster.storage.records import NO_OP, Commit, Entry, HardState, Reset, Truncate
+from cluster.storage.records import (
+    NO_OP,
+    Commit,
+    EntryRecord,
+    HardState,
+    Reset,
+    Truncate,
+)
 from cluster.storage.wal import Wal
 from tests.support.examples import examples
 from tests.support.simulation.files import SimFiles
@@ -39,7 +46,7 @@ def run(files: SimFiles, models: list[Model]) -> None:
     def done(model: Model) -> None:
         models.append(model)
 
-    def write(*records: Entry | Truncate | HardState | Commit | Reset) -> None:
+    def write(*records: EntryRecord | Truncate | HardState | Commit | Reset) -> None:
         models.append(models[-1].after(*records))
         patiently(lambda: wal.write(records))
         models.append(models[-1])
@@ -56,7 +63,7 @@ def run(files: SimFiles, models: list[Model]) -> None:
 
     identify(Identity("a"))
     identify(ALICE)
-    write(Entry(1, 0, NO_OP))
+    write(EntryRecord(1, 0, NO_OP))
     write(HardState(1, "b"))
     for index in range(2, 12):
         write(entry(index), Commit(index - 1))

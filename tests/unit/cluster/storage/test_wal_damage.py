@@ -11,7 +11,7 @@ from cluster.errors import DiskCorrupt, StartRefused
 from cluster.identity import FORMAT_VERSION, Identity, Standing
 from cluster.storage.batch import encode_batch
 from cluster.storage.end_marker import marker_name
-from cluster.storage.records import Entry, encode
+from cluster.storage.records import EntryRecord, encode
 from cluster.storage.segment import SegmentHeader, encode_header, segment_name
 from tests.support.simulation.files import SimFiles
 from tests.unit.cluster.storage.samples import ALICE, entry, founded, indexes, recover
@@ -269,7 +269,7 @@ def test_a_batch_inside_a_command_proves_nothing() -> None:
     end = starts[-1]
     inner = encode_batch(b"", sequence=1, offset=end + 1, synced_bytes=end + 1)
     torn = encode_batch(
-        encode([Entry(6, 1, inner * 3)]), sequence=1, offset=end, synced_bytes=end
+        encode([EntryRecord(6, 1, inner * 3)]), sequence=1, offset=end, synced_bytes=end
     )[:-1]
     files.put(name, files.content(name) + torn)
     found = recover(files, ONE_SEGMENT)

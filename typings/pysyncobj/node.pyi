@@ -1,0 +1,3 @@
+class Node:
+    @property
+    def id(self) -> str: ...
