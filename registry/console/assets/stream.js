@@ -6,7 +6,7 @@ const SILENT_MS = 40_000; // the server sends something every 15 s
 const MAX_WAIT_MS = 10_000;
 
 export class Picture {
-  // query: of GET /events, such as "?service=shop"; empty: all services.
+  // query: the query of GET /events, such as "?service=shop"; empty for all services.
   constructor(query, tell) {
     this.path = `events${query}`;
     this.services = new Map(); // name -> Map(host:port -> instance)
@@ -14,10 +14,10 @@ export class Picture {
     this.isLive = false;
     this.trouble = "";
     this.isRefused = false;
-    this.doubt = ""; // what the registry finds odd in the query
+    this.doubt = ""; // the registry's warning about the query
     this.ageMs = 0;
     this.heardAt = 0;
-    this.tell = tell; // (event, before) for each change; () for all else
+    this.tell = tell; // called with (event, before) for each change, and without arguments for any other news
     this.lastId = "";
     this.block = [];
   }

@@ -52,12 +52,12 @@ async def test_drain_says_who_takes_the_calls_and_can_be_ended() -> None:
         await page.until(_shows("10.0.0.1:80 is drained."))
         drain = (await _status(harness, "shop-1"))["drain"]
         assert (drain["reason"], drain["limit_seconds"]) == ("new <b>disk</b>", 3600)
-        await page.until(_shows("Callers of shop do not get this instance"))
+        await page.until(_shows("This instance is not listed"))
 
         await page.click("button", "End the drain …")
-        await page.until(f"{FACTS}.includes('Callers of shop get it again')")
+        await page.until(f"{FACTS}.includes('receives calls to shop again')")
         await page.click("dialog button", "End the drain")
-        await page.until(_shows("Callers of shop get this instance"))
+        await page.until(_shows("This instance is listed"))
         assert (await _status(harness, "shop-1"))["drain"] is None
         assert page.complaints == []
 
@@ -74,7 +74,7 @@ async def test_a_dialog_follows_what_changes_and_does_not_let_it_slip() -> None:
         # The click comes at the moment when the text changes.
         submit = "document.querySelector('dialog button.main').click()"
         await page.until(f"{FACTS}.includes({LAST!r}) && ({submit}, true)")
-        await page.until(_shows("Not done: what will happen has just changed"))
+        await page.until(_shows("Not done: the consequences have just changed"))
         assert await page.tell(f"{FACTS}.includes('Changed since you opened this')")
         assert (await _status(harness, "shop-1"))["drain"] is None
 
@@ -97,7 +97,7 @@ async def test_deregistering_warns_of_a_process_that_still_runs() -> None:
         await page.click("button", "Deregister …")
         await page.click("dialog button.grave")
         await page.until(_shows("shop-1 is deregistered."))
-        await page.until(_shows("its service must register again"))
+        await page.until(_shows("it must register again"))
         assert (await _status(harness, "shop-1"))["status"] == "gone"
 
 
@@ -132,7 +132,7 @@ async def test_callers_get_failing_instances_once_the_last_good_one_is_drained()
         await _open(harness, page)
         await page.click("button", "Drain …")
         await page.until(
-            f"{FACTS}.includes('All others are cut off because their calls fail')"
+            f"{FACTS}.includes('All other instances are cut off because calls')"
         )
         await page.click("dialog button.main")
         await page.until(_shows("10.0.0.1:80 is drained."))
@@ -150,9 +150,7 @@ async def test_a_dialog_knows_what_the_policy_does_without_the_last_instance() -
         await harness.request("PUT", "/services/shop/policy", body=policy)
         await _open(harness, page)
         await page.click("button", "Drain …")
-        await page.until(
-            f"{FACTS}.includes('Only picks (GET /route) go on, to shop-dr')"
-        )
+        await page.until(f"{FACTS}.includes('use GET /route fail over, to shop-dr')")
         await page.click("dialog button.main")
         await page.until(_shows("10.0.0.1:80 is drained."))
 
@@ -169,16 +167,16 @@ async def test_breaker_is_forced_open_with_a_limit_and_reset() -> None:
         await page.write("bad build", into="dialog input[name=reason]")
         await page.click("dialog button.main")
 
-        await page.until(_shows("Somebody has cut it off."))
+        await page.until(_shows("an operator has cut the instance off."))
         (breaker,) = (await harness.get("/breakers?service=shop")).json["breakers"]
         assert breaker["state"] == "forced_open"
         assert breaker["limit_ms"] == 3_600_000
         await page.until(_shows("forced open: bad build"))
 
         await page.click("button", "Reset …")
-        await page.until(f"{FACTS}.includes('Callers get it again at once')")
+        await page.until(f"{FACTS}.includes('receives calls again immediately')")
         await page.click("dialog button.main")
-        await page.until(_shows("Closed: it gets calls while it is healthy."))
+        await page.until(_shows("Closed: the instance receives calls"))
         assert (await harness.get("/breakers")).json["breakers"] == []
 
 
@@ -189,13 +187,13 @@ async def test_draining_a_host_names_the_services_that_lose_their_last_one() -> 
         await _register(harness, 1, name="billing")
         await _open(harness, page)
         await page.click("button", "Drain the host …")
-        await page.until(f"{FACTS}.includes('No healthy instance is left of billing')")
+        await page.until(f"{FACTS}.includes('billing will have no healthy instance')")
         await page.click("dialog button.main")
 
         await page.until(_shows("2 instances on 10.0.0.1 are drained."))
         assert (await _status(harness, "billing-1"))["status"] == "draining"
         assert (await _status(harness, "shop-2"))["status"] == "healthy"
-        await page.click("button", "End its drains …")
+        await page.click("button", "End the host's drains …")
         await page.click("dialog button.main")
         await page.until(_shows("2 drains on 10.0.0.1 ended."))
         assert (await _status(harness, "billing-1"))["status"] == "healthy"
@@ -214,8 +212,8 @@ async def test_what_the_token_does_not_permit_is_not_offered() -> None:
         await page.until(_shows("Deregister …"))
         buttons = "[...document.querySelectorAll('.actions button')]"
         assert await page.tell(f"{buttons}.every(button => button.disabled)")
-        assert await page.tell(_shows('its entry needs register = ["billing"]'))
-        assert await page.tell(_shows("its entry needs admin = true"))
+        assert await page.tell(_shows('token file needs register = ["billing"]'))
+        assert await page.tell(_shows("token file needs admin = true"))
 
 
 async def test_the_back_button_takes_a_dialog_away_with_its_view() -> None:

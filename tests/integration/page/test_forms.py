@@ -53,7 +53,7 @@ async def test_a_person_registers_an_instance() -> None:
             await page.write(letter)
         await page.press("Tab")
         await page.until("document.getElementById('field-port').value == '9000'")
-        await page.until(_shows("It leaves after 5 minutes"))
+        await page.until(_shows("The instance expires after 5 minutes"))
         await page.write("99999", into="#field-port")
         await page.press("Enter")
         await page.click("dialog button", "Register it")
@@ -64,7 +64,7 @@ async def test_a_person_registers_an_instance() -> None:
         await page.click("summary", "More")
         await page.write("a=it's $HOME `x`\nb", into="#field-metadata")
         await page.click("button.main", "Register")
-        await page.until(_at("metadata", 'KEY=VALUE, one in each line, not "b"'))
+        await page.until(_at("metadata", 'KEY=VALUE, one per line, not "b"'))
         await page.write("a=it's $HOME `x`\nb=\u202e", into="#field-metadata")
         await page.write("web, blue", into="#field-tags")
         line = await page.tell("document.querySelector('.copyable pre').innerText")
@@ -73,7 +73,7 @@ async def test_a_person_registers_an_instance() -> None:
         assert (command, url, data) == ("curl", f"{harness.url}/register", "-d")
 
         await page.press("Enter")
-        await page.until(_shows("Callers of shop get this address at once"))
+        await page.until(_shows("This address receives calls to shop immediately"))
         assert len(await _instances(harness, "shop")) == 1
         await page.click("dialog button", "Register it")
 
@@ -128,7 +128,7 @@ async def test_a_form_says_which_services_a_token_may_not_register() -> None:
         await harness.request("POST", "/register", body=SHOP, headers=by("ops"))
         await _log_in(page, f"{harness.url}/{REGISTER}?name=billing", "shop")
 
-        await page.until(_shows('its entry needs register = ["billing"]'))
+        await page.until(_shows('token file needs register = ["billing"]'))
         assert await page.tell("document.querySelector('.form .main').disabled")
         await page.write("shop-2", into="#field-name")
         await page.until("!document.querySelector('.form .main').disabled")
@@ -178,7 +178,7 @@ async def test_a_person_changes_a_policy() -> None:
         await page.click("dialog button", "Change it")
         # As soon as it offers another change, the page shows what was saved.
         await page.until("document.querySelector('.policy > .actions :enabled')")
-        assert await page.tell(_shows("It is tried again after 9 s"))
+        assert await page.tell(_shows("is tried again after 9 s"))
 
         policy = (await harness.get(POLICY)).json
         breaker, split = policy["breaker"], policy["routes"][0]["split"]
@@ -189,8 +189,8 @@ async def test_a_person_changes_a_policy() -> None:
             {"subset": {"version": "2"}, "pct": 10},
         ]
 
-        await page.click("button", "Back to the default")
-        await page.click("dialog button", "Back to the default")
+        await page.click("button", "Reset to the default")
+        await page.click("dialog button", "Reset to the default")
         await page.until(_shows("This service has no policy of its own."))
         assert (await harness.get(POLICY)).json["default"] is True
         expected = ("400", "412")
@@ -208,12 +208,12 @@ async def test_a_policy_can_be_written_as_json() -> None:
         await page.until(_shows("This is not valid JSON"))
         assert await page.tell("document.querySelector('.editor .main').disabled")
         await page.write('{"balancing": {"policy": "weighted"}}', into=JSON)
-        await page.until(_shows("by the weight that it registered with"))
+        await page.until(_shows("in proportion to its weight"))
         chosen = "document.getElementById('field-balancing.policy').value"
         assert await page.tell(chosen) == "weighted"
         await page.click(".editor button.main", "Change the policy")
         await page.click("dialog button", "Change it")
-        await page.until(_shows("Its own, set"))
+        await page.until(_shows("has its own policy, set"))
 
         stored = (await harness.get(POLICY)).json["balancing"]
         assert stored == full(DEFAULT)["balancing"] | {"policy": "weighted"}

@@ -43,14 +43,14 @@ async def test_a_person_logs_in_sees_their_rights_and_logs_out() -> None:
         await page.until(_shows("Not logged in: the registry does not know this token"))
         await page.write("two words", into="#token")
         await page.press("Enter")
-        await page.until(_shows("Not logged in: a token is one word"))
+        await page.until(_shows("Not logged in: a token cannot contain spaces"))
 
         await page.write(f' "Authorization: Bearer {token}"\n', into="#token")
         await page.press("Enter")
         await page.until(f"{LIVE} && {_shows('10.0.0.1:80')}")
         assert await page.tell("location.hash") == "#/services/shop"
         await page.click(".who a", "shop")
-        await page.until(_shows("This registry knows you as shop"))
+        await page.until(_shows("You are logged in as shop"))
         rights = (
             "[...document.querySelectorAll('[data-right] b')].map(b => b.innerText)"
         )
@@ -126,7 +126,7 @@ async def test_a_token_for_names_that_begin_alike_asks_for_one() -> None:
         await page.write(TOKENS["guest"][0], into="#token")
         await page.press("Enter")
         await page.until(_shows("Your token may see only sho*"))
-        await page.until(_shows("This page cannot list them."))
+        await page.until(_shows("This page cannot list the services."))
         assert not await page.tell(_shows("not connected"))
 
         await page.write("shop", into="[name=service]")
@@ -145,7 +145,7 @@ async def test_a_token_that_may_see_nothing_is_told_so() -> None:
         await page.write(token, into="#token")
         await page.press("Enter")
 
-        await page.until(_shows("Your token may see no service"))
+        await page.until(_shows("Your token may not see any service"))
         await page.until(f"!{_shows('Loading')} && !{_shows('not connected')}")
 
 

@@ -50,9 +50,11 @@ async def test_cluster_and_services_are_judged_apart() -> None:
         for number in range(11):
             await _register(harness, f"job-{number}")
         await page.open(harness.url)
-        await page.until(_has("All 12 services are well", SERVICES))
-        await page.until(_has("The cluster is well", CLUSTER))
-        assert await page.tell(_has("a leads, 3 of 3 replicas are in contact", CLUSTER))
+        await page.until(_has("All 12 services are healthy", SERVICES))
+        await page.until(_has("The cluster is healthy", CLUSTER))
+        assert await page.tell(
+            _has("leader is a; 3 of 3 replicas are reachable", CLUSTER)
+        )
         assert not await page.tell(_has("Try:"))
 
         # A lost replica is no trouble of the services.
@@ -60,7 +62,7 @@ async def test_cluster_and_services_are_judged_apart() -> None:
         await page.until(_has("works, with 1 problem", CLUSTER))
         assert await page.tell(_has("b does not answer a", CLUSTER))
         assert await page.tell(_has("start it again on its data directory", CLUSTER))
-        assert await page.tell(_has("are well", SERVICES))
+        assert await page.tell(_has("are healthy", SERVICES))
 
         # Of many failing services, it names some, the worst first.
         await _fail(harness, "shop-2")
@@ -70,7 +72,7 @@ async def test_cluster_and_services_are_judged_apart() -> None:
         named = await page.tell(TROUBLED)
         assert named == [f"job-{number}" for number in range(8)]
         await page.until(_has("Show all 10"))
-        await page.click("#summary a", "1 impaired")
+        await page.click("#summary a", "1 degraded")
         await page.until("document.querySelectorAll('.row').length == 1")
         assert await page.tell("document.querySelector('.row b').textContent") == "shop"
         await page.tell("history.back()")
@@ -84,22 +86,22 @@ async def test_nothing_is_called_well_that_is_not_known() -> None:
         harness.consensus.elect_all()
         await _register(harness, "shop")
         await page.open(harness.url)
-        await page.until(_has("The only service is well", SERVICES))
+        await page.until(_has("The only service is healthy", SERVICES))
         await page.tell(f"({TOO_MANY})(100001)")
         await page.until(_has("1 of 1 instances are healthy", SERVICES))
         await page.tell(f"({TOO_MANY})(0)")
         harness.consensus.silent_leader(7.0)
         await page.until(_has("Writes fail at this replica", CLUSTER))
-        await page.until(_has("The state of the services is unknown now", SERVICES))
+        await page.until(_has("The current state of the services is unknown", SERVICES))
 
         await harness.server.stop()
 
-        await page.until(_has("The state of the cluster is unknown now", CLUSTER))
-        await page.until(_has("The state of the services is unknown now", SERVICES))
+        await page.until(_has("The current state of the cluster is unknown", CLUSTER))
+        await page.until(_has("The current state of the services is unknown", SERVICES))
         level = "document.querySelector('#summary .mark').dataset.level"
         assert await page.tell(level) == "calm"
         states = "[...document.querySelectorAll('[data-replica] .mark')]"
-        assert await page.tell(f"{states}.every(m => m.textContent == 'unknown now')")
+        assert await page.tell(f"{states}.every(m => m.textContent == 'unknown')")
 
 
 async def test_latest_changes_include_those_from_before_the_page() -> None:
@@ -141,7 +143,7 @@ async def test_an_empty_registry_shows_the_command_that_fills_it() -> None:
             "POST", "/register", body=json.loads(body.strip("'"))
         )
         assert answer.status == 200
-        await page.until(_has("The only service is well", SERVICES))
+        await page.until(_has("The only service is healthy", SERVICES))
         assert not await page.tell("document.querySelector('.copyable')")
         assert page.complaints == []
 
@@ -160,7 +162,7 @@ async def test_graphs_tell_their_values_to_the_mouse_and_the_keyboard() -> None:
         assert await page.tell(_values(page)) == "now: all 80/s"
         errors = await page.tell(_values(page, 1))
         assert errors == "now: failed (5xx) 7/s, refused (4xx) 0.5/s"
-        assert "99 % within 1.2 s" in await page.tell(_values(page, 2))
+        assert "p99 1.2 s" in await page.tell(_values(page, 2))
         # A gap divides the line, so what is unknown does not look like a value.
         line = f"{PLOTS}[0].querySelector('path[data-line]').getAttribute('d')"
         assert (await page.tell(line)).count("M") == 2
@@ -174,9 +176,7 @@ async def test_graphs_tell_their_values_to_the_mouse_and_the_keyboard() -> None:
         await page.press("Home")
         await page.until(f"{_values(page)}.endsWith('all 1/s')")
         # All three show the same moment.
-        assert (await page.tell(_values(page, 2))).endswith(
-            "within 2 ms, half within 1 ms"
-        )
+        assert (await page.tell(_values(page, 2))).endswith("p99 2 ms, median 1 ms")
         await page.press("Escape")
         await page.until(f"{_values(page)} == 'now: all 80/s'")
 
@@ -212,5 +212,5 @@ async def test_a_replica_has_a_view_of_its_own() -> None:
         await page.until(_has("1.0 GiB"))
         assert await page.tell(_has("a certificate or the shared key"))
         await page.tell("location.hash = '#/replicas/z'")
-        await page.until(_has("has no replica of this name. It has a, b, c."))
+        await page.until(_has("of this name. Its replicas are a, b, c."))
         assert page.complaints == []

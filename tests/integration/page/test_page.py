@@ -139,7 +139,7 @@ async def test_a_mistyped_address_is_harmless() -> None:
         await page.until(_shows("No service matches"))
 
         await page.open(f"{harness.url}/?x#/nowhere/50%")
-        await page.until(_shows("Nothing is here"))
+        await page.until(_shows("Page not found"))
         assert page.complaints == []
 
 

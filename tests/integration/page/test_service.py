@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from registry.catalog import cause_texts
 from registry.model import CheckState
 from tests.integration.api.named_checks import register, report
 from tests.support.api.harness import Harness, running
@@ -66,7 +67,7 @@ async def test_problems_come_first_and_the_filter_stands_in_the_address() -> Non
 
         await page.click(".row.instance")
         await page.until("location.hash == '#/services/shop/shop-10'")
-        await page.until(_shows("Callers of shop get this instance"))
+        await page.until(_shows("This instance is listed"))
         await page.until("document.title == 'shop-10 · shop · service-registry'")
         await page.tell("history.back()")
         await page.until(_lists(10))
@@ -91,6 +92,44 @@ async def test_history_is_whole_after_a_reload_and_grows_by_itself() -> None:
         assert page.complaints == []
 
 
+async def test_history_names_each_change_of_the_policy_once() -> None:
+    async with running() as harness, browsing() as page:
+        harness.consensus.elect_all()
+        await _register(harness, 1)
+        for other in ("shop-dr", "shop-eu"):
+            policy = {"failover": [other]}
+            await harness.request("PUT", "/services/shop/policy", body=policy)
+        await harness.request("DELETE", "/services/shop/policy")
+
+        for view in ("#/", "#/services/shop"):
+            await page.open(f"{harness.url}/{view}")
+            await page.until(f"{HISTORY}.length == 4")
+            lines = "\n".join(await page.tell(HISTORY))
+            changes = re.findall("policy (set|replaced|removed|default)", lines)
+            assert changes == ["removed", "replaced", "set"]
+
+
+async def test_stored_causes_are_reworded_but_a_services_own_text_is_not() -> None:
+    async with running() as harness, browsing() as page:
+        await _register(harness, 1)
+        await _register(harness, 2, service_id="shop-1")
+        await _report(harness, "shop-1", cause_texts.ELSEWHERE)
+        await page.open(f"{harness.url}/#/services/shop")
+
+        await page.until(_shows("its id was registered again with another address"))
+        assert cause_texts.ELSEWHERE in await page.tell(f"{HISTORY}[0]")
+        for stored in (
+            cause_texts.ALL_EXPIRED,
+            cause_texts.DISPLACED,
+            cause_texts.SPELLINGS_MERGED,
+            cause_texts.CHECK_PASSED,
+            cause_texts.respelled("fd00::a"),
+            cause_texts.expired(30, has_check=False),
+        ):
+            worded = f"import('./page/words.js').then(m => m.causeText({stored!r}))"
+            assert await page.tell(worded) != stored
+
+
 async def test_a_name_without_instances_is_explained_until_one_registers() -> None:
     async with running() as harness, browsing() as page:
         await _register(harness, 1)
@@ -109,7 +148,7 @@ async def test_a_name_without_instances_is_explained_until_one_registers() -> No
 
         # The name comes from a link that anybody can make.
         await page.open(f"{harness.url}/#/services/x%3Brm%20-rf")
-        await page.until(_shows("cannot be the name of a service"))
+        await page.until(_shows("not a valid service name"))
         assert not await page.tell(_shows("registry register"))
 
 
@@ -128,12 +167,12 @@ async def test_a_page_of_one_service_leads_to_the_others() -> None:
     async with running() as harness, browsing() as page:
         await _register(harness, 1)
         await page.open(f"{harness.url}/?service=cafe#/services/shop")
-        await page.click("main a", "Open shop alone")
+        await page.click("main a", "Load only shop")
         await page.until(_lists(1))
 
         await page.open(f"{harness.url}/?service=cafe#/services/shop/shop-1")
-        await page.click("main a", "Open shop alone")
-        await page.until(_shows("Callers of shop get this instance"))
+        await page.click("main a", "Load only shop")
+        await page.until(_shows("This instance is listed"))
 
 
 async def test_only_the_registered_address_becomes_a_link() -> None:
@@ -159,7 +198,7 @@ async def test_only_the_registered_address_becomes_a_link() -> None:
         # Browsers take the host 1234 for the address 0.0.4.210.
         await _register(harness, 3, host="1234", health_endpoint="/up")
         await page.open(f"{harness.url}/#/services/shop/shop-3")
-        await page.until(_shows("GET /up answers 2xx"))
+        await page.until(_shows("GET /up must return 2xx"))
         assert not await page.tell("document.querySelector('main a[target]')")
 
 
@@ -174,19 +213,19 @@ async def test_an_instance_is_shown_with_its_end_and_its_successor() -> None:
 
         await _register(harness, 1, health_endpoint="/up", tags=["blue"])
         await page.open(f"{harness.url}/#/services/shop/shop-1")
-        await page.until(_shows("GET /up answers 2xx; every 30 s"))
+        await page.until(_shows("GET /up must return 2xx; every 30 s"))
         assert await page.tell(_shows("blue"))
 
         await _register(harness, 1, service_id="shop-1b")
-        await page.until(_shows("2 have registered this address"))
+        await page.until(_shows("2 processes have registered this address"))
         await page.until(_shows("The others: shop-1b"))
         await harness.request("DELETE", "/deregister/shop-1")
-        await page.until(_shows("its service must register again"))
+        await page.until(_shows("it must register again"))
         await page.click("main a", "shop-1b")
         await page.until("location.hash == '#/services/shop/shop-1b'")
 
         await page.open(f"{harness.url}/#/services/shop/never")
-        await page.until(_shows("No registration never is known"))
+        await page.until(_shows("No instance has the id never"))
 
 
 async def test_ten_thousand_instances_stay_smooth() -> None:
@@ -243,7 +282,7 @@ async def test_named_checks_are_shown_as_text() -> None:
         told = await page.tell(facts)
 
         assert MARKUP in told
-        assert not re.search("heartbeat|for ever", told)
+        assert not re.search("heartbeat|never expires", told)
         assert await page.tell("document.querySelectorAll('.title a').length") == 0
         assert page.complaints == []
 
@@ -253,7 +292,7 @@ async def test_a_link_with_the_wrong_service_leads_to_the_right_one() -> None:
         await _register(harness, 1)
         await page.open(f"{harness.url}/#/services/cafe/shop-1")
 
-        await page.until(_shows("Callers of shop get this instance"))
+        await page.until(_shows("This instance is listed"))
         assert await page.tell("location.hash") == "#/services/shop/shop-1"
 
 

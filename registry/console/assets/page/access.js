@@ -7,31 +7,31 @@ import { link } from "./router.js";
 import { logOut, pageRefusal, useSession } from "./session.js";
 
 const RIGHTS = {
-  discover: "See the instances, the history and the policy of",
+  discover: "See the instances, history and policy of",
   register: "Register, drain and remove instances of",
   policy: "Change the policy of",
-  report: "Report calls to (programs do so, this page does not)",
+  report: "Report call results (from programs, not from this page) for",
 };
 
 const services = (patterns) => patterns.includes("*") ? "all services" : patterns.join(", ") || "no service";
 
-// In the header: the name leads to what its holder may do.
+// The client's name in the header, as a link to its permissions.
 export function Who() {
   const { access } = useSession();
   if (!access?.tokens) return null;
   return html`
-    <span class="who"><a href=${link(["access"])} title="What you may do here">${access.client}</a>${" "}
+    <span class="who"><a href=${link(["access"])} title="Your permissions">${access.client}</a>${" "}
       ${hasToken() && html`<button type="button" onClick=${logOut}>Log out</button>`}</span>`;
 }
 
-// The registry streams services by name, so somebody must name those of a pattern such as web-*.
+// The registry streams services by name, so with a pattern such as web-* the user must name a service.
 export function ChooseService({ patterns }) {
   const [name, set] = useState("");
   const submit = (event) => {
     event.preventDefault();
     location.search = new URLSearchParams({ service: name.trim() });
   };
-  if (!patterns.length) return html`Your token may see no service: its entry has no <code>discover</code>.`;
+  if (!patterns.length) return html`Your token may not see any service: its entry in the token file has no <code>discover</code>.`;
   return html`
     <form class="choose" onSubmit=${submit}>
       <label>Your token may see only ${services(patterns)}. Show the service${" "}
@@ -43,24 +43,24 @@ export function ChooseService({ patterns }) {
 
 export function Access() {
   const { access } = useSession();
-  const may = access.admin ? html`<p>You may do everything${access.tokens ? "" : ", as this page runs on the replica's own machine"}.</p>` : html`
+  const may = access.admin ? html`<p>You may do everything${access.tokens ? "" : ", because you are connected from the replica's own machine"}.</p>` : html`
     <dl class="rights">${Object.entries(RIGHTS).map(([right, words]) => html`
       <dt>${words}</dt><dd data-right=${right}><b>${services(access[right])}</b></dd>`)}
       <dt>Drain hosts, set circuit breakers, change the cluster</dt><dd><b>no</b></dd>
     </dl>`;
   const isPartly = access.tokens && access.discover.some((pattern) => pattern !== "*" && pattern.endsWith("*"));
   return html`
-    <h1 tabindex="-1">What you may do</h1>
-    <section class="card" aria-label="Your rights">
-      ${access.tokens ? html`<p>This registry knows you as <b>${access.client}</b>.</p>` : html`<p>This registry wants no token.</p>`}
+    <h1 tabindex="-1">Your permissions</h1>
+    <section class="card" aria-label="Your permissions">
+      ${access.tokens ? html`<p>You are logged in as <b>${access.client}</b>.</p>` : html`<p>This registry does not require a token.</p>`}
       ${pageRefusal() ? html`<p>This page cannot change anything: ${pageRefusal()}</p>` : may}
-      ${access.tokens && !access.admin && html`<p class="dim">To do more, ask whoever runs this registry: the rights are in its file of tokens.</p>`}
+      ${access.tokens && !access.admin && html`<p class="dim">For more permissions, ask the operator of this registry. They are set in the token file.</p>`}
     </section>
     ${isPartly && html`<section class="card"><${ChooseService} patterns=${access.discover} /></section>`}
     ${access.tokens && html`
       <section aria-label="Another token">
         <h2>Use another token</h2>
-        ${!hasToken() && html`<p>Your browser sends this login: a certificate, or a password that it has kept. It ends when you close the browser.</p>`}
+        ${!hasToken() && html`<p>Your browser logged you in with a client certificate or a saved password. To log out, close the browser.</p>`}
         <${TokenForm} label="Use this token" />
       </section>`}`;
 }

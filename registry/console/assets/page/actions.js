@@ -1,4 +1,4 @@
-// What a person can do to instances: drain, deregister, and set breakers. Each dialog says what will happen, as things are now.
+// What a person can do to instances: drain, deregister, and set breakers. Each dialog says what will happen, given the current state.
 
 import { address } from "../stream.js";
 import { useAnswer } from "./answer.js";
@@ -11,17 +11,17 @@ import { may, pageRefusal, session } from "./session.js";
 import { Since, plural, some } from "./words.js";
 
 const MAX_REASON = 200;
-const READ_MS = 1_000; // nobody has read a new text sooner
+const READ_MS = 1_000; // the least time that a user needs to read a changed text
 const LOOK_EACH_MS = 2_000; // while a dialog is open
 
-// -- who may do what. Empty: this person may.
+// -- permissions: each function returns why the action is not allowed, or "" if it is
 
 const denied = (line) => session.access?.tokens
-  ? `Your token does not permit this: its entry needs ${line}.`
-  : "Without tokens, this is only possible on the replica's own machine.";
+  ? `Your token does not permit this: its entry in the token file needs ${line}.`
+  : "This registry has no tokens, so this is allowed only from the replica's own machine.";
 
 export const OBSTACLES = {
-  // Without tokens, drains are taken from the replica's own machine only.
+  // Without tokens, the replica accepts drains only from its own machine.
   drain: (name) => pageRefusal() || (may(session.access?.tokens ? "register" : "admin", name) ? "" : denied(`register = ["${name}"]`)),
   register: (name) => pageRefusal() || (may("register", name) ? "" : denied(`register = ["${name}"]`)),
   registerAny: () => pageRefusal() || (may("admin") || session.access.register.length ? "" : denied('register = ["NAME"]')),
@@ -29,7 +29,7 @@ export const OBSTACLES = {
   admin: () => pageRefusal() || (may("admin") ? "" : denied("admin = true")),
 };
 
-// A row of buttons: [{ label, act, why, isGrave }]. Those that are not permitted say why, below and to screen readers.
+// A row of buttons: [{ label, act, why, isGrave }]. A disabled button's reason is shown below and read to screen readers.
 export function Buttons({ id, of }) {
   const reasons = [...new Set(of.map((one) => one.why).filter(Boolean))];
   return html`
@@ -39,13 +39,13 @@ export function Buttons({ id, of }) {
     ${reasons.length > 0 && !pageRefusal() && html`<p class="dim" id=${`${id}-why`}>${reasons.join(" ")}</p>`}`;
 }
 
-// -- facts of this moment
+// -- the consequences that a dialog shows
 
 // What a dialog shows, and since when: a click must not confirm something that nobody has read.
 class Shown {
   constructor(look) {
     this.look = look; // (policy, registration) -> facts
-    this.known = []; // the latest policy and registration, as far as they were asked for
+    this.known = []; // the latest policy and registration, if the dialog needs them
     this.keys = null;
     this.changedAt = -Infinity;
     this.hasChanged = false;
@@ -65,7 +65,7 @@ class Shown {
 
   confirm() {
     this.facts(...this.known);
-    if (performance.now() - this.changedAt < READ_MS) throw new Error("what will happen has just changed. Read it again, then confirm");
+    if (performance.now() - this.changedAt < READ_MS) throw new Error("the consequences have just changed. Read them again, then confirm");
   }
 }
 
@@ -81,8 +81,8 @@ function Facts({ shown, name, id }) {
     </ul>`;
 }
 
-// Opens a dialog whose order is refused while its facts change. name: the service whose policy matters; id: the registration
-// that matters.
+// Opens a dialog that cannot be confirmed right after its facts have changed. The facts may depend on the policy of the service
+// `name` and on the registration `id`.
 function askFirst({ name, id, look, more, run, ...dialog }) {
   const shown = new Shown(look);
   openDialog({
@@ -98,13 +98,13 @@ function askFirst({ name, id, look, more, run, ...dialog }) {
 // -- fields
 
 const Reason = ({ required }) => html`
-  <label>Reason${required ? "" : " (others will read it)"}
+  <label>Reason${required ? "" : " (optional, visible to others)"}
     <input name="reason" maxlength=${MAX_REASON} autocomplete="off" required=${required} /></label>`;
 
 const TIMES = [[900, "15 minutes"], [3_600, "1 hour"], [14_400, "4 hours"], [86_400, "1 day"], [604_800, "7 days"]];
 
 const Duration = ({ name, chosen, forever }) => html`
-  <label>For
+  <label>Duration
     <select name=${name}>
       <option value="" selected=${!chosen}>${forever}</option>
       ${TIMES.map(([seconds, text]) => html`<option value=${seconds} selected=${chosen === seconds}>${text}</option>`)}
@@ -124,8 +124,8 @@ export function drain(one) {
     title: `Drain ${at}?`,
     look: (policy) => withoutInstances(name, new Set([at]), policy),
     more: html`
-      <p class="dim">Calls under way go on. The drain belongs to the address: it also holds for a new process there.</p>
-      <div class="fields"><${Reason} /><${Duration} name="seconds" forever="until somebody ends it" /></div>`,
+      <p class="dim">Calls in progress are not interrupted. The drain applies to the address, so a restarted process there stays drained.</p>
+      <div class="fields"><${Reason} /><${Duration} name="seconds" forever="until ended manually" /></div>`,
     label: "Drain",
     run: async (fields) => {
       await ask(path("instances", one.service_id, "drain"), { method: "POST", body: order(fields) });
@@ -138,9 +138,9 @@ export function undrain(one) {
   const name = one.service_name, at = address(one);
   const look = () => {
     const now = catalog.picture.services.get(name)?.get(at);
-    if (!now) return [{ key: "gone", isBad: true, text: `${at} has gone meanwhile.` }];
-    if (!now.drain) return [{ key: "over", isBad: false, text: "It is not drained any more." }];
-    return [{ key: "back", isBad: false, text: `Callers of ${name} get it again at once if it is healthy.` }];
+    if (!now) return [{ key: "gone", isBad: true, text: `${at} is no longer registered.` }];
+    if (!now.drain) return [{ key: "over", isBad: false, text: "This instance is no longer drained." }];
+    return [{ key: "back", isBad: false, text: `This instance receives calls to ${name} again immediately if it is healthy.` }];
   };
   askFirst({
     title: `End the drain of ${at}?`,
@@ -158,7 +158,7 @@ export function deregister(told) {
   const { service_name: name, service_id: id } = told, at = address(told);
   const look = (policy, now) => {
     const { status, registrations } = now ?? told;
-    if (status === "gone") return [{ key: "gone", isBad: true, text: `${id} has gone meanwhile.` }];
+    if (status === "gone") return [{ key: "gone", isBad: true, text: `${id} is no longer registered.` }];
     return registrations > 1
       ? [{ key: "stays", isBad: false, text: `${at} stays registered: ${plural(registrations - 1, "other process has", "other processes have")} registered the same address.` }]
       : withoutInstances(name, new Set([at]), policy);
@@ -169,9 +169,9 @@ export function deregister(told) {
     title: `Deregister ${id}?`,
     look,
     more: told.lease.expired
-      ? html`<p>Its lease has expired. After this, neither a passing check nor a heartbeat brings it back.</p>`
-      : html`<p>This does not stop its process, which gave its last sign of life <${Since} time=${told.last_heartbeat} /> ago. If it
-          sends heartbeats, it will register again at the next one. Stop it first${told.drain ? "" : ", or drain it instead"}.</p>`,
+      ? html`<p>Its lease has expired. Once it is deregistered, neither a passing check nor a heartbeat brings it back.</p>`
+      : html`<p>Deregistering does not stop the process, which was last seen <${Since} time=${told.last_heartbeat} /> ago. If the process
+          still sends heartbeats, it will register again. Stop it first${told.drain ? "" : ", or drain it instead"}.</p>`,
     label: "Deregister",
     isGrave: true,
     run: async () => {
@@ -191,8 +191,9 @@ export function forceOpen(one) {
     title: `Cut off ${at}?`,
     look: (policy) => withoutInstances(name, new Set([at]), policy),
     more: html`
-      <p class="dim">Calls under way go on. If the instance leaves and comes back, its breaker is closed again: a drain keeps it out for longer.</p>
-      <div class="fields"><${Reason} required /><${Duration} name="limit_seconds" chosen=${3_600} forever="until somebody resets it" /></div>`,
+      <p class="dim">Calls in progress are not interrupted. If the instance deregisters and registers again, its circuit breaker closes.
+        To keep it out across restarts, drain it instead.</p>
+      <div class="fields"><${Reason} required /><${Duration} name="limit_seconds" chosen=${3_600} forever="until reset manually" /></div>`,
     label: "Force open",
     run: async (fields) => {
       await setBreaker(one, "force-open", fields);
@@ -201,13 +202,13 @@ export function forceOpen(one) {
   });
 }
 
-// What its callers notice when its breaker lets calls through again.
+// What callers will notice when the instance's breaker lets calls through again.
 function opened(one) {
   const at = address(one), now = catalog.picture.services.get(one.service_name)?.get(at);
-  if (!now) return [{ key: "gone", isBad: true, text: `${at} has gone meanwhile.` }];
-  if (now.status !== "healthy") return [{ key: now.status, text: `It is ${now.status}, so callers do not get it either way.` }];
-  if (now.listed) return [{ key: "listed", text: "Callers get it now, and go on to get it." }];
-  return [{ key: "back", isBad: true, text: `Callers get it again at once, although it was cut off: ${now.breaker_cause}.` }];
+  if (!now) return [{ key: "gone", isBad: true, text: `${at} is no longer registered.` }];
+  if (now.status !== "healthy") return [{ key: now.status, text: `This instance is ${now.status}, so it receives no calls either way.` }];
+  if (now.listed) return [{ key: "listed", text: "This instance already receives calls and will continue to." }];
+  return [{ key: "back", isBad: true, text: `This instance receives calls again immediately. Why it was cut off: ${now.breaker_cause}.` }];
 }
 
 export function forceClosed(one) {
@@ -216,8 +217,8 @@ export function forceClosed(one) {
     title: `Never cut off ${at}?`,
     look: () => opened(one),
     more: html`
-      <p class="dim">Its breaker is forced closed: however many of its calls fail, it stays in the list while it is healthy.</p>
-      <div class="fields"><${Reason} required /><${Duration} name="limit_seconds" chosen=${3_600} forever="until somebody resets it" /></div>`,
+      <p class="dim">This forces the circuit breaker closed: the instance stays listed while it is healthy, however many calls to it fail.</p>
+      <div class="fields"><${Reason} required /><${Duration} name="limit_seconds" chosen=${3_600} forever="until reset manually" /></div>`,
     label: "Force closed",
     run: async (fields) => {
       await setBreaker(one, "force-closed", fields);
@@ -231,7 +232,7 @@ export function reset(one) {
   askFirst({
     title: `Reset the breaker of ${at}?`,
     look: () => opened(one),
-    more: html`<p class="dim">From then on its calls are judged as usual: if they fail, it is cut off again.</p>`,
+    more: html`<p class="dim">The circuit breaker then works normally: if calls fail, it cuts the instance off again.</p>`,
     label: "Reset",
     run: async () => {
       await setBreaker(one, "reset", {});
@@ -242,7 +243,7 @@ export function reset(one) {
 
 // -- a whole host
 
-// Its instances in the catalog, by service.
+// The instances on a host, by service.
 export function onHost(host) {
   const found = new Map();
   for (const [name, instances] of catalog.picture.services) {
@@ -262,23 +263,23 @@ export function drainHost(host) {
       withoutInstances(name, new Set(instances.map(address)), null).some((fact) => fact.key === "last")).map(([name]) => name);
     const told = [{ key: "count", isBad: false, text: `${plural(count, "instance")} of ${some(found.map(([name]) => name))} will get no new calls.` }];
     if (failing.length) {
-      told.push({ key: `last ${failing}`, isBad: true, text: `No healthy instance is left of ${some(failing)}: calls to ${failing.length === 1 ? "it" : "them"} will fail.` });
+      told.push({ key: `last ${failing}`, isBad: true, text: `${some(failing)} will have no healthy instance: calls to ${failing.length === 1 ? "it" : "them"} will fail.` });
     } else told.push({ key: "others", isBad: false, text: "No service loses its last healthy instance." });
-    if (catalog.query) told.push({ key: "some", isBad: true, text: "This page follows only some services. Others on this host are drained, too." });
+    if (catalog.query) told.push({ key: "some", isBad: true, text: "This page shows only some services. Instances of other services on this host will be drained, too." });
     return told;
   };
   askFirst({
-    title: `Drain all of ${host}?`,
+    title: `Drain all instances on ${host}?`,
     look,
     more: html`
-      <p class="dim">Calls under way go on. What registers there later at a new port is not drained.</p>
-      <div class="fields"><${Reason} /><${Duration} name="seconds" forever="until somebody ends it" /></div>`,
+      <p class="dim">Calls in progress are not interrupted. Instances that register later on a new port are not drained.</p>
+      <div class="fields"><${Reason} /><${Duration} name="seconds" forever="until ended manually" /></div>`,
     label: "Drain the host",
     run: async (fields) => {
       const { body } = await ask(path("hosts", host, "drain"), { method: "POST", body: order(fields) });
       const lost = body.none_healthy ?? [];
       return `${plural(body.drained, "instance")} on ${host} ${body.drained === 1 ? "is" : "are"} drained.${lost.length
-        ? ` Without a healthy instance now: ${some(lost)}.` : ""}`;
+        ? ` Services that now have no healthy instance: ${some(lost)}.` : ""}`;
     },
   });
 }
@@ -289,7 +290,7 @@ export function undrainHost(host) {
     look: () => {
       const drained = [...onHost(host).values()].flat().filter((one) => one.drain).length;
       return [{ key: drained ? "back" : "none", isBad: false, text: drained
-        ? `Callers get ${plural(drained, "instance")} again at once if ${drained === 1 ? "it is" : "they are"} healthy.`
+        ? `${plural(drained, "instance receives", "instances receive")} calls again immediately if ${drained === 1 ? "it is" : "they are"} healthy.`
         : `No instance on ${host} is drained now.` }];
     },
     label: "End the drains",

@@ -5,7 +5,7 @@ const MAX_TURNS = 4;
 const MAX_RETRY_S = 5;
 const KEPT = "service-registry-token";
 
-// Browsers refuse relative addresses if the page was opened with a password in its own.
+// Browsers refuse relative addresses if the page's own address contains a password.
 export const here = (path) => new URL(path, location.origin + location.pathname);
 
 export class Refused extends Error {
@@ -26,7 +26,7 @@ function addressed() {
   }
 }
 
-// sessionStorage belongs to this tab. An empty text there: logged out. If it is forbidden, the token is lost with a reload.
+// sessionStorage belongs to this tab. An empty token there means logged out. If the browser forbids storage, a reload loses the token.
 let token = "";
 try {
   token = sessionStorage.getItem(KEPT) ?? addressed();
@@ -56,7 +56,7 @@ export async function request(path, { headers = {}, ...options } = {}) {
   const answer = await fetch(here(path), { cache: "no-store", ...options, headers: { ...own, ...headers } });
   if (answer.status === 401 || answer.status === 403) {
     const refused = await refusal(answer.clone());
-    // Another token may have taken its place meanwhile.
+    // The user may have switched to another token since the request was sent.
     if (refused.isUnknown && sent === token && !(TOKEN in headers)) whenUnknown(refused);
   }
   return answer;
@@ -71,7 +71,7 @@ export async function refusal(answer) {
 const pause = (seconds) => new Promise((done) => setTimeout(done, seconds * 1_000));
 
 // Returns the answer's body, and its headers: const { body, headers } = await ask("cluster").
-// A token may have a limit per second. What was beyond it had no effect, and is sent again.
+// A token may have a rate limit. A request over the limit had no effect, so it is retried.
 export async function ask(path, options) {
   for (let turn = 1; ; turn += 1) {
     try {
@@ -95,7 +95,7 @@ async function once(path, { method = "GET", body, headers } = {}) {
   }
   if (!answer.ok) throw await refusal(answer);
   const told = await answer.json().catch(() => null);
-  if (told === null) throw new Refused(answer.status, { detail: "something else than the registry answered: a proxy's page?" });
+  if (told === null) throw new Refused(answer.status, { detail: "the response did not come from the registry; a proxy may have sent it" });
   return { body: told, headers: answer.headers };
 }
 

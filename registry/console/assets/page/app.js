@@ -1,4 +1,4 @@
-// The frame of the console: who looks at it, which view the address asks for, and whether what it shows is fresh.
+// The frame of the console: who is logged in, which view the address selects, and whether the data is up to date.
 
 import { Access, ChooseService, Who } from "./access.js";
 import { catalog, useCatalog } from "./catalog.js";
@@ -18,7 +18,7 @@ import { plural } from "./words.js";
 
 const RETRY_MS = 3_000;
 
-// The first part of the address -> the view, by the number of parts.
+// The first part of the address selects a view; further parts select a service, an instance or a replica.
 const VIEWS = {
   "": () => html`<${Overview} />`,
   services: ([, name, id], query) =>
@@ -29,7 +29,7 @@ const VIEWS = {
   replicas: ([, id]) => id ? html`<${Replica} key=${id} id=${id} />` : html`<${Overview} />`,
 };
 
-const TITLES = new Map([["services", "Services"], ["register", "Register an instance"], ["access", "What you may do"]]);
+const TITLES = new Map([["services", "Services"], ["register", "Register an instance"], ["access", "Your permissions"]]);
 
 // Tells tabs, bookmarks and the entries of the back button apart: "shop-7 · shop · service-registry".
 function titleOf([view, ...names]) {
@@ -37,8 +37,8 @@ function titleOf([view, ...names]) {
   return visible([...own, "service-registry"].filter(Boolean).join(" · "));
 }
 
-// What of the catalog this page follows, as the query of GET /events: what its own address says, else all that the token
-// may see. null: it may see only services whose names we cannot know.
+// The query of GET /events for the services to follow: those in the page's address, or else all that the token may see.
+// null if the token names no service that we could ask for: it has only patterns such as web-*, or nothing.
 function followed() {
   if (location.search) return location.search;
   if (may("discover")) return "";
@@ -86,14 +86,14 @@ function Header() {
     </header>`;
 }
 
-// Above every view: why what is below may be old or incomplete.
+// Warnings above every view that its data may be out of date or incomplete.
 function Freshness() {
   const { picture, tooMany } = useCatalog();
   useCluster();
   const told = [];
   if (cluster.trouble) told.push(cluster.trouble);
-  if (picture.ageMs) told.push(`This page may be ${Math.round(picture.ageMs / 1000)} s old: the replica does not hear its leader.`);
-  if (picture.isRefused) told.push(`Your token does not permit this list: ${picture.trouble}.`);
+  if (picture.ageMs) told.push(`This data may be ${Math.round(picture.ageMs / 1000)} s out of date: the replica has lost contact with the leader.`);
+  if (picture.isRefused) told.push(`Your token may not list these services: ${picture.trouble}.`);
   else if (!picture.isLive && (picture.trouble || picture.isKnown)) {
     const when = picture.isKnown ? ` This page shows the state at ${new Date(picture.heardAt).toLocaleTimeString()}.` : "";
     told.push(`No live connection to this replica${picture.trouble ? ` (${picture.trouble})` : ""}; reconnecting.${when}`);
@@ -112,12 +112,12 @@ function View() {
     document.title = titleOf(parts);
     if (!isFirst.current) {
       scrollTo(0, formerScrollY());
-      // A screen reader says where one is now; but whoever types goes on typing.
+      // Focus the heading so that a screen reader announces the new view, unless the user is typing a search.
       if (document.activeElement?.id !== "search") document.querySelector("#main h1")?.focus({ preventScroll: true });
     }
     isFirst.current = false;
   }, [place]);
-  const draw = VIEWS[parts[0] ?? ""] ?? (() => html`<h1 tabindex="-1">Nothing is here</h1><p><a href=${link([])}>Back to the overview</a></p>`);
+  const draw = VIEWS[parts[0] ?? ""] ?? (() => html`<h1 tabindex="-1">Page not found</h1><p><a href=${link([])}>Back to the overview</a></p>`);
   return html`<main id="main" tabindex="-1">${draw(parts, query)}</main>`;
 }
 

@@ -10,7 +10,7 @@ import { Mark, Since, address, plural } from "./words.js";
 const FIRST = 10;
 const ASKED = 200;
 
-// What happened to several instances of a service for the same reason is one line.
+// Consecutive changes of one service with the same result and cause become one line.
 function grouped(lines) {
   const groups = [];
   for (const line of lines) {
@@ -34,17 +34,17 @@ export function Changes() {
       ${refused && html`<p class="refused">Newer changes cannot be shown: ${refused.message}.</p>`}
       ${!lines.length && !refused && html`<p class="dim">${body ? "Nothing has changed yet." : "Loading …"}</p>`}
       <ol class="history">${lines.slice(0, isWhole ? undefined : FIRST).map(({ line, count }) => {
-        const [level, word] = changeOf(line.to);
+        const [level, word, cause] = changeOf(line);
         return html`
           <li key=${`${line.index} ${line.service_name} ${line.service_id} ${line.host} ${line.port} ${line.to}`}>
             <${Since} time=${line.at} />
             <${Mark} level=${level}>${word}<//>
             <span><a href=${link(["services", line.service_name])}>${line.service_name}</a>${" "}${count > 1 ? plural(count, "instance") : line.service_id && html`<a class="dim" href=${link(["services", line.service_name, line.service_id])}>${address(line)}</a>`}</span>
-            <span class="dim">${line.cause}</span>
+            <span class="dim">${cause}</span>
           </li>`;
       })}</ol>
       ${lines.length > FIRST && html`
         <button type="button" onClick=${() => setWhole(!isWhole)}>${isWhole ? "Show less" : "Show more"}</button>`}
-      ${isWhole && html`<p class="dim">The page of each service has its own last 50.</p>`}
+      ${isWhole && html`<p class="dim">Each service's page shows its last 50 changes.</p>`}
     </section>`;
 }

@@ -10,9 +10,9 @@ const BEHIND = 1_000; // entries
 const listeners = new Set();
 
 export const cluster = {
-  state: null, // the last answer; during an upgrade it may be of a replica that tells no findings
-  heardAt: 0, // when it came
-  trouble: "", // why there is no newer one
+  state: null, // the last answer; during an upgrade it may come from an older replica that reports no findings
+  heardAt: 0, // when that answer came
+  trouble: "", // why there is no newer answer
 
   async follow() {
     for (;;) {
@@ -27,16 +27,16 @@ export const cluster = {
     }
   },
 
-  // [level, what it does] of a member.
+  // [level, role or problem] of a member.
   judge(member) {
     const { node_id: own, leader } = cluster.state;
-    // What it said before this replica stopped answering may no longer hold.
-    if (cluster.trouble) return ["calm", "unknown now"];
-    // The connection to one that hangs may stand for a while.
+    // This replica has stopped answering, so its last report may be out of date.
+    if (cluster.trouble) return ["calm", "unknown"];
+    // The connection to a replica that hangs may stay open for a while.
     const isGone = member.node_id !== own && (!member.connected || member.contact_age_ms > SILENT_MS);
     if (isGone) return ["bad", "unreachable"];
     if (member.lag > BEHIND) return ["warn", `${member.lag.toLocaleString("en")} entries behind`];
-    return ["ok", member.node_id === leader ? "leads" : "follows"];
+    return ["ok", member.node_id === leader ? "leader" : "follower"];
   },
 };
 

@@ -1,4 +1,4 @@
-// What will happen to the callers of a service if instances are taken out of its list, by the state of this moment.
+// What will happen to the callers of a service if instances are taken out of its list, given the current state.
 
 import { address } from "../stream.js";
 import { catalog } from "./catalog.js";
@@ -6,8 +6,8 @@ import { plural } from "./words.js";
 
 const CUT_OFF = ["open", "half_open", "forced_open"];
 
-// Whom callers get without these instances. As the registry decides it: those whose breaker lets calls through; if there are
-// none, also those that are cut off, but not by an operator.
+// The instances that callers get once `removed` are gone. This is the registry's rule: the healthy ones whose breaker lets calls
+// through; if there are none, also those that are cut off, unless an operator cut them off.
 function left(instances, removed) {
   const healthy = [...instances.values()].filter((one) => one.status === "healthy" && !removed.has(address(one)));
   const open = healthy.filter((one) => !CUT_OFF.includes(one.breaker));
@@ -18,37 +18,37 @@ function left(instances, removed) {
 
 const they = (count, one, many) => count === 1 ? one : `${count.toLocaleString("en")} ${many}`;
 
-// removed: addresses. Returns facts for people: { key, text, isBad }. The key changes if the fact does, and not with each number.
-// policy: of the service, or null if it is not known (yet).
+// removed: addresses. Returns facts for people: { key, text, isBad }. The key changes when the fact does, but not when only a number in it does.
+// policy: the service's policy, or null if it is not known yet.
 export function withoutInstances(name, removed, policy) {
   const instances = catalog.picture.services.get(name) ?? new Map();
   const going = [...removed].map((at) => instances.get(at)).filter(Boolean);
-  const it = going.length === 1 ? "it" : "them";
-  if (!going.length) return [{ key: "gone", isBad: true, text: `${[...removed].join(", ")} has gone meanwhile.` }];
+  const subject = going.length === 1 ? "This instance receives" : "These instances receive";
+  if (!going.length) return [{ key: "gone", isBad: true, text: `${[...removed].join(", ")} is no longer registered.` }];
   const listed = going.filter((one) => one.listed);
-  if (!listed.length) return [{ key: "unlisted", text: `Callers do not get ${it} now, so nothing changes for them.` }];
+  if (!listed.length) return [{ key: "unlisted", text: `${subject} no calls now, so nothing changes for callers.` }];
   const rest = left(instances, removed);
   const others = instances.size - going.length;
   if (!rest.listed.length) {
-    const why = others ? ` ${they(others, "The other one is", "others are")} out of the list.` : "";
+    const why = others ? ` ${they(others, "The other instance is", "other instances are")} not listed.` : "";
     const failover = policy?.failover?.length
-      ? ` Only picks (GET /route) go on, to ${policy.failover.join(" or ")}.` : "";
+      ? ` Only callers that use GET /route fail over, to ${policy.failover.join(" or ")}.` : "";
     const last = going.length === 1 ? `This is the last healthy instance of ${name}` : `These are the last healthy instances of ${name}`;
     return [{ key: "last", isBad: true, text: `${last}: calls to it will fail.${why}${failover}` }];
   }
   if (rest.isPanic) {
     return [{ key: "panic", isBad: true,
-      text: `All others are cut off because their calls fail. Callers of ${name} will get ${they(rest.listed.length, "that one", "of them")} all the same.` }];
+      text: `All other instances are cut off because calls to them fail. Callers of ${name} will be sent to ${they(rest.listed.length, "one of them", "of them")} anyway.` }];
   }
   const told = [{ key: rest.listed.length === 1 ? "one" : "others", isBad: false, text: rest.listed.length === 1
-    ? `Only one healthy instance of ${name} is left then: ${address(rest.listed[0])} takes all calls.`
-    : `The other ${plural(rest.listed.length, "healthy instance")} of ${name} take ${going.length === 1 ? "its" : "their"} calls.` }];
+    ? `Only one healthy instance of ${name} will be left: ${address(rest.listed[0])} will take all calls.`
+    : `The other ${plural(rest.listed.length, "healthy instance")} of ${name} will take ${going.length === 1 ? "its" : "their"} calls.` }];
   const zones = new Set(rest.listed.map((one) => one.zone));
   const lost = [...new Set(listed.map((one) => one.zone))].filter((zone) => zone && !zones.has(zone));
   if (lost.length) {
     const isRequired = policy?.balancing?.zone === "require";
-    told.push({ key: "zone", isBad: isRequired, text: `None is left in zone ${lost.join(", ")}: ${isRequired
-      ? "picks for that zone will fail, as the policy requires the caller's own zone." : "callers there get instances of other zones."}` });
+    told.push({ key: "zone", isBad: isRequired, text: `No instance will be left in zone ${lost.join(", ")}: ${isRequired
+      ? "GET /route will fail for callers there, because the policy requires the caller's own zone." : "callers there will use instances in other zones."}` });
   }
   return told;
 }

@@ -1,4 +1,4 @@
-// One dialog for everything that changes something: it says what will happen, does it, and shows what became of it.
+// One dialog for everything that changes something: it says what will happen, makes the change, and shows the result.
 
 import { html, useEffect, useRef, useState } from "./dom.js";
 
@@ -6,12 +6,12 @@ let show = () => {};
 let tell = () => {};
 
 // An element of the body with the id dialog-facts is read aloud when the dialog opens.
-// title: a question or an order, "Drain 10.0.0.7:9000?"; body: what will happen, and the fields of a form if there are some;
-// label: of the button; run(fields): does it and returns what to say then; isGrave: for what cannot be taken back.
+// title: a question, "Drain 10.0.0.7:9000?"; body: what will happen, and any form fields; label: the text of the button;
+// run(fields): makes the change and returns the success message; isGrave: the change cannot be undone.
 export const openDialog = (wanted) => show(wanted);
 export const say = (text) => tell(text);
 
-// Without an answer, or in time, nobody knows whether the change was made.
+// After a lost answer or a time-out, the change may or may not have been made.
 const isUnknown = ({ status, code }) => status === 0 || code === "outcome_unknown";
 
 function Open({ title, body, label, run, isGrave, close }) {
@@ -22,7 +22,7 @@ function Open({ title, body, label, run, isGrave, close }) {
     box.current.showModal();
     return () => caller?.focus?.();
   }, []);
-  // The question belongs to the view that asked it. An order under way stays, to show what became of it.
+  // Leaving the view closes its dialog, unless a request is in flight whose result must be shown.
   useEffect(() => {
     if (state.isBusy) return undefined;
     addEventListener("hashchange", close);
@@ -48,7 +48,7 @@ function Open({ title, body, label, run, isGrave, close }) {
       <form onSubmit=${submit} method="dialog">
         <h2 id="dialog-title">${title}</h2>
         ${body}
-        ${state.trouble && html`<p class="refused" role="alert">${isUnknown(state.trouble) ? "Unknown" : "Not done"}: ${state.trouble.message}</p>`}
+        ${state.trouble && html`<p class="refused" role="alert">${isUnknown(state.trouble) ? "Result unknown" : "Not done"}: ${state.trouble.message}</p>`}
         <div class="buttons">
           <button type="button" onClick=${close} disabled=${state.isBusy}>Cancel</button>
           <button class=${isGrave ? "grave" : "main"} disabled=${state.isBusy}>${state.isBusy ? "Working …" : label}</button>

@@ -1,18 +1,18 @@
-// The filter of the lists: words, a status, a zone and a tag, and the level of a whole service. It stands in the address.
+// The filter of the lists: words, a status, a zone and a tag, and the level of a whole service. It is kept in the page's address.
 
-import { address } from "../stream.js";
 import { judge } from "./verdicts.js";
+import { address, causeText } from "./words.js";
 
 export const FIELDS = ["text", "level", "status", "zone", "tag"];
 
-const texts = new WeakMap(); // instance -> everything that the words are looked up in
+const texts = new WeakMap(); // instance -> the text that the search looks through
 
 function textOf(instance) {
   let text = texts.get(instance);
   if (text === undefined) {
     text = [
       instance.service_name, address(instance), instance.service_id, instance.status, instance.breaker, instance.zone,
-      instance.version, instance.cause, ...(instance.tags ?? []), judge(instance)[1],
+      instance.version, instance.cause, causeText(instance.cause), ...(instance.tags ?? []), judge(instance)[1],
     ].join(" ").toLowerCase();
     texts.set(instance, text);
   }
@@ -31,14 +31,14 @@ export function filterOf(query) {
     && words.every((word) => textOf(instance).includes(word));
 }
 
-// What can be chosen: the most frequent values of each field in the catalog, and how many more there are.
+// The choices of each field: its most frequent values in the catalog, and how many more there are.
 const VALUES = {
   status: (instance) => [judge(instance)[1]],
   zone: (instance) => instance.zone ? [instance.zone] : [],
   tag: (instance) => instance.tags ?? [],
 };
 const MAX_CHOICES = 200;
-const REST = 20; // times as long as the search took: 100,000 instances take a tenth of a second
+const REST = 20; // the choices are cached this many times as long as counting took (0.1 s for 100,000 instances)
 
 const kept = new WeakMap(); // services -> [until when, choices]
 

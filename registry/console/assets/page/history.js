@@ -4,19 +4,22 @@ import { useAnswer } from "./answer.js";
 import { path } from "./api.js";
 import { html, useState } from "./dom.js";
 import { link } from "./router.js";
-import { Mark, Since, address } from "./words.js";
+import { Mark, Since, address, causeText } from "./words.js";
 
 const FIRST = 10;
-const MAX_CHANGES = 50; // the registry keeps so many of a service
+const MAX_CHANGES = 50; // the registry keeps this many for each service
 const LEVELS = {
   healthy: "ok", unhealthy: "bad", starting: "calm", draining: "calm", "": "warn",
   "breaker:open": "bad", "breaker:half_open": "warn", "breaker:forced_open": "warn", "breaker:closed": "ok",
 };
 
-// [level, words] of what an instance, its breaker or a policy has become.
-export const changeOf = (after) => [LEVELS[after] ?? "calm", after ? after.replace(/[:_]/g, " ") : "gone"];
+// [level, new state, cause] of a line of the history. The cause of a policy change ("policy replaced") already names the new state.
+export function changeOf({ to, cause }) {
+  if (to.startsWith("policy:")) return ["calm", cause, ""];
+  return [LEVELS[to] ?? "calm", to ? to.replace(/[:_]/g, " ") : "gone", causeText(cause)];
+}
 
-// state: see useAnswer(). of: which lines; without it all of them.
+// state: see useAnswer(). of: selects the lines to show; by default all.
 export function History({ name, state, of = () => true }) {
   const { body, refused } = useAnswer(path("services", name, "history"), state);
   const [isWhole, setWhole] = useState(false);
@@ -26,15 +29,15 @@ export function History({ name, state, of = () => true }) {
     <section class="card" aria-label="History">
       <h2>History</h2>
       ${refused && html`<p class="refused">The history cannot be shown now: ${refused.message}.</p>`}
-      ${!lines.length && !refused && html`<p class="dim">${!body ? "Loading …" : isFull ? "Nothing among the last 50 changes of the service." : "No change is known."}</p>`}
+      ${!lines.length && !refused && html`<p class="dim">${!body ? "Loading …" : isFull ? "None of the service's last 50 changes concerns this instance." : "No changes are recorded."}</p>`}
       <ol class="history">${lines.slice(0, isWhole ? undefined : FIRST).map((line) => {
-        const [level, word] = changeOf(line.to);
+        const [level, word, cause] = changeOf(line);
         return html`
         <li key=${`${line.index} ${line.service_id} ${line.host} ${line.port} ${line.to}`}>
           <${Since} time=${line.at} />
           <${Mark} level=${level}>${word}<//>
           ${line.service_id && html`<a href=${link(["services", name, line.service_id])}>${address(line)}</a>`}
-          <span class="dim">${line.cause}</span>
+          <span class="dim">${cause}</span>
         </li>`;
       })}</ol>
       ${lines.length > FIRST && html`

@@ -1,4 +1,4 @@
-// One instance: everything that is known of it, also after it has gone, and what can be done to it.
+// One instance: its details, even after it has gone, and the actions on it.
 
 import { Buttons, OBSTACLES, deregister, drain, drainHost, forceClosed, forceOpen, onHost, reset, undrain, undrainHost } from "./actions.js";
 import { useAnswer } from "./answer.js";
@@ -11,23 +11,23 @@ import { History } from "./history.js";
 import { link, replace } from "./router.js";
 import { forbidden, stateOf } from "./service.js";
 import { siteOf } from "./site.js";
-import { judge, reason } from "./verdicts.js";
-import { Mark, Since, address, duration, plural, useClock } from "./words.js";
+import { hasBreakerCause, judge, reason } from "./verdicts.js";
+import { Mark, Since, address, causeText, duration, plural, useClock } from "./words.js";
 
-const LOOK_EACH_MS = 5_000; // heartbeats are in no event
+const LOOK_EACH_MS = 5_000; // heartbeats cause no events, so we poll
 const MAX_NEIGHBOURS = 20;
 // Findings that this view shows in its own words.
 const TOLD = ["none_left", "none_healthy", "gone", "expired", "draining", "breaker_open", "breaker_half_open", "breaker_forced_open", "breaker_disabled", "breaker_monitor"];
 
 function checkText({ kind, path: at, interval_seconds: interval, timeout_seconds: timeout, failures, successes, expected_status: status }) {
-  const what = { tcp: "its port takes connections", grpc: `gRPC health${at ? ` of ${at}` : ""}` }[kind] ?? `GET ${at} answers ${status || "2xx"}`;
-  return `${what}; every ${duration(interval)}, within ${duration(timeout)}. Unhealthy after ${plural(failures, "failure")}, healthy again after ${plural(successes, "pass", "passes")}.`;
+  const what = { tcp: "TCP connection to its port", grpc: `gRPC health check${at ? ` of ${at}` : ""}` }[kind] ?? `GET ${at} must return ${status || "2xx"}`;
+  return `${what}; every ${duration(interval)}, time-out ${duration(timeout)}. Unhealthy after ${plural(failures, "failure")}, healthy again after ${plural(successes, "pass", "passes")}.`;
 }
 
 function leaseText({ ttl_seconds: ttl, expired }, hasCheck, checks) {
-  if (!ttl) return checks ? "none: its checks decide" : "for ever: it stays until somebody deregisters it";
+  if (!ttl) return checks ? "none: its checks decide whether it is healthy" : "never expires: the instance stays until it is deregistered";
   const proof = hasCheck ? "a heartbeat or passing check" : "a heartbeat";
-  return expired ? `ended: ${proof} brings it back` : `ends ${duration(ttl)} after the last sign of life, unless ${proof} comes`;
+  return expired ? `expired: ${proof} renews it` : `expires after ${duration(ttl)} without ${proof}`;
 }
 
 // Rows of a table: [title, content]; empty ones are left out.
@@ -47,7 +47,7 @@ const endOf = ({ at, limit_seconds: seconds }) => new Date(Date.parse(at) + seco
 function Processes({ told }) {
   const { body } = useAnswer(`why?q=${encodeURIComponent(told.service_id)}`, String(told.registrations));
   const ids = (body?.instances[0]?.service_ids ?? []).filter((id) => id !== told.service_id);
-  return html`${told.registrations} have registered this address. They form one instance, which stays until the last of them leaves.
+  return html`${told.registrations} processes have registered this address. They count as one instance, which stays until the last of them leaves.
     ${ids.length > 0 && html` The others: ${ids.map((id, place) => html`${place ? ", " : ""}<a href=${link(["services", told.service_name, id])}>${id}</a>`)}`}`;
 }
 
@@ -64,11 +64,11 @@ function Facts({ told }) {
       <h2>Registration</h2>
       <${Known} rows=${[
         ["Id", html`<code>${told.service_id}</code>`],
-        ["Last sign of life", html`<${Since} time=${told.last_heartbeat} /> ago`],
+        ["Last seen", html`<${Since} time=${told.last_heartbeat} /> ago`],
         ["Lease", leaseText(lease, Boolean(check || checks?.some(({ kind }) => kind !== "reported")), checks)],
-        ["Check", check ? checkText(check) : !checks && "none: it lives by its heartbeats"],
+        ["Check", check ? checkText(check) : !checks && "none: heartbeats only"],
         ["Drained", drained && html`<${Since} time=${drained.at} /> ago: ${drained.reason || "no reason given"}`],
-        ["Drain ends", drained && (drained.limit_seconds ? html`<${Until} time=${endOf(drained)} />` : "when somebody ends it")],
+        ["Drain ends", drained && (drained.limit_seconds ? html`<${Until} time=${endOf(drained)} />` : "when ended manually")],
         ["Zone", told.zone],
         ["Version", told.version],
         ["Weight", told.weight],
@@ -82,11 +82,11 @@ function Facts({ told }) {
 }
 
 const BREAKERS = {
-  open: "It is cut off, because its calls fail.",
-  half_open: "It gets a few trial calls, which decide whether it comes back.",
-  forced_open: "Somebody has cut it off.",
-  disabled: "Forced closed: it is never cut off, however many of its calls fail.",
-  monitor: "Its calls fail. The policy of the service only watches, so it is not cut off.",
+  open: "Open: the instance is cut off because calls to it fail.",
+  half_open: "Half open: the instance receives a few trial calls. If they succeed, the breaker closes.",
+  forced_open: "Forced open: an operator has cut the instance off.",
+  disabled: "Forced closed: the instance is never cut off, however many calls to it fail.",
+  monitor: "Monitor only: calls to the instance fail, but the service's policy does not cut it off.",
 };
 
 function Breaker({ one, found }) {
@@ -94,12 +94,12 @@ function Breaker({ one, found }) {
   return html`
     <section class="card" aria-label="Circuit breaker">
       <h2>Circuit breaker</h2>
-      <p>${BREAKERS[one.breaker] ?? "Closed: it gets calls while it is healthy."}</p>
+      <p>${BREAKERS[one.breaker] ?? "Closed: the instance receives calls while it is healthy."}</p>
       ${one.breaker && html`<${Known} rows=${[
         ["Why", one.breaker_cause],
         ["Since", found?.since && html`<${Since} time=${found.since} /> ago`],
-        ["Ends", found && (found.until ? html`<${Until} time=${found.until} />` : one.breaker !== "half_open" && "when somebody resets it")],
-        ["Cut off in a row", found?.ejections > 1 && plural(found.ejections, "time")],
+        ["Ends", found && (found.until ? html`<${Until} time=${found.until} />` : one.breaker !== "half_open" && "when reset manually")],
+        ["Cut off", found?.ejections > 1 && `${plural(found.ejections, "time")} in a row`],
       ]} />`}
       <${Buttons} id="breaker" of=${[
         one.breaker !== "forced_open" && { label: "Force open …", act: () => forceOpen(one), why },
@@ -125,7 +125,7 @@ function Host({ one }) {
       ${others.length > MAX_NEIGHBOURS && html`<p><a href=${link(["services"], { text: one.host })}>and ${plural(others.length - MAX_NEIGHBOURS, "more", "more")}</a></p>`}
       <${Buttons} id="host" of=${[
         all.some((other) => !other.drain) && { label: "Drain the host …", act: () => drainHost(one.host), why },
-        all.some((other) => other.drain) && { label: "End its drains …", act: () => undrainHost(one.host), why },
+        all.some((other) => other.drain) && { label: "End the host's drains …", act: () => undrainHost(one.host), why },
       ].filter(Boolean)} />
     </section>`;
 }
@@ -134,12 +134,12 @@ function Gone({ told, now }) {
   const isExpired = told.cause.startsWith("lease_expired");
   return html`
     <section class="card" aria-label="Registration">
-      <p>${isExpired ? "It went silent. Its next heartbeat brings it back, for about a day."
-        : "It does not come back by itself: its service must register again."}</p>
+      <p>${isExpired ? "The instance stopped sending heartbeats. A heartbeat within about a day brings it back."
+        : "The instance will not come back by itself: it must register again."}</p>
       <${Known} rows=${[
-        ["Why", told.cause],
+        ["Why", causeText(told.cause)],
         ["When", html`<${Since} time=${told.at} /> ago`],
-        ["Last sign of life", html`<${Since} time=${told.last_heartbeat} /> ago`],
+        ["Last seen", html`<${Since} time=${told.last_heartbeat} /> ago`],
         ["Registered", html`<${Since} time=${told.registered_at} /> ago`],
         ["At this address now", now && html`<a href=${link(["services", now.service_name, now.service_id])}>${now.service_id}</a>`],
       ]} />
@@ -151,7 +151,7 @@ export function Instance({ name, id }) {
   const instances = catalog.picture.services.get(name) ?? new Map();
   const state = stateOf(instances);
   const { body: told, refused } = useAnswer(path("instances", id), state, LOOK_EACH_MS);
-  // An id can pass to another service, so a link may name the former one.
+  // An id can pass to another service, so a link may name the former service.
   useEffect(() => {
     if (told && told.service_name !== name) replace(["services", told.service_name, id]);
   }, [told, name]);
@@ -162,7 +162,7 @@ export function Instance({ name, id }) {
   const site = now && !isGone && siteOf(now);
   const hindrance = forbidden(catalog, name);
   const breaker = useBreakers(name, state, Boolean(now?.breaker))(now ?? {});
-  const isCut = now && reason(now) !== now.cause;
+  const isCut = now && hasBreakerCause(now);
   return html`
     <nav class="up" aria-label="Up"><a href=${link(["services"])}>Services</a> / <a href=${link(["services", name])}>${name}</a></nav>
     <div class="title">
@@ -170,9 +170,9 @@ export function Instance({ name, id }) {
       <${Mark} level=${level}>${word}<//>
       ${site && html`<a href=${site} target="_blank" rel="noreferrer noopener">Open ${site}</a>`}
     </div>
-    ${hindrance ?? (refused && html`<p class="refused">${refused.status === 404 ? `No registration ${id} is known. Those that ended are remembered for about a day.` : `This cannot be shown now: ${refused.message}.`}</p>`)}
+    ${hindrance ?? (refused && html`<p class="refused">${refused.status === 404 ? `No instance has the id ${id}. Removed instances are remembered for about a day.` : `This instance cannot be shown now: ${refused.message}.`}</p>`)}
     ${now && !isGone && html`
-      <p>${now.listed ? `Callers of ${name} get this instance.` : `Callers of ${name} do not get this instance.`}${" "}
+      <p>${now.listed ? `This instance is listed: callers of ${name} can use it.` : `This instance is not listed: callers of ${name} do not see it.`}${" "}
         <span class="dim">${reason(now)} · <${Since} time=${isCut ? breaker?.since : now.since} /> ago</span></p>
       <${Buttons} id="instance" of=${[
         now.drain ? { label: "End the drain …", act: () => undrain(now), why: OBSTACLES.drain(name) }

@@ -3,7 +3,7 @@
 import { html, useEffect, useRef, useState } from "./dom.js";
 import { logIn, useSession } from "./session.js";
 
-// Password managers may keep the token: better than a file or a note. They want a name beside it.
+// A password manager is a better place for the token than a file or a note. It needs a user name, hence the hidden field.
 export function TokenForm({ trouble: before = "", label = "Log in", isFirst = false }) {
   const [{ isBusy, trouble }, set] = useState({ isBusy: false, trouble: before });
   const field = useRef(null);
@@ -27,7 +27,7 @@ export function TokenForm({ trouble: before = "", label = "Log in", isFirst = fa
       <input id="token" ref=${field} name="password" type="password" autocomplete="current-password" required
         aria-invalid=${Boolean(trouble)} aria-describedby="token-trouble" />
       <p id="token-trouble" class="refused" role="alert">${trouble && `Not logged in: ${trouble}`}</p>
-      <button class="main" disabled=${isBusy}>${isBusy ? "Asking …" : label}</button>
+      <button class="main" disabled=${isBusy}>${isBusy ? "Logging in …" : label}</button>
     </form>`;
 }
 
@@ -35,9 +35,9 @@ export function Login() {
   const { trouble } = useSession();
   return html`
     <main id="main" class="login">
-      <h1>This registry wants a token</h1>
+      <h1>This registry requires a token</h1>
       <${TokenForm} trouble=${trouble} isFirst />
-      <p class="dim">This page keeps it until you close the tab, and only here. Whoever runs this registry makes tokens with${" "}
+      <p class="dim">The token is kept in this tab only, until you close it. The operator of this registry creates tokens with${" "}
         <code>registry token create</code>.</p>
     </main>`;
 }

@@ -1,4 +1,4 @@
-// The first view: is the cluster well, are the services, and what has happened.
+// The first view: the health of the cluster and of the services, and the latest changes.
 
 import { useAnswer } from "./answer.js";
 import { useCatalog } from "./catalog.js";
@@ -14,31 +14,31 @@ import { Mark, plural } from "./words.js";
 
 const MAX_TROUBLED = 8;
 // What the levels of a service mean.
-const SERVICE_WORDS = { bad: "failing", warn: "impaired", calm: "changing", ok: "well" };
-// Of the words of `judge` in verdicts.js.
+const SERVICE_WORDS = { bad: "failing", warn: "degraded", calm: "starting or draining", ok: "healthy" };
+// The level of each word that `judge` in verdicts.js returns.
 const WORD_LEVELS = { unhealthy: "bad", "failing, in use": "bad", "cut off": "warn", draining: "calm", starting: "calm", healthy: "ok" };
 
 const isOld = (picture) => !picture.isLive || picture.ageMs > 0;
 
-// [level, a sentence, more about it]
+// [level, headline, details]
 function verdict({ picture, query }, totals) {
-  if (query === null) return ["calm", "The services are unknown", "Your token may list none of them."];
+  if (query === null) return ["calm", "The services cannot be shown", "Your token does not permit listing them."];
   if (!picture.isKnown) return ["calm", "Loading the services …", ""];
   const { services, levels } = totals;
   const failing = levels.bad ?? 0, impaired = levels.warn ?? 0;
-  const shown = query ? " that this page follows" : "";
+  const shown = query ? " shown on this page" : "";
   if (isOld(picture)) {
-    // Only the leader checks health and ends leases, and this replica knows it from the leader.
+    // Only the leader checks health and ends leases, so without the leader this replica learns nothing new.
     const since = picture.isLive ? picture.heardAt - picture.ageMs : picture.heardAt;
-    const then = failing + impaired ? `${failing + impaired} of ${services} had problems then` : "None had a problem then";
-    return ["warn", "The state of the services is unknown now", `There is no news since ${clock(since)}. ${then}.`];
+    const then = failing + impaired ? `At that time, ${failing + impaired} of ${services} had problems` : "At that time, no service had a problem";
+    return ["warn", "The current state of the services is unknown", `No updates since ${clock(since)}. ${then}.`];
   }
-  if (!services) return ["calm", query ? "None of the services that this page follows is registered" : "No service is registered", ""];
-  const all = services === 1 ? `The only service${shown} is well` : `All ${services.toLocaleString("en")} services${shown} are well`;
+  if (!services) return ["calm", query ? "None of the services selected for this page is registered" : "No service is registered", ""];
+  const all = services === 1 ? `The only service${shown} is healthy` : `All ${services.toLocaleString("en")} services${shown} are healthy`;
   if (!failing && !impaired) return ["ok", all, ""];
   const said = [
     failing && `${failing.toLocaleString("en")} ${failing === 1 ? "has" : "have"} no healthy instance`,
-    impaired && `${impaired.toLocaleString("en")} ${impaired === 1 ? "lacks" : "lack"} some instances`,
+    impaired && `${impaired.toLocaleString("en")} ${impaired === 1 ? "has" : "have"} some instances that are unhealthy or cut off`,
   ].filter(Boolean).join(", ");
   return [failing ? "bad" : "warn", `${(failing + impaired).toLocaleString("en")} of ${plural(services, "service")}${shown} ${failing + impaired === 1 ? "has" : "have"} problems`, `${said}.`];
 }
@@ -46,7 +46,7 @@ function verdict({ picture, query }, totals) {
 const Count = ({ level, count, word, query }) => html`
   <a href=${link(["services"], query)}><${Mark} level=${level}>${count.toLocaleString("en")} ${word}<//></a>`;
 
-// wasThen: what was counted may have changed since.
+// wasThen: the counts may be out of date.
 function Counts({ totals, wasThen }) {
   const { services, instances, levels, words } = totals;
   const sorted = Object.entries(words).sort(([one], [other]) => LEVELS.indexOf(WORD_LEVELS[one]) - LEVELS.indexOf(WORD_LEVELS[other]));

@@ -1,4 +1,4 @@
-// How calls to a service are balanced, and when instances are cut off: in words, and to change.
+// How calls to a service are balanced, and when instances are cut off: described in sentences, with an editor.
 
 import { OBSTACLES } from "./actions.js";
 import { useAnswer } from "./answer.js";
@@ -22,12 +22,12 @@ export function Policy({ name }) {
   const [changedAt, setChangedAt] = useState(0);
   const at = path("services", name, "policy");
   const { body, headers, refused, askedAt } = useAnswer(at, String(turn));
-  if (!body) return refused && html`<section class="card" aria-label="Policy"><h2>Policy</h2><p class="dim">Unknown: ${refused.message}</p></section>`;
+  if (!body) return refused && html`<section class="card" aria-label="Policy"><h2>Policy</h2><p class="dim">The policy cannot be shown now: ${refused.message}.</p></section>`;
   const instances = catalog.picture.services.get(name) ?? NONE;
   const why = OBSTACLES.policy(name);
   const current = { document: complete(body), position: body.position, at: body.updated_at, tag: headers.get("ETag") };
   const look = () => again((n) => n + 1);
-  // What is known is from before a change by this page, so the registry would refuse a change on top of it.
+  // We loaded this policy before our own last change, so the registry would refuse an edit that is based on it.
   const isOld = askedAt < changedAt;
   const changed = () => {
     setChangedAt(performance.now());
@@ -35,9 +35,9 @@ export function Policy({ name }) {
   };
 
   const reset = () => openDialog({
-    title: `Back to the default policy of ${name}?`,
-    body: html`<p>Its own policy is deleted. Then:</p><${Sentences} of=${sentencesOf(complete({}), instances)} />`,
-    label: "Back to the default",
+    title: `Reset the policy of ${name} to the default?`,
+    body: html`<p>This deletes the service's own policy. The default is:</p><${Sentences} of=${sentencesOf(complete({}), instances)} />`,
+    label: "Reset to the default",
     isGrave: true,
     run: async () => {
       try {
@@ -58,14 +58,14 @@ export function Policy({ name }) {
   return html`
     <section class="card policy" aria-label="Policy">
       <h2>Policy</h2>
-      <p class="dim">${isOld ? "Loading the new policy …" : body.default ? "This service has no policy of its own. By default:" : html`Its own, set <${Since} time=${body.updated_at} /> ago:`}</p>
+      <p class="dim">${isOld ? "Loading the new policy …" : body.default ? "This service has no policy of its own. By default:" : html`This service has its own policy, set <${Since} time=${body.updated_at} /> ago:`}</p>
       <${Sentences} of=${sentencesOf(current.document, instances)} />
-      <p class="dim">Cutting off holds for all callers. The rest holds for those who ask the registry for an instance (<code>GET /route/${name}</code>);
-        others choose from the list by themselves.</p>
+      <p class="dim">The circuit breaker applies to all callers. The other rules apply to callers that let the registry pick an instance
+        (<code>GET /route/${name}</code>); other callers choose from the list themselves.</p>
       ${isOpen ? html`<${PolicyEditor} name=${name} at=${at} current=${current} instances=${instances} look=${look} saved=${saved} />` : html`
         <div class="actions">
           <button type="button" onClick=${() => open(true)} disabled=${isOld || Boolean(why)} title=${why || undefined} aria-describedby=${why ? "policy-why" : undefined}>Change the policy</button>
-          ${!body.default && html`<button type="button" onClick=${reset} disabled=${isOld || Boolean(why)} title=${why || undefined} aria-describedby=${why ? "policy-why" : undefined}>Back to the default</button>`}
+          ${!body.default && html`<button type="button" onClick=${reset} disabled=${isOld || Boolean(why)} title=${why || undefined} aria-describedby=${why ? "policy-why" : undefined}>Reset to the default</button>`}
         </div>
         ${why && html`<p class="dim" id="policy-why">${why}</p>`}`}
     </section>`;

@@ -8,18 +8,18 @@ import { complete, differences, merged, sentencesOf, withField } from "./policyt
 import { Since } from "./words.js";
 
 const written = (document) => JSON.stringify(document, null, 2);
-const BALANCING = [["", "as this registry is set"], ["round_robin", "in turn"], ["weighted", "by weight"], ["least_connections", "fewest calls in flight"],
-  ["p2c", "less busy of two"], ["consistent_hash", "same key, same instance"]];
-const ZONES = [["prefer", "own zone first"], ["require", "own zone only"], ["ignore", "any zone"]];
-const MODES = [["", "as this registry is set"], ["enforce", "yes"], ["monitor", "no, only report"], ["disabled", "no"]];
+const BALANCING = [["", "the registry's default"], ["round_robin", "round robin"], ["weighted", "weighted"], ["least_connections", "least connections"],
+  ["p2c", "power of two choices"], ["consistent_hash", "consistent hash"]];
+const ZONES = [["prefer", "prefer the caller's zone"], ["require", "only the caller's zone"], ["ignore", "any zone"]];
+const MODES = [["", "the registry's default"], ["enforce", "cut off failing instances"], ["monitor", "only report failing instances"], ["disabled", "off"]];
 const NUMBERS = [
-  ["breaker.consecutive_errors", "Failures in a row that cut off", "0: not counted"],
-  ["breaker.failure_rate_pct", "Share of failures that cuts off (%)"],
+  ["breaker.consecutive_errors", "Cut off after failures in a row", "0 turns this rule off."],
+  ["breaker.failure_rate_pct", "Cut off at a failure rate of (%)"],
   ["breaker.open_ms", "Cut off for at least (ms)"],
   ["breaker.max_ejection_pct", "Cut off at most (% of the instances)"],
 ];
 
-// A replica that has just started knows no tag yet.
+// A replica that has just started sends no ETag yet.
 export const ifMatch = ({ tag }) => tag ? { "If-Match": tag } : {};
 
 const valueAt = (document, path) => path.split(".").reduce((value, field) => value?.[field], document);
@@ -29,7 +29,7 @@ function Changes({ of }) {
   return html`<ul class="sentences">${of.map(([path, before, after]) => html`<li key=${path}><code>${path}</code>: ${shown(before)} → ${shown(after)}</li>`)}</ul>`;
 }
 
-// A trial of one version: { version, pct, others }; null: the routes are something else.
+// The routes as a canary of one version, { version, pct, others }; null if they have another shape.
 function trialIn(routes) {
   if (!Array.isArray(routes)) return null;
   if (!routes.length) return { version: "", pct: "", others: "" };
@@ -53,10 +53,10 @@ function Trial({ trial, versions, changed }) {
     set({ version, pct: trial.version ? trial.pct : 10, others: isKept ? trial.others : versions.find((one) => one !== version) ?? "" });
   };
   return html`
-    <${Field} name="trial" label="Try a version with some calls" value=${trial.version} list="known-versions" placeholder="none" changed=${choose} />
+    <${Field} name="trial" label="Canary version" value=${trial.version} list="known-versions" placeholder="none" changed=${choose} />
     <datalist id="known-versions">${versions.map((version) => html`<option key=${version} value=${version} />`)}</datalist>
     ${trial.version && html`
-      <${Field} name="trial-pct" label="Its share of the calls (%)" value=${trial.pct} inputmode="decimal" changed=${(text) => set({ pct: number(text) })} />
+      <${Field} name="trial-pct" label="Canary's share of the calls (%)" value=${trial.pct} inputmode="decimal" changed=${(text) => set({ pct: number(text) })} />
       <${Field} name="trial-others" label="Version for all other calls" value=${trial.others} list="known-versions" placeholder="any" changed=${(others) => set({ others })} />`}`;
 }
 
@@ -69,15 +69,15 @@ function Conflict({ base, mine, current, decide }) {
     <div class="conflict" role="alert">
       <p><b>Somebody else has changed this policy</b>${current.at && html`, <${Since} time=${current.at} /> ago`}:</p>
       <${Changes} of=${theirs} />
-      ${both.length > 0 && html`<p>You both changed ${both.map(([path]) => path).join(", ")}. With your changes on top, yours counts there.</p>`}
+      ${both.length > 0 && html`<p>You both changed ${both.map(([path]) => path).join(", ")}. If you put your changes on top, your values win.</p>`}
       <div class="actions">
         <button type="button" disabled=${!mine} onClick=${() => decide(merged(base.document, mine, current.document))}>Put my changes on top of theirs</button>
-        <button type="button" onClick=${() => decide(current.document)}>Drop my changes</button>
+        <button type="button" onClick=${() => decide(current.document)}>Discard my changes</button>
       </div>
     </div>`;
 }
 
-// current: { document, position, at, tag }; it follows the registry. look(): ask for it again. saved(text): all is done.
+// current: the policy in the registry, { document, position, at, tag }. look() reloads it. saved(message) closes the editor.
 export function PolicyEditor({ name, at, current, instances, look, saved }) {
   const [base, rebase] = useState(current);
   const [text, type] = useState(() => written(current.document));
@@ -100,7 +100,7 @@ export function PolicyEditor({ name, at, current, instances, look, saved }) {
   const now = new Set(sentencesOf(base.document, instances).map((one) => one.text));
   const then = mine ? sentencesOf(mine, instances).filter((one) => one.isBad || !now.has(one.text)) : [];
   const consequences = html`
-    ${then.length > 0 && html`<p>Then:</p><ul class="sentences">${then.map((one) => html`<li key=${one.text} data-level=${one.isBad ? "bad" : undefined}>${one.text}</li>`)}</ul>`}
+    ${then.length > 0 && html`<p>After this change:</p><ul class="sentences">${then.map((one) => html`<li key=${one.text} data-level=${one.isBad ? "bad" : undefined}>${one.text}</li>`)}</ul>`}
     <${Changes} of=${changes} />`;
 
   const put = async () => {
@@ -108,7 +108,7 @@ export function PolicyEditor({ name, at, current, instances, look, saved }) {
       await ask(at, { method: "PUT", body: mine, headers: ifMatch(base) });
       saved(`The policy of ${name} has changed.`);
     } catch (error) {
-      if (error.code === "policy_changed") look(); // the editor shows what, as soon as it is known
+      if (error.code === "policy_changed") look(); // the editor shows the conflict once the policy is reloaded
       else if (error.code === "invalid_policy") tell(error.told.mistakes);
       else throw error;
     }
@@ -137,23 +137,23 @@ export function PolicyEditor({ name, at, current, instances, look, saved }) {
     <form ref=${form} class="editor" onSubmit=${submit}>
       ${isOutdated && !isSame && html`<${Conflict} base=${base} mine=${mine} current=${current} decide=${decide} />`}
       <div class="form">
-        ${choice("balancing.policy", "Choose instances", BALANCING)}
+        ${choice("balancing.policy", "Load balancing", BALANCING)}
         ${choice("balancing.zone", "Zones", ZONES)}
-        <${Field} name="failover" label="If none is left, use the services" value=${mine && Array.isArray(mine.failover) ? mine.failover.join(", ") : ""} disabled=${!mine}
+        <${Field} name="failover" label="Failover services" value=${mine && Array.isArray(mine.failover) ? mine.failover.join(", ") : ""} disabled=${!mine}
           placeholder=${`none, or ${name}-dr`} changed=${(typed) => change("failover", typed.trim() ? typed.split(",").map((one) => one.trim()) : [])} />
         ${trial ? html`<${Trial} trial=${trial} versions=${versions} changed=${(routes) => change("routes", routes)} />`
-          : mine && html`<p class="dim">This policy has routes of its own: change them as JSON below.</p>`}
-        ${choice("breaker.mode", "Cut off failing instances", MODES)}
+          : mine && html`<p class="dim">This policy has custom routes: change them as JSON below.</p>`}
+        ${choice("breaker.mode", "Circuit breaker", MODES)}
         ${NUMBERS.map(([field, label, hint]) => html`
           <${Field} key=${field} name=${field} label=${label} hint=${hint} inputmode="numeric" value=${valueAt(mine, field) ?? ""} disabled=${!mine}
             changed=${(typed) => change(field, number(typed))} />`)}
       </div>
       <details open=${Boolean(trouble) || undefined}>
         <summary>Everything as JSON</summary>
-        <${Field} name="json" label="The policy; what you leave out gets its default" as="textarea" rows=${16} value=${text} trouble=${trouble} changed=${type} />
+        <${Field} name="json" label="The whole policy. Fields that you leave out get their defaults." as="textarea" rows=${16} value=${text} trouble=${trouble} changed=${type} />
       </details>
       ${mistakes.length > 0 && html`
-        <div ref=${list} class="refused" role="alert" tabindex="-1"><p>Not changed. The registry refuses this policy:</p>
+        <div ref=${list} class="refused" role="alert" tabindex="-1"><p>Not changed. The policy is invalid:</p>
           <ul class="sentences">${mistakes.map((one) => html`<li key=${one}>${one}</li>`)}</ul></div>`}
       ${changes.length > 0 && html`<div class="future" role="status">${consequences}</div>`}
       <div class="buttons">

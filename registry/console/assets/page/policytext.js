@@ -1,9 +1,9 @@
-// A policy in words, what differs between two of them, and how two changes go together. The documents are those of
+// Describes a policy in sentences, compares two policies, and merges two edits. The documents are those of
 // GET /services/{name}/policy.
 
 import { plural, some } from "./words.js";
 
-// As registry/catalog/policy.py has them: a document may leave out what is the same.
+// The defaults of registry/catalog/policy.py. A document may leave out any field that has its default.
 export const DEFAULTS = {
   balancing: { policy: "", zone: "prefer", spill_factor: 1.4, slow_start_ms: 0, slow_start_min_pct: 10, panic_pct: 0 },
   breaker: {
@@ -20,7 +20,7 @@ const ANSWERED = ["service_name", "default", "position", "updated_at", "warnings
 
 const isObject = (value) => value !== null && typeof value === "object" && !Array.isArray(value);
 
-// With all defaults, and without what only answers have.
+// The document with all defaults filled in, and without the fields that only answers have.
 export function complete(document, defaults = DEFAULTS) {
   const whole = { ...defaults };
   for (const [field, value] of Object.entries(document ?? {})) {
@@ -53,24 +53,24 @@ export function withField(document, path, value) {
   return { ...document, [first]: rest.length ? withField(document[first] ?? {}, rest.join("."), value) : value };
 }
 
-// Theirs, with what changed between base and mine.
+// A three-way merge: applies my changes since `base` to their document.
 export const merged = (base, mine, theirs) =>
   differences(base, mine).reduce((document, [path, , value]) => withField(document, path, value), theirs);
 
 // -- words
 
 const PICKS = {
-  "": "Calls go to the instances as this registry is set, normally in turn.",
-  round_robin: "Calls go to the instances in turn.",
-  weighted: "Each instance gets its share of the calls by the weight that it registered with.",
+  "": "Calls are balanced by the registry's default method, normally round robin.",
+  round_robin: "Calls go to the instances in turn (round robin).",
+  weighted: "Each instance gets a share of the calls in proportion to its weight.",
   least_connections: "Each call goes to the instance with the fewest calls in flight.",
-  p2c: "Each call goes to the less busy of two instances, which chance chooses.",
-  consistent_hash: "The same key, such as a user, always gets the same instance.",
+  p2c: "Each call goes to the less busy of two randomly chosen instances.",
+  consistent_hash: "Calls with the same key, such as a user id, always go to the same instance.",
 };
 const ZONES = {
-  prefer: "Callers get instances of their own zone first.",
-  require: "Callers get instances of their own zone only. Without one, the call fails.",
-  ignore: "The zone of a caller makes no difference.",
+  prefer: "Instances in the caller's zone are preferred.",
+  require: "Only instances in the caller's zone are used. If there is none, the call fails.",
+  ignore: "The caller's zone is ignored.",
 };
 
 const seconds = (ms) => `${(ms / 1000).toLocaleString("en")} s`;
@@ -103,7 +103,7 @@ function* routeTexts(routes, failover, instances) {
 }
 
 function breakerText({ mode, consecutive_errors: errors, consecutive_connect_errors: refused, failure_rate_pct: rate, min_calls: least, slow_ms: slow, slow_rate_pct: slowRate, window }) {
-  if (mode === "disabled") return "No instance is cut off, however many of its calls fail.";
+  if (mode === "disabled") return "No instance is cut off, however many calls to it fail.";
   if (mode === "monitor") return "No instance is cut off. The registry only reports which ones it would cut off.";
   const within = window.type === "time" ? `within ${seconds(window.size)}` : `of the last ${window.size}`;
   const reasons = [
@@ -115,21 +115,21 @@ function breakerText({ mode, consecutive_errors: errors, consecutive_connect_err
   return `An instance is cut off if ${reasons.slice(0, -1).join(", ")}${reasons.length > 1 ? " or " : ""}${reasons.at(-1)}.`;
 }
 
-// Sentences: { text, isBad }. instances: of the service now.
+// Returns sentences: { text, isBad }. instances: the service's current instances.
 export function sentences(document, instances) {
   const { balancing, breaker, routes, failover, retry } = document;
   const told = [...routeTexts(routes, failover, instances), { text: PICKS[balancing.policy] }, { text: ZONES[balancing.zone] }];
   if (balancing.slow_start_ms) told.push({ text: `A new instance gets its full share of the calls after ${seconds(balancing.slow_start_ms)}.` });
   told.push({ text: breakerText(breaker) });
   if (breaker.mode !== "disabled" && breaker.mode !== "monitor") {
-    told.push({ text: `It is tried again after ${seconds(breaker.open_ms)}. At most ${breaker.max_ejection_pct} % of the healthy instances are cut off at a time.` });
+    told.push({ text: `An instance that is cut off is tried again after ${seconds(breaker.open_ms)}. At most ${breaker.max_ejection_pct} % of the healthy instances are cut off at a time.` });
   }
   if (failover.length) told.push({ text: `If no instance is left, calls go to ${failover.join(", then to ")}.` });
-  told.push({ text: retry.attempts > 1 ? `Clients are advised to try a call up to ${retry.attempts} times.` : "Clients are advised not to repeat calls that failed." });
+  told.push({ text: retry.attempts > 1 ? `Clients are advised to try a call up to ${retry.attempts} times.` : "Clients are advised not to retry failed calls." });
   return told.filter(({ text }) => text);
 }
 
-// As sentences(), but what a person typed may have any shape: then nothing is told, and the registry says what is wrong.
+// Like sentences(), for a typed document of any shape. A malformed one gives no sentences; the registry says what is wrong.
 export function sentencesOf(document, instances) {
   try {
     return sentences(document, instances);

@@ -19,28 +19,28 @@ const MAX_NAMES = 50;
 
 const newId = () => [...crypto.getRandomValues(new Uint8Array(16))].map((byte) => byte.toString(16).padStart(2, "0")).join("");
 
-// Names that contain what was typed; those that begin with it come first.
+// Service names that contain the typed text; those that begin with it come first.
 function namesLike(typed) {
   const found = [...catalog.picture.services.keys()].filter((name) => name.includes(typed));
   return found.sort((a, b) => b.startsWith(typed) - a.startsWith(typed) || (a < b ? -1 : 1)).slice(0, MAX_NAMES);
 }
 
-// What the catalog has already at this address or under this id, as sentences.
+// Warnings about what is already registered at this address or under this id.
 function replaced(body) {
   const at = address({ host: body.host.toLowerCase(), port: body.port }), told = [];
   for (const [name, instances] of catalog.picture.services) {
     const there = instances.get(at);
     if (there && name !== body.name) {
-      told.push(`${at} is also registered as ${name}. Callers of both get the same address, unless this registry gives each address to one service: then ${name} loses it.`);
+      told.push(`${at} is also registered as ${name}. Both services will list this address. If this registry allows only one service per address, ${name} will lose it.`);
     } else if (there && there.service_id !== body.service_id) {
-      told.push(`${at} is registered already, as ${there.service_id}. Both become one instance, shown with the values of the new one.`);
+      told.push(`${at} is registered already, as ${there.service_id}. The two registrations will count as one instance, with the values of the new one.`);
     }
     if (!body.service_id) continue;
     for (const one of instances.values()) {
       if (one.service_id !== body.service_id || name !== body.name) continue;
       told.push(address(one) === at
-        ? `${one.service_id} is registered at this address already. All its values are replaced: what you leave empty is gone.`
-        : `${one.service_id} is registered at ${address(one)} now. That address leaves the list.`);
+        ? `${one.service_id} is registered at this address already. All its values will be replaced, and fields that you leave empty will be cleared.`
+        : `${one.service_id} is registered at ${address(one)} now. It will move to the new address.`);
     }
   }
   return told;
@@ -73,7 +73,7 @@ export function Register({ query }) {
     document.getElementById(field ? `field-${field}` : "not-done")?.focus();
   }, [field, message]);
 
-  // People enter an address as a whole. It is split when it is complete: while they type, more digits of the port may follow.
+  // People enter host:port in the host field. Split it only when they leave the field, as more digits of the port may follow.
   const hostEntered = (event) => {
     const [, host, port] = /^\s*(?:\w+:\/\/)?(\[[^\]]+\]|[^:/\s]+):(\d+)\/?\s*$/.exec(event.target.value) ?? [];
     if (host) change({ host, port });
@@ -83,9 +83,9 @@ export function Register({ query }) {
   const send = async (body) => {
     tell({ field: "", message: "", isBusy: true });
     try {
-      // With an id of its own, a second try after an error does not register it twice.
+      // We choose the id, so that a retry after an error does not register the instance twice.
       const { body: told } = await ask("register", { method: "POST", body: { service_id: ownId.current, ...body } });
-      const odd = told.warnings?.length ? ` The registry finds odd: ${told.warnings.join("; ")}.` : "";
+      const odd = told.warnings?.length ? ` Warning: ${told.warnings.join("; ")}.` : "";
       say(`${body.name} is registered at ${address(body)}.${odd}`);
       go(["services", body.name, told.service_id]);
     } catch (error) {
@@ -106,7 +106,7 @@ export function Register({ query }) {
       body: html`
         <ul class="facts" id="dialog-facts">
           ${replaced(body).map((text) => html`<li data-level="bad">${text}</li>`)}
-          <li>Callers of ${body.name} get this address at once, unless it is drained.</li>
+          <li>This address receives calls to ${body.name} immediately, unless it is drained.</li>
           <li>${future(form)}</li>
         </ul>`,
       label: "Register it",
@@ -118,29 +118,29 @@ export function Register({ query }) {
   let line = "";
   try {
     line = curl("POST", "register", bodyOf(form));
-  } catch { /* told when it is sent */ }
+  } catch { /* the error is shown when the form is submitted */ }
   return html`
     <nav class="up" aria-label="Up"><a href=${link(["services"])}>Services</a></nav>
     <h1 tabindex="-1">Register an instance</h1>
     <form class="card form" onSubmit=${submit}>
       ${fieldset("name", "Service", { required: true, list: "known-names", hint: form.name.trim() && !catalog.picture.services.has(form.name.trim()) ? "This will be a new service." : "" })}
       <${Suggestions} id="known-names" of=${namesLike(form.name.trim())} />
-      ${fieldset("host", "Host", { required: true, onChange: hostEntered, placeholder: "10.0.0.7", hint: "Where callers reach it." })}
+      ${fieldset("host", "Host", { required: true, onChange: hostEntered, placeholder: "10.0.0.7", hint: "The address at which callers reach the instance." })}
       ${fieldset("port", "Port", { required: true, inputmode: "numeric", placeholder: "9000" })}
-      ${fieldset("check", "Health check", { as: "select", children: Options({ of: [["none", "none"], ["http", "HTTP: a path answers with 2xx"], ["tcp", "TCP: the port takes connections"], ["grpc", "gRPC health service"]] }) })}
+      ${fieldset("check", "Health check", { as: "select", children: Options({ of: [["none", "none"], ["http", "HTTP: a path returns 2xx"], ["tcp", "TCP: the port accepts connections"], ["grpc", "gRPC health service"]] }) })}
       ${(form.check === "http" || form.check === "grpc") && fieldset("path", form.check === "http" ? "Path of the check" : "Name of the gRPC service", { placeholder: form.check === "http" ? "/health" : "all" })}
-      ${fieldset("stays", "Stays", { as: "select", children: Options({ of: [["ttl", "while it gives signs of life"], ["forever", "for ever"]] }) })}
-      ${form.stays === "ttl" && fieldset("ttl", "Leaves without a sign of life after", { placeholder: "300 (seconds), 10m, 1h" })}
+      ${fieldset("stays", "Expires", { as: "select", children: Options({ of: [["ttl", "without heartbeats or passing checks"], ["forever", "never"]] }) })}
+      ${form.stays === "ttl" && fieldset("ttl", "Expires after (TTL)", { placeholder: "300 (seconds), 10m, 1h" })}
       <p class="wide future" role="status">${future(form)}</p>
       <details ref=${more} class="wide">
         <summary>More: id, tags, zone, version, weight, metadata</summary>
         <div class="form">
-          ${fieldset("service_id", "Id", { hint: "Its own name for heartbeats, such as shop-7. By default a random one." })}
+          ${fieldset("service_id", "Id", { hint: "Identifies the instance in heartbeats, such as shop-7. Random by default." })}
           ${fieldset("tags", "Tags", { placeholder: "web, blue" })}
           ${fieldset("zone", "Zone", { list: "known-zones" })}
           <${Suggestions} id="known-zones" of=${choices(catalog.picture.services).zone.values} />
           ${fieldset("version", "Version")}
-          ${fieldset("weight", "Weight", { inputmode: "numeric", placeholder: "1", hint: "Its share of the calls. 0: only if there is no other instance." })}
+          ${fieldset("weight", "Weight", { inputmode: "numeric", placeholder: "1", hint: "Its relative share of the calls. With 0, it is used only if there is no other instance." })}
           ${fieldset("metadata", "Metadata", { as: "textarea", rows: 3, isWide: true, placeholder: "owner=payments\nport_admin=9001" })}
         </div>
       </details>

@@ -14,7 +14,7 @@ function metadataIn(text) {
   const found = {};
   for (const line of text.split("\n").filter((one) => one.trim())) {
     const [, key, value] = /^\s*([^=]*?)\s*=(.*)$/.exec(line) ?? [];
-    if (!key) throw Object.assign(new Error(`write KEY=VALUE, one in each line, not "${line.trim()}"`), { field: "metadata" });
+    if (!key) throw Object.assign(new Error(`write KEY=VALUE, one per line, not "${line.trim()}"`), { field: "metadata" });
     found[key] = value.trim();
   }
   return found;
@@ -50,15 +50,15 @@ export function fieldOf(named = "") {
   return first === "check" && second ? "check" : first;
 }
 
-// What will become of it, since nobody sends heartbeats for what a person registers.
+// Says how long the instance will stay. This matters because nothing sends heartbeats for an instance that was registered by hand.
 export function future({ check, stays, ttl }) {
-  const after = ttl.trim() ? `after ${ttl.trim()}${/^\d+$/.test(ttl.trim()) ? " s" : ""}` : "after 5 minutes (the usual setting)";
+  const after = ttl.trim() ? `after ${ttl.trim()}${/^\d+$/.test(ttl.trim()) ? " s" : ""}` : "after 5 minutes (by default)";
   if (stays === "forever") {
     return check === "none"
-      ? "It stays until somebody deregisters it. Nothing checks it, so callers get it even if it does not answer."
-      : "It stays until somebody deregisters it. While its check fails, callers do not get it.";
+      ? "The instance stays until it is deregistered. It has no health check, so it receives calls even when it is down."
+      : "The instance stays until it is deregistered. While its check fails, it receives no calls.";
   }
   return check === "none"
-    ? `It leaves ${after} unless something sends heartbeats for it. If nothing will, choose a check, or let it stay for ever.`
-    : `It stays while its check passes. If no check passes for that long, it leaves ${after}, and comes back when one passes again.`;
+    ? `The instance expires ${after} unless something sends heartbeats for it. If nothing will, choose a health check, or set Expires to "never".`
+    : `The instance stays while its check passes. It expires ${after} without a passing check, and comes back when the check passes again.`;
 }

@@ -1,4 +1,4 @@
-// One replica, as the one that serves this page sees it.
+// One replica, as seen by the replica that serves this page.
 
 import { cluster, useCluster } from "./cluster.js";
 import { html } from "./dom.js";
@@ -7,25 +7,25 @@ import { Findings, OtherPages, heard, isCurrent, milliseconds, pageOf } from "./
 import { link } from "./router.js";
 import { Mark, duration, some } from "./words.js";
 
-const SECURED = { certificate: "a certificate", key: "the shared key", "": "nothing, as on one machine" };
-const CLOCK_MS = 2_000; // the time to ask is part of the difference
+const SECURED = { certificate: "a certificate", key: "the shared key", "": "nothing (meant for a single machine)" };
+const CLOCK_MS = 2_000; // smaller differences may be only the request's latency
 
 const size = (bytes) => bytes < 2 ** 30 ? `${Math.round(bytes / 2 ** 20)} MiB` : `${(bytes / 2 ** 30).toFixed(1)} GiB`;
 
 function clockOf({ time_ms: time }) {
   const ahead = time - cluster.heardAt;
-  if (Math.abs(ahead) < CLOCK_MS) return "as on this device";
-  return `${duration(Math.abs(ahead) / 1_000)} ${ahead > 0 ? "ahead of" : "behind"} this device. One of the two is wrong`;
+  if (Math.abs(ahead) < CLOCK_MS) return "matches this device";
+  return `${duration(Math.abs(ahead) / 1_000)} ${ahead > 0 ? "ahead of" : "behind"} this device. One of the two clocks is wrong`;
 }
 
 // Only the replica itself knows its disk and its clock.
 function own(state) {
   const { disk_free_bytes: bytes, disk_free_inodes: inodes } = state;
   return [
-    ["Free disk", bytes !== null && `${size(bytes)}${inodes === null ? "" : `, ${inodes.toLocaleString("en")} files`}`],
+    ["Free disk", bytes !== null && `${size(bytes)}${inodes === null ? "" : `, ${inodes.toLocaleString("en")} inodes`}`],
     ["Clock", clockOf(state)],
-    ["Others connect with", state.raft_security.map((one) => SECURED[one]).join(" or ") || SECURED[""]],
-    ["Its HTTP port", state.open ? "other machines need no token" : "other machines need a token or a certificate, or cannot reach it"],
+    ["Peers authenticate with", state.raft_security.map((one) => SECURED[one]).join(" or ") || SECURED[""]],
+    ["HTTP access", state.open ? "other machines need no token" : "other machines need a token or a certificate, or cannot reach it"],
   ];
 }
 
@@ -36,13 +36,13 @@ function facts({ state, trouble }, member) {
     ["Address for clients", member.http && (pageOf(member) ? html`<a href=${pageOf(member)} rel="noreferrer">${member.http}</a>` : member.http)],
     ["Address for replicas", [member.raft, member.ip_address && `at ${member.ip_address}`].filter(Boolean).join(", ")],
     ["Version", now(member.version)],
-    ["Behind", now(member.lag, (lag) => lag ? `${lag.toLocaleString("en")} entries` : "nothing")],
+    ["Lag", now(member.lag, (lag) => lag ? `${lag.toLocaleString("en")} log entries` : "none")],
     ["Disk sync", now(member.sync_p99_ms, (ms) => `99 % within ${milliseconds(ms)}, in the last 5 minutes`)],
     ...isOwn ? own(state) : [
-      ["Last heard", !trouble && member.contact_age_ms !== null && heard(member.contact_age_ms)],
-      ["Connection", trouble ? "" : member.connected ? `secured by ${SECURED[member.secured_by]}` : "none now"],
-      ...member.trouble ? [["Trouble", member.trouble]] : [],
-      ["Votes", member.votes ? "yes" : "not yet: it is joining"],
+      ["Last contact", !trouble && member.contact_age_ms !== null && heard(member.contact_age_ms)],
+      ["Connection", trouble ? "" : member.connected ? `secured by ${SECURED[member.secured_by]}` : "not connected"],
+      ...member.trouble ? [["Problem", member.trouble]] : [],
+      ["Voter", member.votes ? "yes" : "not yet: it is joining"],
     ],
   ];
 }
@@ -50,11 +50,11 @@ function facts({ state, trouble }, member) {
 export function Replica({ id }) {
   const { state, trouble, heardAt } = useCluster();
   const up = html`<nav class="up" aria-label="Up"><a href=${link([])}>Overview</a></nav>`;
-  if (!state) return html`${up}<h1 tabindex="-1">Replica ${id}</h1><p role="status">${trouble || "Asking this replica …"}</p>`;
+  if (!state) return html`${up}<h1 tabindex="-1">Replica ${id}</h1><p role="status">${trouble || "Loading …"}</p>`;
   const member = state.members.find((one) => one.node_id === id);
   if (!member) return html`
     ${up}<h1 tabindex="-1">Replica ${id}</h1>
-    <p>The cluster has no replica of this name. It has ${some(state.members.map((one) => one.node_id), 9)}.</p>`;
+    <p>The cluster has no replica of this name. Its replicas are ${some(state.members.map((one) => one.node_id), 9)}.</p>`;
   const [level, word] = cluster.judge(member);
   const findings = trouble ? [] : state.findings.filter((one) => one.node_id === id);
   const isOwn = id === state.node_id, page = pageOf(member, link(["replicas", id]));
@@ -62,11 +62,11 @@ export function Replica({ id }) {
     ${up}
     <div class="title"><h1 tabindex="-1">Replica ${id}</h1><${Mark} level=${level}>${word}<//></div>
     ${findings.length > 0 && html`<section class="card state" data-level="warn" aria-label="Problems"><h2>Problems</h2><${Findings} findings=${findings} /></section>`}
-    ${!findings.length && !trouble && (isOwn || member.degraded) && html`<p>It reports no problem.</p>`}
+    ${!findings.length && !trouble && (isOwn || member.degraded) && html`<p>This replica reports no problems.</p>`}
     <section class="card" aria-label="State">
       <h2>${isOwn ? "State" : `As ${state.node_id} sees it`}</h2>
-      ${trouble && html`<p class="refused">As of ${clock(heardAt)}, since ${state.node_id} does not answer. Other replicas may: <${OtherPages} but=${state.node_id} /></p>`}
+      ${trouble && html`<p class="refused">This is the state at ${clock(heardAt)}; ${state.node_id} has not answered since. Try another replica: <${OtherPages} but=${state.node_id} /></p>`}
       <dl class="known">${facts(cluster, member).map(([name, value]) => html`<dt>${name}</dt><dd>${value || html`<span class="dim">unknown</span>`}</dd>`)}</dl>
     </section>
-    ${!isOwn && page && html`<p>It knows more about itself: <a href=${page} rel="noreferrer">open its own page</a></p>`}`;
+    ${!isOwn && page && html`<p>For its disk, clock and more, <a href=${page} rel="noreferrer">open the console of ${id}</a>.</p>`}`;
 }

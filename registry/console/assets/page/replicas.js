@@ -1,4 +1,4 @@
-// How the cluster is, as this replica sees it: in a sentence, with what is wrong, and as a table of the replicas.
+// The health of the cluster as this replica sees it: a summary, the problems, and a table of the replicas.
 
 import { cluster, useCluster } from "./cluster.js";
 import { html } from "./dom.js";
@@ -15,33 +15,33 @@ export const heard = (ageMs) => ageMs < 1_000 ? "< 1 s ago" : `${duration(ageMs 
 // Only an address that a replica advertises as http or https becomes a link.
 export const pageOf = (member, place = "") => /^https?:\/\//i.test(member.http) ? `${member.http.replace(/\/+$/, "")}/${place}` : "";
 
-// Links to the pages of the other replicas, for when this one does not help.
+// Links to the pages of the other replicas, for when this replica does not answer.
 export function OtherPages({ but }) {
   const others = cluster.state?.members.filter((one) => one.node_id !== but && pageOf(one)) ?? [];
   return others.map((one, place) => html`${place ? ", " : ""}<a href=${pageOf(one)} rel="noreferrer">${one.node_id}</a>`);
 }
 
-// [level, the state in a few words, more about it]
+// [level, headline, details]
 function verdict() {
   const { state, trouble, heardAt } = cluster;
-  if (!state) return trouble ? ["warn", "The state of the cluster is unknown", trouble] : ["calm", "Asking this replica …", ""];
-  if (trouble) return ["warn", "The state of the cluster is unknown now", html`This replica has not answered since ${clock(heardAt)}. Other replicas may: <${OtherPages} but=${state.node_id} />`];
+  if (!state) return trouble ? ["warn", "The state of the cluster is unknown", trouble] : ["calm", "Loading …", ""];
+  if (trouble) return ["warn", "The current state of the cluster is unknown", html`This replica has not answered since ${clock(heardAt)}. Try another replica: <${OtherPages} but=${state.node_id} />`];
   const { members, leader, degraded, findings } = state;
   const inContact = members.filter((one) => cluster.judge(one)[1] !== "unreachable").length;
-  const replicas = `${inContact} of ${plural(members.length, "replica")} ${inContact === 1 ? "is" : "are"} in contact`;
-  const more = leader ? `${leader} leads, ${replicas}.` : `${replicas}.`;
-  if (!state.caught_up) return ["bad", "This replica does not answer clients yet", more];
-  if (!leader || degraded.includes("leader_silent")) return ["bad", "Writes fail at this replica", `It hears no leader; ${replicas}. Its lists of services may be old.`];
+  const replicas = `${inContact} of ${plural(members.length, "replica")} ${inContact === 1 ? "is" : "are"} reachable`;
+  const more = leader ? `The leader is ${leader}; ${replicas}.` : `${replicas}.`;
+  if (!state.caught_up) return ["bad", "This replica is catching up and does not serve clients yet", more];
+  if (!leader || degraded.includes("leader_silent")) return ["bad", "Writes fail at this replica", `It has no contact with a leader; ${replicas}. Its data may be out of date.`];
   if (degraded.includes("disk_low")) return ["bad", "Writes fail at this replica", more];
   if (findings.length) return ["warn", `The cluster works, with ${plural(findings.length, "problem")}`, more];
   const silent = members.filter((one) => !one.degraded).map((one) => one.node_id);
-  if (silent.length) return ["ok", "No problem of the cluster is known", `${more} Whether ${some(silent)} ${silent.length === 1 ? "has problems of its own" : "have problems of their own"} is unknown.`];
-  return ["ok", "The cluster is well", more];
+  if (silent.length) return ["ok", "The cluster has no known problems", `${more} There is no health report from ${some(silent)}.`];
+  return ["ok", "The cluster is healthy", more];
 }
 
 const FIRST = 4;
 
-// What the registry found, and what to do. The same trouble of several replicas is one paragraph.
+// What the registry found, and what to do. A problem that several replicas share is one paragraph.
 export function Findings({ findings }) {
   const groups = [];
   for (const one of findings) {
@@ -70,10 +70,10 @@ export function ClusterState() {
     </section>`;
 }
 
-// What a member said before it, or this replica, went silent may no longer hold.
+// A member's last report may be out of date if that member or this replica has gone silent.
 export const isCurrent = (member) => !cluster.trouble && cluster.judge(member)[1] !== "unreachable";
 
-// Roles are said, since a phone shows the cells of a row below each other, and browsers then take it for no table.
+// Explicit ARIA roles: on a phone the cells of a row are stacked, and browsers then no longer treat the table as one.
 const Cell = ({ title, children }) => html`<td role="cell" data-title=${title}>${children}</td>`;
 
 function Row({ member }) {
@@ -82,21 +82,21 @@ function Row({ member }) {
   const now = (value, format) => isCurrent(member) ? known(value, format) : html`<${Unknown} />`;
   return html`
     <tr role="row" data-replica=${member.node_id}>
-      <th role="rowheader" scope="row"><a href=${link(["replicas", member.node_id])}>${member.node_id}</a>${member.node_id === own && html` <small class="dim">this one</small>`}</th>
+      <th role="rowheader" scope="row"><a href=${link(["replicas", member.node_id])}>${member.node_id}</a>${member.node_id === own && html` <small class="dim">this replica</small>`}</th>
       <td role="cell"><${Mark} level=${level}>${word}<//>${!member.votes && html` <small class="dim">joining</small>`}</td>
-      <${Cell} title="behind">${now(member.lag, (lag) => lag.toLocaleString("en"))}<//>
+      <${Cell} title="lag">${now(member.lag, (lag) => lag.toLocaleString("en"))}<//>
       <${Cell} title="disk sync">${now(member.sync_p99_ms, milliseconds)}<//>
       <${Cell} title="version">${now(member.version, String)}<//>
-      <${Cell} title="heard">${member.node_id !== own && known(cluster.trouble ? null : member.contact_age_ms, heard)}<//>
+      <${Cell} title="last contact">${member.node_id !== own && known(cluster.trouble ? null : member.contact_age_ms, heard)}<//>
     </tr>`;
 }
 
 const COLUMNS = [
   ["Replica"], ["State"],
-  ["Behind", "entries of the log that it has yet to apply"],
-  ["Disk sync", "99 % of its disk syncs in the last 5 minutes took no longer"],
+  ["Lag", "log entries that the replica has not applied yet"],
+  ["Disk sync", "99th percentile of its disk sync times in the last 5 minutes"],
   ["Version"],
-  ["Heard", "when this replica last heard it"],
+  ["Last contact", "when the replica that serves this page last heard from it"],
 ];
 
 export function Replicas() {

@@ -14,28 +14,28 @@ import { Policy } from "./policy.js";
 import { go, link, replace } from "./router.js";
 import { Filter } from "./services.js";
 import { may, session } from "./session.js";
-import { byLevel, judge, reason } from "./verdicts.js";
+import { byLevel, hasBreakerCause, judge, reason } from "./verdicts.js";
 import { LongList, useNarrow } from "./virtual.js";
 import { Mark, Since, address, duration, plural } from "./words.js";
 
 const NAME = /^[A-Za-z0-9_][A-Za-z0-9._:~-]{0,254}$/;
 const NONE = new Map();
-// How often the last heartbeats are looked up, which are in no event.
+// Heartbeats cause no events, so we poll their times.
 const HEARTBEATS_MS = 10_000;
 const MANY = 1_000, MANY_MS = 60_000;
 
-// Changes whenever something about these instances has.
+// A text that changes whenever one of these instances changes.
 export function stateOf(instances) {
   let newest = 0;
   for (const { index } of instances.values()) if (index > newest) newest = index;
   return `${newest} ${instances.size}`;
 }
 
-// True if this page follows a service: its address, or the token, may permit others only.
+// True if this page follows the service. The page's address or the token may limit it to other services.
 const isFollowed = ({ query, tooMany }, name) =>
   query !== null && !tooMany && (!query || new URLSearchParams(query).getAll("service").includes(name));
 
-const places = new WeakMap(); // instance -> its address so that 10.0.0.9 comes before 10.0.0.10
+const places = new WeakMap(); // instance -> its address, padded so that 10.0.0.9 comes before 10.0.0.10
 
 function placeOf(instance) {
   let place = places.get(instance);
@@ -87,7 +87,7 @@ function Instances({ name, instances, query }) {
         <b>${address(one)}</b>
         <${Mark} level=${level}>${word}<//>
         <span class="why" title=${reason(one)}>${reason(one)}</span>
-        <${Cell} title="Since" class="since"><${Since} time=${reason(one) === one.cause ? one.since : breakerOf(one)?.since} /><//>
+        <${Cell} title="Since" class="since"><${Since} time=${hasBreakerCause(one) ? breakerOf(one)?.since : one.since} /><//>
         ${!isNarrow && html`
           ${extras.map(([title, of]) => html`<${Cell} title=${title} class="dim">${of(one)}<//>`)}
           <${Cell} title="Heartbeat" class="dim">${heartbeatOf(one.service_id)}<//>`}
@@ -127,19 +127,19 @@ function Empty({ name }) {
     <${Explanation} query=${name} state="empty" without=${["none_left"]} />
     <section class="card">
       <h2>Register an instance</h2>
-      <p>Services do that themselves when they start, with the client library or one request. By hand:</p>
+      <p>Services normally register themselves when they start, with the client library or one HTTP request. To register one by hand:</p>
       <${Copyable} text=${`registry register ${name} HOST PORT`} />
       <${Register} name=${name} isMain />
     </section>`;
 }
 
-// Why this page has nothing to tell of a service; null if it has.
+// Why this page cannot show a service; null if it can.
 export function forbidden(catalog, name) {
-  if (!NAME.test(name)) return html`<p>This cannot be the name of a service: it may have letters, digits and ._:~- only.</p>`;
+  if (!NAME.test(name)) return html`<p>This is not a valid service name: only letters, digits and ._:~- are allowed.</p>`;
   if (!may("discover", name)) return html`
-    <p>Your token may not see this service. Its entry needs <code>discover = ["${name}"]</code>; it has ${session.access.discover.join(", ") || "none"}.</p>`;
+    <p>Your token may not see this service. Its entry in the token file needs <code>discover = ["${name}"]</code>; it has ${session.access.discover.join(", ") || "none"}.</p>`;
   if (!isFollowed(catalog, name)) return html`
-    <p>This page follows other services. <a href=${`?${new URLSearchParams({ service: name })}${location.hash}`}>Open ${name} alone</a></p>`;
+    <p>This page has not loaded this service. <a href=${`?${new URLSearchParams({ service: name })}${location.hash}`}>Load only ${name}</a></p>`;
   return null;
 }
 

@@ -9,18 +9,18 @@ import { go, link, replace } from "./router.js";
 import { LongList, useNarrow } from "./virtual.js";
 import { Mark, plural } from "./words.js";
 
-// How a whole service is; `level` in the address.
+// The health of a whole service; `level` in the address.
 const STATES = {
-  bad: "no instance is listed, or failing ones are",
-  warn: "some instances are not listed",
-  calm: "some are draining or starting",
-  ok: "all instances are listed",
+  bad: "failing: no healthy instance",
+  warn: "degraded: some instances are not listed",
+  calm: "some instances are starting or draining",
+  ok: "healthy: all instances are listed",
 };
 
 // The fields of the filter; changed(query) puts them into the address.
 export function Filter({ query, services, changed }) {
   const now = Object.fromEntries(FIELDS.map((field) => [field, query.get(field) ?? ""]));
-  const [, look] = useState({}); // what can be chosen may be newer
+  const [, look] = useState({}); // redraws on focus, as the choices may have changed
   const isSet = FIELDS.some((field) => now[field]);
   const field = (name, label, options, more = 0) => html`
     <label key=${name}>${label}
@@ -73,7 +73,7 @@ export function Services({ query }) {
   return html`
     <div class="title">
       <h1 tabindex="-1">Services</h1>
-      <span class="dim" role="status">${!catalog.isFollowing ? "This page cannot list them." : !isKnown ? "Loading …" : isFiltered
+      <span class="dim" role="status">${!catalog.isFollowing ? "This page cannot list the services." : !isKnown ? "Loading …" : isFiltered
         ? `${rows.length.toLocaleString("en")} of ${plural(services.size, "service")}` : plural(services.size, "service")}</span>
       <button class="main" type="button" disabled=${Boolean(why)} title=${why || undefined}
         onClick=${() => go(["register"])}>Register an instance</button>

@@ -49,7 +49,7 @@ async function look() {
   return session.state === "in";
 }
 
-// What a person copies has the token between other things: the name of a header or a variable, "Bearer", quotes, line ends.
+// A pasted token often comes with other text: the name of a header or a variable, "Bearer", quotes, line ends.
 const MADE = /srt_[\w-]{43}(?![\w-])/; // by `registry token create`
 export function tokenIn(typed) {
   const made = MADE.exec(typed);
@@ -58,11 +58,11 @@ export function tokenIn(typed) {
   return text.replace(/^["'\s]+|["'\s]+$/g, "");
 }
 
-// Raises Refused, and then nothing has changed.
+// Throws Refused if the login fails; the session is then unchanged.
 export async function logIn(typed) {
   const token = tokenIn(typed);
-  if (!token) throw new Refused(0, { detail: "there is no token in this text" });
-  if (/\s/.test(token)) throw new Refused(0, { detail: "a token is one word, and this text has several" });
+  if (!token) throw new Refused(0, { detail: "this text contains no token" });
+  if (/\s/.test(token)) throw new Refused(0, { detail: "a token cannot contain spaces" });
   const { body } = await ask("access", { headers: withToken(token) });
   keepToken(token);
   if (wasIn) location.reload(); // what the former login has shown must not stay in memory

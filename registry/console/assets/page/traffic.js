@@ -14,10 +14,10 @@ const milliseconds = (value) => value < 1_000 ? `${short(value)} ms` : `${short(
 
 export function Traffic() {
   const { body, refused, at } = useAnswer("activity", "", ASK_EACH_MS);
-  const [time, look] = useState(null); // the moment that the person looks at; it stays while new samples come
+  const [time, look] = useState(null); // the selected moment, which stays selected while new samples arrive
   if (!body) return html`
     <section class="card" aria-label="Requests"><h2>Requests</h2>
-      <p class="dim">${refused ? `They cannot be shown now: ${refused.message}.` : "Loading …"}</p></section>`;
+      <p class="dim">${refused ? `The graphs cannot be shown now: ${refused.message}.` : "Loading …"}</p></section>`;
   const count = body.requests.length, everyMs = body.every_seconds * 1_000;
   const newest = Date.parse(body.at);
   const timeOf = (place) => newest - (count - 1 - place) * everyMs;
@@ -29,15 +29,15 @@ export function Traffic() {
   return html`
     <section class="card" aria-label="Requests">
       <h2>Requests</h2>
-      <p class="dim">Those to this replica, ${body.node_id}. The others count their own.</p>
-      ${refused && html`<p class="refused">Nothing newer is known: ${refused.message}.</p>`}
-      ${!count ? html`<p class="dim">It has just started. The first values come within ${duration(body.every_seconds)}.</p>` : html`
+      <p class="dim">Requests to this replica (${body.node_id}) only.</p>
+      ${refused && html`<p class="refused">The graphs are not being updated: ${refused.message}.</p>`}
+      ${!count ? html`<p class="dim">The replica has just started. The first values appear within ${duration(body.every_seconds)}.</p>` : html`
         <div class="graphs">
           <${Graph} title="Requests" format=${perSecond} least=${1} ...${shared} lines=${[{ label: "all", values: body.requests }]} />
           <${Graph} title="Errors" format=${perSecond} least=${1} ...${shared}
             lines=${[{ label: "failed (5xx)", values: body.errors }, { label: "refused (4xx)", values: body.refused }]} />
-          <${Graph} title="Time to the answer" format=${milliseconds} least=${1} ...${shared}
-            lines=${[{ label: "99 % within", values: body.p99_ms }, { label: "half within", values: body.p50_ms }]} />
+          <${Graph} title="Response time" format=${milliseconds} least=${1} ...${shared}
+            lines=${[{ label: "p99", values: body.p99_ms }, { label: "median", values: body.p50_ms }]} />
         </div>`}
     </section>`;
 }

@@ -1,14 +1,14 @@
-// How well an instance and a service are, in words and in one of four levels.
+// The health of an instance or a service, in words and as one of four levels.
 
-import { address } from "../stream.js";
+import { address, causeText } from "./words.js";
 
 export const LEVELS = ["bad", "warn", "calm", "ok"];
 const ORDER = Object.fromEntries(LEVELS.map((level, place) => [level, place]));
 
-// A breaker that is off or only watches does not cut the instance off.
+// A breaker that is disabled or only monitors does not cut the instance off.
 const isCut = (instance) => instance.breaker && instance.breaker !== "disabled" && instance.breaker !== "monitor";
 
-// [level, word]
+// [level, word]. The words are also the values of `status` in shared links, so they must not change.
 export function judge(instance) {
   if (instance.status === "draining") return ["calm", "draining"];
   if (instance.status === "starting") return ["calm", "starting"];
@@ -17,12 +17,15 @@ export function judge(instance) {
   return ["ok", "healthy"];
 }
 
-export function reason({ status, cause, breaker, breaker_cause: ofBreaker }) {
-  if (!ofBreaker || status !== "healthy") return cause;
-  return breaker === "half_open" ? `on trial: ${ofBreaker}` : ofBreaker;
+// True if the breaker, not the status, explains the state of an instance.
+export const hasBreakerCause = (instance) => Boolean(instance.breaker_cause) && instance.status === "healthy";
+
+export function reason(instance) {
+  if (!hasBreakerCause(instance)) return causeText(instance.cause);
+  return instance.breaker === "half_open" ? `half open: ${instance.breaker_cause}` : instance.breaker_cause;
 }
 
-// One service: how many instances callers get, its level, and why it is not better.
+// One service: how many instances callers get, its level, and the cause of its worst instance.
 export function judgeService(instances) {
   const words = {};
   let listed = 0, level = "ok", worst = null;

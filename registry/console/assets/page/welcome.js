@@ -19,6 +19,6 @@ export const Welcome = () => html`
     <p>Type this in a terminal, and the service appears here at once:</p>
     <${Copyable} text=${command()} />
     <p>Or <a href=${link(["register"])}>fill in a form</a>.</p>
-    <p class="dim">Then let your services do it themselves when they start. They stay listed while they send heartbeats or pass a
-      health check; without either they leave, by default after 5 minutes. The <a href="docs">API</a> has all requests.</p>
+    <p class="dim">Later, let your services register themselves when they start. They stay listed while they send heartbeats or pass a
+      health check; without either they expire, by default after 5 minutes. The <a href="docs">API reference</a> lists all requests.</p>
   </section>`;

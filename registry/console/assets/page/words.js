@@ -1,4 +1,4 @@
-// Numbers, times and addresses as people read them.
+// Numbers, times, addresses and causes as people read them.
 
 import { html, useEffect, useState } from "./dom.js";
 
@@ -6,8 +6,8 @@ export { address } from "../stream.js";
 
 export const plural = (count, word, words = `${word}s`) => `${count.toLocaleString("en")} ${count === 1 ? word : words}`;
 
-export const some = (names, most = 5) =>
-  names.slice(0, most).join(", ") + (names.length > most ? ` and ${(names.length - most).toLocaleString("en")} more` : "");
+export const some = (names, maxNames = 5) =>
+  names.slice(0, maxNames).join(", ") + (names.length > maxNames ? ` and ${(names.length - maxNames).toLocaleString("en")} more` : "");
 
 export function duration(seconds) {
   if (seconds < 100) return `${Math.round(seconds)} s`;
@@ -18,7 +18,7 @@ export function duration(seconds) {
 
 export const ago = (time) => duration(Math.max(0, (Date.now() - Date.parse(time)) / 1000));
 
-// Draws a component again each few seconds, for what depends on the time.
+// Redraws a component every few seconds, for texts that depend on the time.
 export function useClock(everyMs = 2_000) {
   const [, tick] = useState(0);
   useEffect(() => {
@@ -34,7 +34,24 @@ export function Since({ time }) {
   return html`<time datetime=${time} title=${time}>${ago(time)}</time>`;
 }
 
-// Advice as the registry writes it: what stands between backticks is a command or a setting.
+// The causes in registry/catalog/cause_texts.py are stored and compared by code, so they can be reworded only here. The patterns match
+// the start of a cause, because the rest may be a service's own text.
+const CAUSES = [
+  [/^lease_expired: only expired registrations are left/, "all registrations at this address have expired"],
+  [/^(lease_expired|check_failed|check_passed)\b/, (code) => code.replace("_", " ")],
+  [/^displaced: too many registrations behind the address/, "removed: too many registrations share this address"],
+  [/^registered elsewhere/, "its id was registered again with another address or service"],
+  [/^merged with another spelling of its address/, "merged with an instance that has the same address, written differently"],
+  [/^the same address as (.*)/, "merged with $1, which is the same address written differently"],
+  [/^waiting: /, "waiting for check "],
+];
+
+export function causeText(cause) {
+  const rule = CAUSES.find(([pattern]) => pattern.test(cause));
+  return rule ? cause.replace(...rule) : cause;
+}
+
+// Advice from the registry. Text between backticks is a command or a setting.
 export const Advice = ({ children }) => html`
   <span class="dim">Try: ${children.split("`").map((part, place) => place % 2 ? html`<code>${part}</code>` : part)}</span>`;
 
