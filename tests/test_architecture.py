@@ -54,22 +54,22 @@ def test_a_circle_is_found_also_through_a_third_module() -> None:
 PLANTED: dict[str, list[tuple[str, str]]] = {
     "rooms_import_downwards": [
         ("registry/catalog/x.py", "import registry.replication.proposals"),
-        ("registry/health/x.py", "from registry.api import server"),
+        ("registry/health/x.py", "from registry.http import server"),
         ("registry/services/x.py", "from registry import node"),
         ("registry/services/x.py", "from registry.telemetry.metrics import Metrics"),
-        ("registry/api/x.py", "def f():\n import registry.commands.serve"),
+        ("registry/http/x.py", "def f():\n import registry.commands.serve"),
+        ("registry/http/x.py", "from registry.protocols.native import rules"),
     ],
-    "api_imports_downwards": [
-        (
-            "registry/protocols/native/messages/x.py",
-            "from registry.api.access import rules",
-        ),
-        (
-            "registry/protocols/native/endpoints/x.py",
-            "import registry.protocols.native.fast.reads",
-        ),
-        ("registry/http/access/x.py", "from registry.api.connections import limits"),
-        ("registry/api/x.py", ""),
+    "inner_rooms_import_downwards": [
+        ("registry/http/reading/x.py", "from registry.http.access import rules"),
+        ("registry/http/access/x.py", "from registry.http.connections import limits"),
+        ("registry/http/x.py", ""),
+        ("registry/protocols/native/rules.py", "import registry.protocols.native.fast"),
+    ],
+    "protocols_stand_apart": [
+        ("registry/protocols/consul/x.py", "import registry.protocols.native.rules"),
+        ("registry/protocols/native/x.py", "from registry.protocols import xds"),
+        ("registry/protocols/writes.py", "from registry.protocols.native import rules"),
     ],
     "every_room_has_a_line": [("registry/consul/x.py", "")],
     "pure_rooms_stay_pure": [
@@ -92,7 +92,7 @@ PLANTED: dict[str, list[tuple[str, str]]] = {
         ("registry/client/calling/calls.py", "from registry.model import Status"),
         ("registry/client/aio.py", "import httpx"),
         ("registry/client/integrations/flask.py", "import click"),
-        ("registry/api/x.py", "from registry.client import Registry"),
+        ("registry/http/x.py", "from registry.client import Registry"),
     ],
     "libraries_have_one_owner": [
         ("cluster/raft/core.py", "import pysyncobj"),
@@ -135,7 +135,7 @@ ALLOWED = [
     ("registry/health/probes/http.py", "import aiohttp"),
     (
         "registry/node/node.py",
-        "import cluster.replica\nimport registry.protocols.native.frontend",
+        "import cluster.replica\nimport registry.http.app",
     ),
     ("registry/commands/keygen.py", "from cluster.links.keys import generate_key"),
     ("cluster/raft/library.py", "import pysyncobj"),

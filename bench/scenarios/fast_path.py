@@ -28,8 +28,7 @@ from bench.runs.results import Figure, Outcome, figure, ratio
 from bench.scenarios.stage import Stage
 from registry.http.connections.connection import ApiProtocol, ConnectionSettings
 from registry.http.fast.protocol import FastProtocol
-from registry.protocols.native.frontend import create_api
-from tests.support.api.surface import dependencies
+from tests.support.api.surface import Api, context_of
 from tests.support.api.use_cases import UseCases
 from tests.support.fakes.clock import LoopClock
 
@@ -257,7 +256,7 @@ async def _sides() -> _Sides:
     for number in range(INSTANCES):
         await cases.register("web", 8080 + number)
     ids = [await cases.register("beating", 9000 + n) for n in range(BEATING)]
-    api = create_api(dependencies(cases))
+    api = Api(context_of(cases))
     manager = await _manager(api.app)
     settings = ConnectionSettings(
         node_id="a",

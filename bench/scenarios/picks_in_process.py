@@ -19,8 +19,7 @@ from bench.runs.results import Figure, figure, ratio
 from bench.scenarios.fast_path import CountingTransport, at_once_us
 from registry.http.connections.connection import ConnectionSettings
 from registry.http.fast.protocol import FastProtocol
-from registry.protocols.native.frontend import create_api
-from tests.support.api.surface import dependencies
+from tests.support.api.surface import Api, context_of
 from tests.support.api.use_cases import UseCases
 from tests.support.fakes.clock import LoopClock
 
@@ -145,7 +144,7 @@ async def _opened() -> tuple[_Connection, bytes, bytes]:
     cases = UseCases(clock=LoopClock(), gathers=True)
     for number in range(INSTANCES):
         await cases.register(SERVICE, 8080 + number)
-    api = create_api(dependencies(cases))
+    api = Api(context_of(cases))
     runner = web.AppRunner(api.app, access_log=None)
     await runner.setup()
     assert runner.server is not None

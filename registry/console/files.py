@@ -12,7 +12,7 @@ from pathlib import PurePath
 from aiohttp import web
 
 from registry.errors import NotFound
-from registry.protocols.native.messages import options
+from registry.http.answers import is_unchanged
 
 POLICY = (
     "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; "
@@ -32,7 +32,7 @@ FOLDERS = ("page", "libraries")
 _TYPES = {".js": "text/javascript", ".css": "text/css", ".txt": "text/plain"}
 
 
-class PageApi:
+class Console:
     """The page's files, read once."""
 
     def __init__(self) -> None:
@@ -67,7 +67,7 @@ def file_response(request: web.Request, body: bytes, kind: str) -> web.Response:
         "Referrer-Policy": "no-referrer",
         "X-Content-Type-Options": "nosniff",
     }
-    if options.is_unchanged(request.headers.get("If-None-Match"), headers["ETag"]):
+    if is_unchanged(request.headers.get("If-None-Match"), headers["ETag"]):
         return web.Response(status=304, headers=headers)
     # JSON is always UTF-8.
     charset = "utf-8" if kind.startswith("text/") else None

@@ -4,14 +4,14 @@ import asyncio
 import os
 import socket
 import ssl
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from pathlib import Path
 
 import structlog
 from aiohttp import web
-from aiohttp.typedefs import Middleware
 
+from registry.http.app import create_app, refusing_as_problems
 from registry.http.connections.aiohttp_private import missing_names, tls_protocol
 from registry.http.connections.connection import (
     ApiProtocol,
@@ -27,10 +27,10 @@ from registry.http.connections.open_files import (
 )
 from registry.http.connections.tls_queue import QueuedHandshake
 from registry.http.connections.turn_queue import Share, TurnQueue
+from registry.http.context import ServerContext
 from registry.http.fast.protocol import FastProtocol
-from registry.http.mounts import Mounts
-from registry.protocols.native.frontend import ApiDependencies, create_api
-from registry.protocols.native.hints.nearly_right import corrected
+from registry.http.mounts import Mount, Mounts
+from registry.http.watchers import WATCHERS_SHARE
 
 BACKLOG = 1024
 # Connections in one turn of the event loop. It accepts one per listening descriptor.
@@ -46,7 +46,6 @@ ANSWERING_SHARE = 0.8
 # Of the time for a stop: replaces STUCK_S.
 STUCK_SHARE = 0.2
 
-RequestHandling = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
 log = structlog.stdlib.get_logger()
 
@@ -56,7 +55,8 @@ class ApiServer:
 
     def __init__(
         self,
-        deps: ApiDependencies,
+        context: ServerContext,
+        mounts: Iterable[Mount | None],
         *,
         host: str,
         port: int,
@@ -73,42 +73,41 @@ class ApiServer:
 
         ``plain``: let aiohttp answer every request.
         """
-        self._deps = deps
         self._host = host
         self._port = port
         self._stop_within_s = stop_within_s
         most = max_connections or connections_allowed(read_limit()[0])
-        api = create_api(deps, max_connections=most)
+        context.watchers.max_count = int(most * WATCHERS_SHARE)
         if most <= LEAST_CONNECTIONS:
             hint = "allow more open files: LimitNOFILE, or ulimit -n"
             log.warning("Few clients can be connected", most=most, hint=hint)
-        self._fast_path = api.fast_path
-        self._end_watches = api.end_watches
-        self._mounts = api.mounts
+        self._mounts = Mounts(mounts)
+        self._fast_path = self._mounts.default.fast_path
         self._is_plain = plain
         self._runner = web.AppRunner(
-            api.app, shutdown_timeout=stop_within_s * ANSWERING_SHARE
+            create_app(context, self._mounts),
+            shutdown_timeout=stop_within_s * ANSWERING_SHARE,
         )
         self._connections = Connections(
             most=most,
             stuck_s=stuck_s,
-            on_refused=deps.metrics.observe_connection_refused,
+            on_refused=context.metrics.observe_connection_refused,
         )
         self._settings = ConnectionSettings(
-            node_id=deps.node_id,
-            observer=deps.metrics,
-            keep_alive_s=deps.keep_alive_s,
+            node_id=context.node_id,
+            observer=context.metrics,
+            keep_alive_s=context.keep_alive_s,
             on_closed=self._connections.remove,
-            now_s=deps.clock.now_s,
-            has_leader=deps.registrar.has_leader,
+            now_s=context.clock.now_s,
+            has_leader=context.registrar.has_leader,
         )
         self._tls = tls
         if tls is not None:
             tls.sslobject_class = HalfClosingTls
         self._handshakes = TurnQueue(
             Share(1, 1, HANDSHAKE_S),
-            deps.clock,
-            partial(deps.metrics.observe_shed, "handshake"),
+            context.clock,
+            partial(context.metrics.observe_shed, "handshake"),
         )
         self._admin_socket = admin_socket
         self._listener: asyncio.Server | None = None
@@ -129,7 +128,7 @@ class ApiServer:
     @property
     def fast_answers(self) -> int:
         """The number of answers that were given without aiohttp."""
-        return self._fast_path.answers
+        return 0 if self._fast_path is None else self._fast_path.answers
 
     async def start(self) -> None:
         """Listen. Raises OSError with the reason as its text."""
@@ -150,7 +149,7 @@ class ApiServer:
             is_plain = True
 
         def make() -> ApiProtocol:
-            if is_plain:
+            if is_plain or fast_path is None:
                 return ApiProtocol(manager, loop=loop, settings=settings)
             return FastProtocol(
                 manager, loop=loop, settings=settings, fast_path=fast_path
@@ -196,6 +195,10 @@ class ApiServer:
             return ()
         self._more_listeners.append(server)
         return server.sockets
+
+    def _end_watches(self) -> None:
+        for mount in self._mounts.all:
+            mount.end_watches()
 
     def _close_listeners(self) -> None:
         for listener in (self._listener, self._admin_listener, *self._more_listeners):
@@ -294,35 +297,6 @@ class ApiServer:
         finally:
             connections.close()
             self._listener = None
-
-
-def refusing_as_problems(
-    handle: RequestHandling, outermost: Middleware, mounts: Mounts
-) -> RequestHandling:
-    """Pass errors that aiohttp raises before any middleware through ours.
-
-    It does so for an unknown ``Expect`` header. Requests to our own API are
-    ``corrected`` first.
-    """
-
-    async def run(request: web.BaseRequest) -> web.StreamResponse:
-        if not mounts.owns(request):
-            request = corrected(request)
-        try:
-            return await handle(request)
-        except web.HTTPException as refusal:
-            raised = refusal
-        except UnicodeEncodeError:
-            # aiohttp's error repeats the header, which need not be text.
-            raised = web.HTTPExpectationFailed()
-        assert isinstance(request, web.Request)
-
-        async def again(_request: web.Request) -> web.StreamResponse:
-            raise raised
-
-        return await outermost(request, again)
-
-    return run
 
 
 def _bound(at: Path) -> socket.socket:

@@ -42,10 +42,9 @@ from registry.node.signals import Signals
 from registry.node.tls_and_tokens import Protection
 from registry.ports import ClusterView
 from registry.protocols import PROTOCOLS
-from registry.protocols.frontend import CannotListen, UseCases
+from registry.protocols.frontend import CannotListen, Context
 from registry.protocols.host_addresses import HostAddresses
 from registry.protocols.native.endpoints.status import all_degraded
-from registry.protocols.native.frontend import ApiDependencies
 from registry.replication.consensus import ReplicaConsensus
 from registry.replication.proposals import Proposals
 from registry.services.discovery import Discovery
@@ -230,12 +229,11 @@ class RegistryNode:
             steady_s=self.duties.steady_s,
         )
         self._watch = Watch(self._machine, self.consensus, self._clock)
-        self._discovery = Discovery(consensus=self.consensus, machine=self._machine)
-        self._registrar = self._make_registrar()
         self._hosts = HostAddresses(self._machine.catalog)
         self._machine.listeners.append(self._hosts)
         self._metrics.register_source(self._hosts.counters)
-        self.frontends = [make(self._use_cases()) for make in PROTOCOLS]
+        context = self._make_context()
+        self.frontends = [make(context) for make in PROTOCOLS]
         self.replication.follow(
             self.duties,
             self.routing,
@@ -251,7 +249,7 @@ class RegistryNode:
         # What others see of it: metrics and HTTP.
         vitals.feed(self._metrics, self.replication, self.duties, self.routing, shipper)
         self._metrics.register_families(self.protection.expiry.families)
-        self.api = self._make_api()
+        self.api = self._make_api(context)
         self.replication.degraded = lambda: all_degraded(
             self.consensus.view(), self._troubles(), self._metrics
         )
@@ -345,50 +343,12 @@ class RegistryNode:
             await asyncio.wait([self._background])
         await self.prober.close()
 
-    def _make_api(self) -> ApiServer:
+    def _make_api(self, context: Context) -> ApiServer:
         config, certificates = self._config, self.protection.certificates
-        refusals = Refusals()
         elsewhere = sum(frontend.max_connections for frontend in self.frontends)
         return ApiServer(
-            ApiDependencies(
-                node_id=config.cluster.node_id,
-                registrar=self._registrar,
-                drains=Drains(
-                    proposals=self._proposals, machine=self._machine, clock=self._clock
-                ),
-                discovery=self._discovery,
-                routing=self.routing.picker,
-                reports=self.routing.reports,
-                policies=self.routing.policies,
-                breakers=self.routing.breakers,
-                refusals=refusals,
-                why=Why(
-                    catalog=self._machine.catalog,
-                    refusals=refusals,
-                    view=self._view_with_troubles,
-                    settings=self._check_settings,
-                    look_up_failure=self._hosts.failure_of,
-                ),
-                watch=self._watch,
-                metrics=self._metrics,
-                activity=self._activity,
-                clock=self._clock,
-                view=self.consensus.view,
-                vitals=vitals.vitals(
-                    self.replication,
-                    self.duties,
-                    self._clock,
-                    lambda: self.protection.is_open_at(config.bind_address),
-                    self._reasons,
-                ),
-                membership=self.consensus,
-                consensus=self.consensus,
-                troubles=self._troubles,
-                gate=self.protection.gate,
-                has_open_metrics=config.auth.open_metrics,
-                request_deadline_s=config.request_deadline_seconds,
-                mounts=[frontend.mount for frontend in self.frontends],
-            ),
+            context,
+            [frontend.mount() for frontend in self.frontends],
             host=config.bind_address.host,
             port=config.bind_address.port,
             stop_within_s=STOP_REQUESTS_WITHIN_S,
@@ -397,19 +357,45 @@ class RegistryNode:
             admin_socket=Path(config.cluster.data_dir) / ADMIN_SOCKET,
         )
 
-    def _use_cases(self) -> UseCases:
-        return UseCases(
-            config=self._config,
-            registrar=self._registrar,
-            discovery=self._discovery,
-            catalog=self._machine.catalog,
-            watch=self._watch,
-            hosts=self._hosts,
-            listen=self._machine.listeners.append,
-            view=self.consensus.view,
+    def _make_context(self) -> Context:
+        config, machine, refusals = self._config, self._machine, Refusals()
+        return Context(
+            config=config,
             clock=self._clock,
             metrics=self._metrics,
+            discovery=Discovery(consensus=self.consensus, machine=machine),
+            registrar=self._make_registrar(),
             gate=self.protection.gate,
+            refusals=refusals,
+            catalog=machine.catalog,
+            watch=self._watch,
+            hosts=self._hosts,
+            listen=machine.listeners.append,
+            drains=Drains(
+                proposals=self._proposals, machine=machine, clock=self._clock
+            ),
+            picker=self.routing.picker,
+            reports=self.routing.reports,
+            policies=self.routing.policies,
+            breakers=self.routing.breakers,
+            why=Why(
+                catalog=machine.catalog,
+                refusals=refusals,
+                view=self._view_with_troubles,
+                settings=self._check_settings,
+                look_up_failure=self._hosts.failure_of,
+            ),
+            activity=self._activity,
+            consensus=self.consensus,
+            membership=self.consensus,
+            vitals=vitals.vitals(
+                self.replication,
+                self.duties,
+                self._clock,
+                lambda: self.protection.is_open_at(config.bind_address),
+                self._reasons,
+            ),
+            troubles=self._troubles,
             certificates=self.protection.certificates,
         )
 

@@ -5,46 +5,60 @@ from dataclasses import dataclass
 
 from registry.catalog.machine import Listener
 from registry.catalog.views import Catalog
-from registry.config.settings import Config
 from registry.http.access.certificates import Certificates
-from registry.http.access.gate import Gate
-from registry.http.mounts import Hold, Mount
-from registry.ports import Clock, ClusterView
+from registry.http.context import ServerContext
+from registry.http.mounts import Mount
+from registry.ports import ClusterView, Operated, Vitals
 from registry.protocols.host_addresses import HostAddresses
-from registry.services.discovery import Discovery
-from registry.services.registration import Registrar
+from registry.replication.membership import Membership
+from registry.routing.breakers.control import BreakerControl
+from registry.routing.outcomes.reports import Reports
+from registry.routing.picks.picker import Picker
+from registry.routing.policies.policies import Policies
+from registry.services.drains import Drains
 from registry.services.watch import Watch
-from registry.telemetry.metrics import Metrics
+from registry.services.why import Why
+from registry.telemetry.activity import Activity
 
 
-@dataclass(frozen=True, slots=True)
-class UseCases:
-    """The same objects that our own API uses."""
+@dataclass(frozen=True, kw_only=True)
+class Context(ServerContext):
+    """All that a handler may use. Every protocol gets the same one."""
 
-    config: Config
-    registrar: Registrar
-    # Ask it whether this replica may answer (I10) before you read ``catalog``.
-    discovery: Discovery
+    # Call ``reach`` before you read it: this replica may be too far behind (I10).
     catalog: Catalog
     watch: Watch
     hosts: HostAddresses
     # Adds something that follows the catalog.
     listen: Callable[[Listener], None]
-    view: Callable[[], ClusterView]
-    clock: Clock
-    metrics: Metrics
-    # For a port of its own. Paths on the HTTP port are protected already.
-    gate: Gate
+    drains: Drains
+    picker: Picker
+    reports: Reports
+    policies: Policies
+    breakers: BreakerControl
+    why: Why
+    activity: Activity
+    consensus: Operated
+    membership: Membership
+    vitals: Callable[[], Vitals]
+    # Returns the codes of problems outside of the cluster, for ``degraded``.
+    troubles: Callable[[], tuple[str, ...]]
+    # For a port of a protocol's own. Paths on the HTTP port are protected already.
     certificates: Certificates | None
+
+    def view(self) -> ClusterView:
+        """Return the cluster as this replica sees it."""
+        return self.consensus.view()
 
 
 class Frontend:
     """One protocol on one replica. Subclasses leave out what they do not need."""
 
-    # At its own ports. HTTP gets so many fewer, as they share the limit of open files.
+    # The connections at its own ports. HTTP gets so many fewer, because all ports share
+    # the limit of open files.
     max_connections = 0
 
-    def mount(self, hold: Hold) -> Mount | None:
+    def mount(self) -> Mount | None:
         """Return its paths on the HTTP port. It is called once, before the start."""
         return None
 

@@ -9,12 +9,11 @@ from msgspec.structs import replace
 
 from registry.errors import NotPermitted, RegistrationChanged, ServiceIdTaken
 from registry.http.access.grants import EVERY, Right
-from registry.http.access.guard import caller_of, judged_grant, may, permit
+from registry.http.guard import caller_of, judged_grant, may, permit
 from registry.http.warnings import Warn, ignore
 from registry.model import FROM_ELSEWHERE, NamedCheck, RegistrationRequest
 from registry.protocols.registrations import registration
 
-BODY_WITHIN_S = 10.0
 # One of several writers wins each round, and a service may add all its checks at once.
 MAX_TRIES = 20
 

@@ -75,6 +75,8 @@ class InstanceFilter:
 
 
 PLAIN = Consistency()
+# A read that sees every acknowledged write.
+CONSISTENT = Consistency(consistent=True)
 HEALTHY = InstanceFilter()
 EVERY = InstanceFilter(status=None)
 

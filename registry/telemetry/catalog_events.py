@@ -21,6 +21,7 @@ from registry.catalog import event_log
 from registry.catalog.commands import Shipped
 from registry.catalog.event_log import NEVER_SHIPPED, CatalogEvent
 from registry.catalog.machine import CatalogMachine
+from registry.catalog.records import POSITION_BITS
 from registry.errors import RegistryError
 from registry.model import BreakerState, Status
 from registry.ports import Clock
@@ -68,7 +69,7 @@ def write_event(event: CatalogEvent, event_id: str) -> None:
         fields["before"], fields["after"] = transition.before, transition.after
     if transition.cause:
         fields["cause"] = transition.cause
-    fields["index"] = transition.position >> 8
+    fields["index"] = transition.position >> POSITION_BITS
     if event_id:
         fields["event_id"] = event_id
     is_warning = event.what == event_log.EXPIRED or transition.after in _WARNED

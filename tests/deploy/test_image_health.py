@@ -7,10 +7,9 @@ from pathlib import Path
 import pytest
 
 from registry.http.access.certificates import Certificates, TlsFiles
-from registry.http.server import ApiServer
 from tests.integration.links.certificates import Authority
 from tests.support.api.harness import LOOPBACK
-from tests.support.api.surface import dependencies
+from tests.support.api.surface import context_of, server_of
 from tests.support.api.use_cases import UseCases
 from tests.support.fakes.clock import LoopClock
 from tests.support.pages import TOP
@@ -27,8 +26,8 @@ async def test_a_replica_is_healthy_with_https_as_well(
     made = Authority(tmp_path).issue("server", dns=("localhost",))
     files = TlsFiles(str(made.cert_file), str(made.key_file))
     tls = Certificates(files, are_clients_known_otherwise=True).context
-    server = ApiServer(
-        dependencies(UseCases(clock=LoopClock())),
+    server = server_of(
+        context_of(UseCases(clock=LoopClock())),
         host=LOOPBACK,
         port=0,
         tls=tls if has_tls else None,

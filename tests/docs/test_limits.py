@@ -29,8 +29,8 @@ from registry.protocols.consul.writing.writer import MAX_OF_A_NODE
 from registry.protocols.dns import listings, questions, responder, tcp, udp
 from registry.protocols.eureka.reading import answers, mirror, paths
 from registry.protocols.eureka.writing import bodies, instances
+from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import prometheus, report, snapshot
-from registry.protocols.native.frontend import ApiDependencies
 from registry.protocols.native.messages import options, report_rules, route_options
 from registry.protocols.native.openapi.problems import leaves
 from registry.protocols.native.stream import catch_up
@@ -63,7 +63,7 @@ def _size(count: int) -> str:
 
 
 def _default(name: str) -> float:
-    value: float = ApiDependencies.__dataclass_fields__[name].default  # type: ignore[assignment]
+    value: float = Context.__dataclass_fields__[name].default  # type: ignore[assignment]
     return value
 
 

@@ -21,7 +21,8 @@ ROOMS = (
     ("commands",),
     ("node",),
     ("protocols",),
-    ("api",),
+    ("console",),
+    ("http",),
     ("routing", "config"),
     ("services", "telemetry"),
     ("health",),
@@ -31,16 +32,27 @@ ROOMS = (
 )
 LINE = {room: number for number, rooms in enumerate(ROOMS) for room in rooms}
 
-# The same for the folders and files of registry/api/.
-API_ROOMS = (
-    ("server",),
-    ("app",),
-    ("openapi", "mounts"),
-    ("endpoints", "stream", "fast"),
-    ("access", "connections"),
-    ("messages",),
-)
-API_LINE = {room: number for number, rooms in enumerate(API_ROOMS) for room in rooms}
+# The same for the folders and files inside two rooms.
+INNER_ROOMS = {
+    "registry.http": (
+        ("server",),
+        ("app",),
+        ("guard",),
+        ("context", "mounts"),
+        ("fast", "refusal_log", "watchers"),
+        ("access", "connections"),
+        ("reading",),
+        ("answers", "problems", "warnings"),
+    ),
+    "registry.protocols.native": (
+        ("frontend",),
+        ("fast", "hints"),
+        ("openapi", "stream"),
+        ("endpoints", "rules"),
+        ("messages",),
+    ),
+}
+PROTOCOLS = ("consul", "dns", "eureka", "native", "xds")
 
 # Replicated state must be the same everywhere, so these compute and do nothing else.
 PURE = (
@@ -157,25 +169,38 @@ def _room(name: str) -> str:
     return rest.partition(".")[0] if top == "registry" else ""
 
 
-def api_imports_downwards(module: Module) -> list[str]:
-    """A folder of registry/api/ imports itself and folders of lower lines."""
-    if not module.within(("registry/api/",)) or module.name == "registry.api":
+def inner_rooms_import_downwards(module: Module) -> list[str]:
+    """A part of an ``INNER_ROOMS`` package imports itself and parts of lower lines."""
+    package = next((p for p in INNER_ROOMS if _part(module.name, p)), "")
+    if not package:
         return []
-    room = _api_room(module.name)
-    if room not in API_LINE:
-        return [f"{module.path}: {room} has no place in the order of registry/api/"]
+    line = {part: n for n, parts in enumerate(INNER_ROOMS[package]) for part in parts}
+    part = _part(module.name, package)
+    if part not in line:
+        return [f"{module.path}: {part} has no place in the order of {package}"]
     return [
-        f"{module.path}: {room} must not import {name}"
+        f"{module.path}: {part} must not import {name}"
         for name in imports(module)
-        if (other := _api_room(name)) in API_LINE
-        and other != room
-        and API_LINE[other] <= API_LINE[room]
+        if (other := _part(name, package)) in line
+        and other != part
+        and line[other] <= line[part]
     ]
 
 
-def _api_room(name: str) -> str:
-    _, found, rest = f"{name}.".partition("registry.api.")
-    return rest.partition(".")[0] if found else ""
+def protocols_stand_apart(module: Module) -> list[str]:
+    """No protocol imports another one, and the files that they share import none."""
+    own = _part(module.name, "registry.protocols")
+    return [
+        f"{module.path} must not import the protocol {other}"
+        for name in (imports(module) if own else ())
+        if (other := _part(name, "registry.protocols")) in PROTOCOLS and other != own
+    ]
+
+
+def _part(name: str, package: str) -> str:
+    """Return the folder or file of a package that a name is in; empty: none."""
+    inside = name.removeprefix(f"{package}.")
+    return "" if inside == name else inside.partition(".")[0]
 
 
 def every_room_has_a_line(module: Module) -> list[str]:
@@ -313,7 +338,8 @@ def _module_of(name: str, known: dict[str, Module]) -> str:
 Rule = Callable[[Module], list[str]]
 RULES: tuple[Rule, ...] = (
     rooms_import_downwards,
-    api_imports_downwards,
+    inner_rooms_import_downwards,
+    protocols_stand_apart,
     every_room_has_a_line,
     pure_rooms_stay_pure,
     cluster_is_used_through_few_rooms,

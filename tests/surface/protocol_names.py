@@ -1,22 +1,18 @@
 """The paths of other protocols, which are not in the OpenAPI document."""
 
-import asyncio
-
 from registry.protocols import PROTOCOLS
-from tests.support.api.protocols import uses_of
+from registry.protocols.native.frontend import NativeFrontend
+from tests.support.api.protocols import protocol_context
 from tests.support.api.use_cases import UseCases
 from tests.surface.names import Names
-
-
-async def _never_held(_request: object, _waiting: asyncio.Future[None]) -> None:
-    raise AssertionError("no request is sent")
 
 
 def protocol_names() -> dict[str, Names]:
     """Return the routes with the right that each needs, by the protocol's folder."""
     mounts = {
-        make.__module__.split(".")[-2]: make(uses_of(UseCases())).mount(_never_held)
+        make.__module__.split(".")[-2]: make(protocol_context(UseCases())).mount()
         for make in PROTOCOLS
+        if make is not NativeFrontend
     }
     return {
         protocol: {

@@ -30,6 +30,7 @@ from registry.catalog.commands import (
 from registry.catalog.limits import GONE_FOR_S
 from registry.catalog.machine import Listener
 from registry.catalog.outcomes import Code
+from registry.catalog.records import POSITION_BITS
 from registry.catalog.views import Catalog
 from registry.errors import RegistryError
 from registry.health.leases.apply_times import ApplyTimes
@@ -174,7 +175,9 @@ class LeaseExpiry(Listener):
     def _drain_ends_s(self, drain: Drain) -> float | None:
         if not drain.limit_seconds:
             return None
-        return self._apply_times.at(drain.position >> 8) + drain.limit_seconds
+        return (
+            self._apply_times.at(drain.position >> POSITION_BITS) + drain.limit_seconds
+        )
 
     def _sleep_s(self) -> float:
         nexts_s = (self._leases.next_s(), self._drains.next_s())
@@ -290,7 +293,7 @@ class LeaseExpiry(Listener):
     async def _forget_some(self) -> bool:
         """Return True if there may be more: one command forgets a limited number."""
         index = self._apply_times.last_before(self._now_s() - GONE_FOR_S)
-        before, oldest = (index + 1) << 8, self._catalog.oldest_gone()
+        before, oldest = (index + 1) << POSITION_BITS, self._catalog.oldest_gone()
         if not index or not oldest or oldest >= before:
             return False
         await self._proposals.propose(

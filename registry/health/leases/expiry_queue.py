@@ -14,7 +14,7 @@ depends on heartbeats. Of all times of a registration only the next one is in th
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from registry.catalog.records import Lease
+from registry.catalog.records import POSITION_BITS, Lease
 from registry.catalog.views import Catalog
 from registry.health.leases.apply_times import ApplyTimes
 from registry.health.leases.deadlines import Deadlines
@@ -73,8 +73,8 @@ class ExpiryQueue:
                 own = lease.registration
                 ttl_s = own.ttl_seconds
                 if ttl_s and not (own.health_endpoint or own.check or own.checks):
-                    if lease.renewed_at >> 8 != index:
-                        index = lease.renewed_at >> 8
+                    if lease.renewed_at >> POSITION_BITS != index:
+                        index = lease.renewed_at >> POSITION_BITS
                         applied_s = self._apply_times.at(index)
                     next_s = applied_s + ttl_s - ttl_s * AT_RISK_SHARE
                     if next_s > now_s:
@@ -166,7 +166,7 @@ class ExpiryQueue:
             self._deadlines.put(service_id, min(soon_s, held_until_s))
 
     def _ends_s(self, term: Term) -> float:
-        return self._apply_times.at(term.position >> 8) + term.lasts_s
+        return self._apply_times.at(term.position >> POSITION_BITS) + term.lasts_s
 
     def _examine(self, service_id: ServiceId, now_s: float) -> bool:
         """Return True if a lease is due, else plan when to examine it again."""

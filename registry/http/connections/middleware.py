@@ -96,7 +96,7 @@ def outermost(
         if texts := warnings_of(request):
             add_warnings(response, texts)
             on_warned(request, texts)
-        method, route = request.method, _route(request)
+        method, route = request.method, route_template(request)
         observer.observe_request(method, route, response.status)
         if not _waits_for_changes(request, response):
             observer.observe_latency(method, route, perf_counter() - began_s)
@@ -111,6 +111,7 @@ def _waits_for_changes(request: web.Request, response: web.StreamResponse) -> bo
     return is_stream or "index" in request.query or WAS_HELD in request
 
 
-def _route(request: web.Request) -> str:
+def route_template(request: web.Request) -> str:
+    """Return the template of a request's path, or ``UNMATCHED``."""
     resource = request.match_info.route.resource
     return UNMATCHED if resource is None else resource.canonical

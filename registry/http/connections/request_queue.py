@@ -34,24 +34,6 @@ class Priority(Enum):
     COSTLY = "costly"
 
 
-# All other paths are FIRST.
-PRIORITIES: dict[str, Priority] = {
-    "POST /register": Priority.REGISTRATION,
-    "POST /route": Priority.BATCH,
-    "POST /report": Priority.BATCH,
-    "GET /events": Priority.WATCH,
-    "GET /services": Priority.COSTLY,
-    "GET /services/{service_name}/history": Priority.COSTLY,
-    "GET /history": Priority.COSTLY,
-    "GET /sd/prometheus": Priority.COSTLY,
-    "GET /snapshot": Priority.COSTLY,
-    "GET /why": Priority.COSTLY,
-    "GET /refusals": Priority.COSTLY,
-    "GET /breakers": Priority.COSTLY,
-    "GET /docs": Priority.COSTLY,
-    "GET /openapi.json": Priority.COSTLY,
-}
-
 # All of them together leave a turn within some milliseconds, and most turns far below.
 SHARES: dict[Priority, Share] = {
     Priority.FIRST: Share(8, 1, inf),
@@ -60,16 +42,6 @@ SHARES: dict[Priority, Share] = {
     Priority.REGISTRATION: Share(32, 1, 5.0, small_costs=1 / 4),
     Priority.COSTLY: Share(1, 8, 2.0),
 }
-
-
-def priority_of(
-    method: str, path: str | None, priorities: Mapping[str, Priority] = PRIORITIES
-) -> Priority:
-    """Return the priority of a path template; None stands for an unknown path."""
-    if path is None:
-        return Priority.COSTLY
-    method = "GET" if method == "HEAD" else method
-    return priorities.get(f"{method} {path}", Priority.FIRST)
 
 
 async def wait_for_turn(queue: TurnQueue, connection: ApiProtocol) -> None:
@@ -98,7 +70,6 @@ class RequestQueues:
     def __init__(
         self, shares: Mapping[Priority, Share], clock: Clock, observer: ShedObserver
     ) -> None:
-        self._priorities = dict(PRIORITIES)
         self._of = {
             priority: TurnQueue(
                 share, clock, partial(observer.observe_shed, priority.value)
@@ -106,18 +77,12 @@ class RequestQueues:
             for priority, share in shares.items()
         }
 
-    def add_paths(self, priorities: Mapping[str, Priority]) -> None:
-        """Add the priorities of further paths."""
-        self._priorities |= priorities
-
     def __getitem__(self, priority: Priority) -> TurnQueue:
         return self._of[priority]
 
-    def enter(self, request: web.Request) -> Awaitable[None] | None:
+    def enter(self, request: web.Request, priority: Priority) -> Awaitable[None] | None:
         """Return None if a request may start now, else what it must wait for."""
-        resource = request.match_info.route.resource
-        path = None if resource is None else resource.canonical
-        queue = self._of[priority_of(request.method, path, self._priorities)]
+        queue = self._of[priority]
         if queue.enter():
             return None
         if request.method not in READS:

@@ -7,101 +7,109 @@ receives, and a `TurnQueue` lets it continue in one of the next turns. Below tha
 this costs one comparison per chunk.
 """
 
-from collections.abc import Iterable, Mapping
+import asyncio
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from math import inf
-from typing import Protocol
+from typing import Any, Protocol
 
+from aiohttp import web
+
+from registry.http.access.grants import Grant
 from registry.http.connections.turn_queue import Share, TurnQueue
 from registry.http.fast.parser import PlainRequest
 from registry.http.fast.tokens import KnownTokens
-from registry.protocols.native.fast.picks import FastPicks
-from registry.protocols.native.fast.reads import FastReads
-from registry.protocols.native.fast.reports import REPORT_ROUTE, FastReports
-from registry.protocols.native.fast.writes import FastWrites
-from registry.routing.picks.pools import ROUND_ROBIN
-from registry.telemetry.counters import Latencies
 
 # Answers in a turn: about 10 ms.
 SHARE = Share(512, 1, inf)
-# In answers: what aiohttp does with a request before the request can wait in its queue.
+# What aiohttp does with a request before it can wait in a queue, counted in answers.
 AIOHTTP_COSTS = 8
-READ_ROUTE = "/services/{service_name}"
-PICK_ROUTE = "/route/{service_name}"
 
 
-class ManyRequestsObserver(Protocol):
-    """Counts many answered requests at once."""
+class Caller(Protocol):
+    """A connection with a write in progress."""
 
-    def observe_request(
-        self, method: str, route: str, status: int, count: int = 1
-    ) -> None:
-        """``route`` is the path's template."""
+    # None once it has ended.
+    transport: asyncio.Transport | None
 
-    def observe_pick(self, service: str, policy: str, count: int = 1) -> None:
-        """Instances of a service were picked by this policy."""
+    @property
+    def peername(self) -> Any:
+        """The client's address."""
+
+    def has_given_up(self, since_s: float) -> bool:
+        """True if the client left after it had waited for a leader from ``since_s``."""
+
+    def answer_write(self, answer: bytes | None) -> None:
+        """Called once for each write. None closes the connection."""
+
+
+class Gets(Protocol):
+    """Answers GETs of one route from memory. ``now_s`` is the event loop's time."""
+
+    def knows(self, target: bytes) -> bool:
+        """Return True if ``answer`` will probably have an answer."""
+
+    def answer(
+        self, target: bytes, condition: bytes | None, now_s: float
+    ) -> bytes | None:
+        """Return the whole answer; None: the ordinary handler must answer."""
+
+
+class Posts(Protocol):
+    """Answers requests with a body that need not wait for the log."""
+
+    def knows(self, request: PlainRequest) -> bool:
+        """Return True if ``answer`` will probably have an answer."""
+
+    def answer(self, request: PlainRequest, peer: object, now_s: float) -> bytes | None:
+        """Return the whole answer; None: nothing was done, and aiohttp must answer."""
+
+
+class Writes(Protocol):
+    """Takes requests that wait for the log."""
+
+    def knows(self, request: PlainRequest) -> bool:
+        """Return True if ``begin`` takes this request."""
+
+    def begin(self, request: PlainRequest, caller: Caller) -> None:
+        """Begin a write. The caller gets its answer in a later turn."""
+
+    def abandon(self) -> None:
+        """Give up all writes in progress: the server stops, and has waited for them."""
 
 
 @dataclass(slots=True)
 class FastPath:
-    """Reads, picks and reports are counted in plain integers (I3)."""
+    """The routes that a protocol answers without aiohttp."""
 
-    reads: FastReads
-    picks: FastPicks
-    reports: FastReports
-    writes: FastWrites
+    # They are asked in this order.
+    gets: Sequence[Gets]
+    posts: Posts
+    writes: Writes
     # None: requests need no token.
     tokens: KnownTokens | None
     queue: TurnQueue
-    # Given without aiohttp, since the start.
+    # The number of answers that were given without aiohttp since the start.
     answers: int = 0
-
-    def knows(self, target: bytes) -> bool:
-        """Return True if a GET will probably be answered here."""
-        return self.reads.knows(target) or self.picks.knows(target)
 
     def know_all(self, requests: Iterable[PlainRequest]) -> bool:
         """Return True if all of these will probably be answered here."""
         for request in requests:
             if request.method == b"GET":
-                if request.body or not self.knows(request.target):
+                if request.body or not any(g.knows(request.target) for g in self.gets):
                     return False
-            elif not (self.writes.knows(request) or self.reports.knows(request)):
+            elif not (self.writes.knows(request) or self.posts.knows(request)):
                 return False
         return True
 
     def answer(self, request: PlainRequest, now_s: float) -> bytes | None:
         """Return the whole answer to a GET; None: the ordinary handler must answer."""
-        target = request.target
-        answer = self.reads.answer(target, request.condition, now_s)
-        return answer or self.picks.answer(target, now_s)
+        for gets in self.gets:
+            if answer := gets.answer(request.target, request.condition, now_s):
+                return answer
+        return None
 
-    def flush_counts(self, observer: ManyRequestsObserver) -> None:
-        """Give the metrics the requests since the last call."""
-        reads = self.reads
-        listed, reads.listed = reads.listed, 0
-        unchanged, reads.unchanged = reads.unchanged, 0
-        reads.latencies.answered += listed + unchanged
-        for status, count in ((200, listed), (304, unchanged)):
-            if count:
-                observer.observe_request("GET", READ_ROUTE, status, count)
-        if reports := self.reports.take_count():
-            observer.observe_request("POST", REPORT_ROUTE, 202, reports)
-            self.reports.latencies.answered += reports
-        for service, count in self.picks.take_counts():
-            observer.observe_request("GET", PICK_ROUTE, 200, count)
-            observer.observe_pick(service, ROUND_ROBIN, count)
-            self.picks.latencies.answered += count
-
-    def latencies(self) -> Mapping[tuple[str, ...], Latencies]:
-        """Return how long some answers took, by method and route."""
-        return {
-            ("GET", READ_ROUTE): self.reads.latencies,
-            ("GET", PICK_ROUTE): self.picks.latencies,
-            ("POST", REPORT_ROUTE): self.reports.latencies,
-            **{("POST", r): taken for r, taken in self.writes.latencies.items()},
-        }
-
-    def counters(self) -> Mapping[str, float]:
-        """Return the numbers that a scrape shows."""
-        return {"registry_fast_answers_total": float(self.answers)}
+    def learn_token(self, request: web.Request, grant: Grant) -> None:
+        """Remember a read that the guard has permitted."""
+        if self.tokens is not None:
+            self.tokens.learn(request, grant)

@@ -22,9 +22,9 @@ from registry.http.fast.parser import PlainRequest, RequestParser, rest_of
 
 # What may arrive during a write. Beyond it reading pauses.
 MAX_HELD_BYTES = 64 * 1024
-# Of answers to one chunk. aiohttp sends the rest, as it waits for slow readers.
+# The answers to one chunk. aiohttp sends the rest, because it waits for slow readers.
 MAX_AT_ONCE_BYTES = 256 * 1024
-# Of the event loop: aiohttp needs some after an answer before it waits for a request.
+# After an answer, aiohttp needs some turns of the loop until it waits for a request.
 MAX_TURNS = 4
 
 
@@ -63,7 +63,7 @@ class FastProtocol(ApiProtocol):
         self._held: deque[bytes] = deque()
         self._held_bytes = 0
         self._is_reading_paused = False
-        # The one in progress: the requests of its chunk, the chunk, and its number.
+        # The write in progress: the requests of its chunk, the chunk, and its number.
         self._write: tuple[list[PlainRequest], bytes, int] | None = None
         # Only while ``shutdown`` waits for it.
         self._write_ended: asyncio.Event | None = None
@@ -116,13 +116,16 @@ class FastProtocol(ApiProtocol):
             if fast.writes.knows(request):
                 self._begin(requests, data, 0)
                 return True
-            answer = fast.reports.answer(request, self.peername, now_s)
+            answer = fast.posts.answer(request, self.peername, now_s)
         elif request.body:
             return False
         else:
-            answer = fast.reads.answer(request.target, request.condition, now_s)
-            if answer is None:
-                answer = fast.picks.answer(request.target, now_s)
+            answer = None
+            for (
+                gets
+            ) in fast.gets:  # As ``fast.answer``, which would cost one more call.
+                if answer := gets.answer(request.target, request.condition, now_s):
+                    break
         if answer is None:
             return False
         self._request_count += 1
@@ -196,7 +199,7 @@ class FastProtocol(ApiProtocol):
             elif is_read:
                 answer = fast.answer(request, now_s)
             else:
-                answer = fast.reports.answer(request, self.peername, now_s)
+                answer = fast.posts.answer(request, self.peername, now_s)
             if answer is None:  # no longer known, or enough is sent
                 self._send(answers)
                 super().data_received(rest_of(requests, data, number))

@@ -11,15 +11,14 @@ from dataclasses import dataclass, field
 from aiohttp import web
 
 from registry.http.access.gate import Gate, token_of
-from registry.http.access.grants import Grant, Right
+from registry.http.access.grants import Grant
 from registry.http.access.token_file import Tokens
 from registry.http.fast.parser import PlainRequest
 
-# Of all that is known. Beyond it everything is forgotten and learned again.
+# Beyond this size, all headers and targets are forgotten and learned again.
 MAX_BYTES = 64 * 1024 * 1024
 # What a header or a target costs in addition to its bytes, about.
 ENTRY_BYTES = 200
-_HEARTBEAT = b"/heartbeat/"
 
 
 @dataclass(slots=True)
@@ -35,13 +34,15 @@ class KnownTokens:
     each header by the token in it.
     """
 
-    def __init__(self, gate: Gate, name_of: Callable[[str], str | None]) -> None:
-        """``name_of`` returns the service that a registration's id belongs to."""
+    def __init__(
+        self, gate: Gate, may_write: Callable[[Grant, PlainRequest], bool]
+    ) -> None:
+        """``may_write`` judges all requests but GETs; False leaves one to the guard."""
         self._gate = gate
-        self._name_of = name_of
+        self._may_write = may_write
         self._judged_by: Tokens | None = None
         self._known: dict[bytes, _Known] = {}
-        # Of all that is known, about.
+        # The approximate size of all headers and targets.
         self.size_bytes = 0
 
     def learn(self, request: web.Request, grant: Grant) -> None:
@@ -78,15 +79,9 @@ class KnownTokens:
             if request.method == b"GET":
                 if request.target not in known.targets:
                     return False
-            elif not self._may_write(known, request):
+            elif not self._may_write(known.grant, request):
                 return False
         return True
-
-    def _may_write(self, known: _Known, request: PlainRequest) -> bool:
-        if not request.target.startswith(_HEARTBEAT):
-            return False  # The body names the service, so the handler decides.
-        name = self._name_of(request.target[len(_HEARTBEAT) :].decode("latin-1"))
-        return name is not None and known.grant.allows(Right.REGISTER, name)
 
     def _forget_if_changed(self) -> None:
         if self._judged_by is not self._gate.tokens:

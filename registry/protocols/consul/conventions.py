@@ -14,9 +14,9 @@ from registry.errors import (
     Unauthenticated,
     UnknownToken,
 )
+from registry.http import answers
 from registry.http.mounts import Route
 from registry.ports import ClusterView
-from registry.protocols.native.messages import render
 from registry.protocols.plain_errors import plain_error, shown
 from registry.replication.readiness import is_leader_silent
 
@@ -87,7 +87,7 @@ def query_headers(index: int, view: ClusterView) -> dict[str, str]:
 def json_response(request: web.Request, document: object) -> web.Response:
     """Return a 200 with a small document, indented if the client asks for that."""
     option = orjson.OPT_INDENT_2 if "pretty" in request.query else 0
-    return render.json_response(orjson.dumps(document, option=option))
+    return answers.json_response(orjson.dumps(document, option=option))
 
 
 def error_response(

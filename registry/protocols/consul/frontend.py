@@ -2,22 +2,24 @@
 
 from random import Random
 
-from registry.http.mounts import Hold, Mount
+from registry.http.mounts import Mount
 from registry.protocols.consul import conventions
 from registry.protocols.consul.reading.agent_paths import AgentPaths
 from registry.protocols.consul.reading.catalog_paths import CatalogPaths
 from registry.protocols.consul.reading.cluster_paths import ClusterPaths
 from registry.protocols.consul.reading.query_cache import Bounds, QueryCache
 from registry.protocols.consul.writing.endpoints import Writes
-from registry.protocols.frontend import Frontend, UseCases
+from registry.protocols.frontend import Context, Frontend
 
 
 class ConsulFrontend(Frontend):
-    def __init__(self, uses: UseCases, bounds: Bounds | None = None) -> None:
-        self._uses = uses
-        self._queries = QueryCache(uses.catalog, uses.watch, uses.clock, bounds)
-        uses.listen(self._queries)
-        uses.metrics.register_source(self._queries.counters)
+    def __init__(self, context: Context, bounds: Bounds | None = None) -> None:
+        self._context = context
+        self._queries = QueryCache(
+            context.catalog, context.watch, context.clock, bounds
+        )
+        context.listen(self._queries)
+        context.metrics.register_source(self._queries.counters)
 
     async def run(self) -> None:
         await self._queries.run()
@@ -25,18 +27,18 @@ class ConsulFrontend(Frontend):
     def restored(self) -> None:
         self._queries.restored()
 
-    def mount(self, hold: Hold) -> Mount:
-        uses = self._uses
-        catalog = CatalogPaths(uses, self._queries, hold, Random().random)
-        parts = (catalog, AgentPaths(uses, hold), ClusterPaths(uses), Writes(uses))
+    def mount(self) -> Mount:
+        context = self._context
+        catalog = CatalogPaths(context, self._queries, Random().random)
+        parts = (catalog, AgentPaths(context), ClusterPaths(context), Writes(context))
         routes = [route for part in parts for route in part.routes()]
-        datacenter = uses.config.consul.datacenter
+        datacenter = context.config.consul.datacenter
         return Mount(
             prefix=conventions.PREFIX,
             routes=[conventions.in_datacenter(route, datacenter) for route in routes],
             authorization=conventions.authorization,
             error_response=lambda request, error: conventions.error_response(
-                request, error, uses.view()
+                request, error, context.view()
             ),
             end_watches=catalog.end_watches,
         )

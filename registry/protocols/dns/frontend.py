@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 import structlog
 
 from registry.http.connections.open_files import for_dns, read_limit
-from registry.protocols.frontend import Frontend, UseCases
+from registry.protocols.frontend import Context, Frontend
 
 if TYPE_CHECKING:
     from registry.protocols.dns.server import DnsServer
@@ -14,11 +14,11 @@ log = structlog.get_logger()
 
 
 class DnsFrontend(Frontend):
-    def __init__(self, uses: UseCases) -> None:
-        self._config = uses.config
+    def __init__(self, context: Context) -> None:
+        self._config = context.config
         self._server: DnsServer | None = None
-        if uses.config.dns.bind_address is not None:
-            self._server = _server_for(uses)
+        if context.config.dns.bind_address is not None:
+            self._server = _server_for(context)
             self.max_connections = for_dns(read_limit()[0])
 
     async def start(self) -> None:
@@ -47,14 +47,14 @@ class DnsFrontend(Frontend):
             await self._server.close()
 
 
-def _server_for(uses: UseCases) -> "DnsServer":
+def _server_for(context: Context) -> "DnsServer":
     # Only now: dnspython would add a tenth of a second to each start without DNS.
     from registry.protocols.dns.server import DnsServer
 
     server = DnsServer(
-        uses.config, uses.catalog, uses.hosts, lambda: uses.view().caught_up
+        context.config, context.catalog, context.hosts, lambda: context.view().caught_up
     )
-    uses.listen(server.listener)
-    uses.metrics.register_families(server.families)
-    uses.metrics.register_source(server.counters)
+    context.listen(server.listener)
+    context.metrics.register_families(server.families)
+    context.metrics.register_source(server.counters)
     return server

@@ -1,16 +1,16 @@
 """Wires the parts of Eureka's HTTP API."""
 
-from registry.http.mounts import Hold, Mount
+from registry.http.mounts import Mount
 from registry.protocols.eureka import conventions
 from registry.protocols.eureka.reading.paths import Reads
 from registry.protocols.eureka.writing.endpoints import Writes
-from registry.protocols.frontend import Frontend, UseCases
+from registry.protocols.frontend import Context, Frontend
 
 
 class EurekaFrontend(Frontend):
-    def __init__(self, uses: UseCases) -> None:
-        self._reads = Reads(uses)
-        self._writes = Writes(uses)
+    def __init__(self, context: Context) -> None:
+        self._reads = Reads(context)
+        self._writes = Writes(context)
 
     async def run(self) -> None:
         await self._reads.run()
@@ -18,7 +18,7 @@ class EurekaFrontend(Frontend):
     def restored(self) -> None:
         self._reads.restored()
 
-    def mount(self, hold: Hold) -> Mount:
+    def mount(self) -> Mount:
         routes = [*self._reads.routes(), *self._writes.routes()]
         return Mount(
             prefix=conventions.PREFIX,

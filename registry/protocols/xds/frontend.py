@@ -9,8 +9,8 @@ import structlog
 
 from registry.config.settings import Config
 from registry.http.connections.open_files import for_xds, read_limit
-from registry.http.mounts import Hold, Mount
-from registry.protocols.frontend import CannotListen, Frontend, UseCases
+from registry.http.mounts import Mount
+from registry.protocols.frontend import CannotListen, Context, Frontend
 from registry.protocols.xds.rejections import Rejections
 from registry.protocols.xds.resource_cache import ResourceCache
 from registry.protocols.xds.rest import RestDiscovery
@@ -27,20 +27,20 @@ log = structlog.get_logger()
 
 
 class XdsFrontend(Frontend):
-    def __init__(self, uses: UseCases, bounds: "Bounds | None" = None) -> None:
-        self._uses = uses
+    def __init__(self, context: Context, bounds: "Bounds | None" = None) -> None:
+        self._context = context
         self._bounds = bounds
-        self._cache = ResourceCache(uses)
+        self._cache = ResourceCache(context)
         self._rejections = Rejections()
         self._grpc: GrpcDiscovery | None = None
         # Of gRPC, once it listens.
         self.port = 0
-        uses.metrics.register_families(self._rejections.families)
-        if uses.config.xds.bind_address is not None:
+        context.metrics.register_families(self._rejections.families)
+        if context.config.xds.bind_address is not None:
             self.max_connections = for_xds(read_limit()[0])
 
-    def mount(self, hold: Hold) -> Mount:
-        rest = RestDiscovery(self._uses, self._cache, self._rejections, hold).mount()
+    def mount(self) -> Mount:
+        rest = RestDiscovery(self._context, self._cache, self._rejections).mount()
 
         def end_watches() -> None:
             rest.end_watches()
@@ -50,15 +50,17 @@ class XdsFrontend(Frontend):
         return replace(rest, end_watches=end_watches)
 
     async def start(self) -> None:
-        where = self._uses.config.xds.bind_address
+        where = self._context.config.xds.bind_address
         if where is None:
             return
         discovery = await asyncio.to_thread(_import_grpc)
-        self._grpc = discovery(self._uses, self._cache, self._rejections, self._bounds)
+        self._grpc = discovery(
+            self._context, self._cache, self._rejections, self._bounds
+        )
         self.port = await self._grpc.server.listen(
             where, max_connections=self.max_connections
         )
-        tls = self._uses.config.tls
+        tls = self._context.config.tls
         log.info(
             "Serving xDS over gRPC",
             xds=str(where),

@@ -15,7 +15,7 @@ from hashlib import sha256
 from itertools import count
 
 from registry.http.access.grants import EVERY
-from registry.protocols.frontend import UseCases
+from registry.protocols.frontend import Context
 from registry.protocols.xds import clusters, routes
 from registry.protocols.xds.changes import Changes, OnChange
 from registry.protocols.xds.endpoints import Endpoints, policy_of
@@ -56,25 +56,25 @@ class _Entry:
 class ResourceCache:
     """It is idle until it is first asked. Check I10 and the client's rights first."""
 
-    def __init__(self, uses: UseCases, max_bytes: int = MAX_CACHED_BYTES) -> None:
-        self._catalog = uses.catalog
-        self._hosts = uses.hosts
-        self._defaults = uses.config.load_balancing
+    def __init__(self, context: Context, max_bytes: int = MAX_CACHED_BYTES) -> None:
+        self._catalog = context.catalog
+        self._hosts = context.hosts
+        self._defaults = context.config.load_balancing
         self._max_bytes = max_bytes
         self.pacer = Pacer()
         # Each is told, at most once per turn of the loop, of the services whose
         # resources may have changed; None: all. ``EVERY`` is among them if ``names``
         # or the routes for all services may have changed.
         self.on_change: list[OnChange] = []
-        self._changes = Changes(uses.catalog, uses.hosts, self.pacer, self._tell)
+        self._changes = Changes(context.catalog, context.hosts, self.pacer, self._tell)
         self.on_policy = self._changes.on_policy
-        self._endpoints = Endpoints(uses.catalog, uses.hosts, self.pacer)
+        self._endpoints = Endpoints(context.catalog, context.hosts, self.pacer)
         self._entries: OrderedDict[_Key, _Entry] = OrderedDict()
         self._building: dict[_Key, asyncio.Event] = {}
         self._counter = count()
         self._clusters: tuple[int, Sequence[str]] = (-1, ())
         self.size_bytes = 0
-        uses.listen(self._changes)
+        context.listen(self._changes)
 
     async def run(self) -> None:
         """Follow the catalog, until cancelled."""

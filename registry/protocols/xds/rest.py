@@ -8,18 +8,16 @@ from functools import partial
 
 from aiohttp import web
 
-from registry.errors import BodyTooLarge, NoLeader, NotFound, RegistryError
+from registry.errors import NoLeader, NotFound, RegistryError
 from registry.http.access.grants import EVERY, Right
-from registry.http.access.guard import judged_grant, permit
 from registry.http.access.rules import Rule
+from registry.http.answers import AGE_HEADER, pieces_response
 from registry.http.connections.middleware import WAS_HELD
 from registry.http.connections.request_queue import Priority
-from registry.http.mounts import Hold, Mount, Route
+from registry.http.guard import judged_grant, permit
+from registry.http.mounts import Mount, Route
 from registry.http.problems import error_response
-from registry.http.reading import parse
-from registry.protocols.frontend import UseCases
-from registry.protocols.native.messages.render import AGE_HEADER
-from registry.protocols.native.messages.service_lists import pieces_response
+from registry.protocols.frontend import Context
 from registry.protocols.xds import rest_requests
 from registry.protocols.xds.rejections import Rejections
 from registry.protocols.xds.resource_cache import ResourceCache
@@ -27,13 +25,11 @@ from registry.protocols.xds.resources import Kind
 from registry.protocols.xds.rest_answers import Answer, Answers, Question, wake
 from registry.protocols.xds.rest_repeats import Repeats
 from registry.protocols.xds.rest_requests import DiscoveryRequest
-from registry.services.discovery import PLAIN
 from registry.services.watch import LATE_WAIT_S
 
 PREFIX = "/v3/"
 # Envoy lists all its extensions in each request.
 MAX_BODY_BYTES = 512 * 1024
-BODY_WITHIN_S = 10.0
 TIMEOUT_HEADER = "X-Envoy-Expected-Rq-Timeout-Ms"
 # Of the client's time-out. A request without one is not held.
 HELD_SHARE = 0.8
@@ -49,6 +45,7 @@ _PATHS = {
 }
 # The services are in the body.
 _RULE = Rule(Right.DISCOVER, is_routine=True)
+_TOO_LARGE = f"a discovery request may have at most {MAX_BODY_BYTES} bytes"
 _UNTOLD_REASON = "unknown: Envoy gives none over REST; see its log"
 
 
@@ -56,12 +53,11 @@ class RestDiscovery:
     """A wildcard shows a token the services that it may discover."""
 
     def __init__(
-        self, uses: UseCases, cache: ResourceCache, rejections: Rejections, hold: Hold
+        self, context: Context, cache: ResourceCache, rejections: Rejections
     ) -> None:
-        self._uses = uses
+        self._context = context
         self._cache = cache
         self._rejections = rejections
-        self._hold = hold
         self._answers = Answers(cache)
         self._repeats = Repeats()
         self._held = 0
@@ -88,9 +84,10 @@ class RestDiscovery:
         self._answers.wake_all()
 
     async def _discover(self, kind: Kind, request: web.Request) -> web.Response:
-        until_s = self._uses.clock.now_s() + _held_s(request)
+        until_s = self._context.clock.now_s() + _held_s(request)
         host = request.headers.get("Host", "")
-        asked = rest_requests.read(await _body(request), kind, host)
+        body = await self._context.read_large_body(request, MAX_BODY_BYTES, _TOO_LARGE)
+        asked = rest_requests.read(body, kind, host)
         question = self._question(request, kind, asked)
         await self._reach()
         with self._answers.using(question) as answer:
@@ -101,7 +98,7 @@ class RestDiscovery:
                 self._reject(asked, kind, unwanted, asked.rejection)
             elif self._repeats.is_rejected(request, asked, answer):
                 self._reject(asked, kind, answer.version, _UNTOLD_REASON)
-                pause_ends_s = self._uses.clock.now_s() + REJECTED_PAUSE_S
+                pause_ends_s = self._context.clock.now_s() + REJECTED_PAUSE_S
                 await self._wait(request, answer, min(until_s, pause_ends_s))
             if answer.version in (asked.version, unwanted) or self._is_behind(asked):
                 await self._wait(request, answer, until_s)
@@ -124,14 +121,14 @@ class RestDiscovery:
         loop, due_s = asyncio.get_running_loop(), self._answers.order.routes_due_s
         # Another change ends a wait early.
         while (left_s := due_s - loop.time()) > 0:
-            now_s = self._uses.clock.now_s()
+            now_s = self._context.clock.now_s()
             if now_s >= until_s:
                 return
             await self._wait(request, answer, min(until_s, now_s + left_s))
 
     def _is_behind(self, asked: DiscoveryRequest) -> bool:
         """Envoy asks the replicas in turn, and must not go back and forth in time."""
-        return bool(asked.version) and not self._uses.discovery.is_fresh()
+        return bool(asked.version) and not self._context.discovery.is_fresh()
 
     def _question(
         self, request: web.Request, kind: Kind, asked: DiscoveryRequest
@@ -149,14 +146,12 @@ class RestDiscovery:
 
     async def _reach(self) -> dict[str, str]:
         """Raise unless this replica may answer (I10). Return the answer's headers."""
-        uses = self._uses
-        deadline_s = uses.clock.now_s() + uses.config.request_deadline_seconds
-        age_ms = (await uses.discovery.reach(PLAIN, deadline_s=deadline_s)).age_ms
+        age_ms = (await self._context.reach()).age_ms
         return {} if age_ms is None else {AGE_HEADER: str(age_ms)}
 
     async def _wait(self, request: web.Request, answer: Answer, until_s: float) -> None:
         """Wait until the answer has another version, or the time is over."""
-        wait_s = until_s - self._uses.clock.now_s()
+        wait_s = until_s - self._context.clock.now_s()
         if self._is_stopping:
             wait_s = min(wait_s, LATE_WAIT_S)
         if wait_s <= 0:
@@ -170,7 +165,7 @@ class RestDiscovery:
         self._held += 1
         self._check_leader_later()
         try:
-            await self._hold(request, waiter)
+            await self._context.watchers.hold(request, waiter)
         finally:
             timer.cancel()
             del answer.waiting[waiter]
@@ -179,7 +174,7 @@ class RestDiscovery:
     def _check_leader(self) -> None:
         """Without a leader no change comes, so let the clients try other replicas."""
         self._timer = None
-        if not self._uses.discovery.is_fresh():
+        if not self._context.discovery.is_fresh():
             self._answers.wake_all()
         self._check_leader_later()
 
@@ -192,15 +187,6 @@ class RestDiscovery:
         self, asked: DiscoveryRequest, kind: Kind, version: str, reason: str
     ) -> None:
         self._rejections.note(asked.node_id, kind, version, reason, "rest")
-
-
-async def _body(request: web.Request) -> bytes:
-    larger = request.clone(client_max_size=MAX_BODY_BYTES)
-    try:
-        return await parse.read_body(larger, within_s=BODY_WITHIN_S)
-    except BodyTooLarge as error:
-        detail = f"a discovery request may have at most {MAX_BODY_BYTES} bytes"
-        raise BodyTooLarge(detail) from error
 
 
 def _held_s(request: web.Request) -> float:

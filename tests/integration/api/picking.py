@@ -14,8 +14,9 @@ from registry.http.connections.middleware import outermost
 from registry.http.problems import MAX_BODY_BYTES
 from registry.model import BreakerState, ServiceId, ServiceName
 from registry.ports import Clock
-from registry.protocols.native.endpoints.route import RouteApi, RouteDependencies
+from registry.protocols.native.endpoints.route import RouteApi
 from tests.support.api.harness import Answer
+from tests.support.api.surface import context_of
 from tests.support.api.use_cases import UseCases
 from tests.support.catalog_driver import T0_MS
 from tests.support.fakes.clock import LoopClock
@@ -79,13 +80,11 @@ async def picking(
     """Serve the picks of a replica called a on a free port; in real time by default."""
     cases = UseCases(clock=clock or LoopClock())
     api = RouteApi(
-        RouteDependencies(
-            routing=picker_over(cases.machine, cases.clock),
-            discovery=cases.discovery,
-            clock=cases.clock,
-            report_to=lambda: "http://a:8100",
+        context_of(
+            cases,
             request_deadline_s=request_deadline_s,
             body_within_s=1.0,
+            picker=picker_over(cases.machine, cases.clock),
         )
     )
     app = web.Application(

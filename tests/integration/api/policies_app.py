@@ -18,11 +18,10 @@ from registry.commands.root import root
 from registry.http.connections.middleware import outermost
 from registry.http.problems import MAX_BODY_BYTES
 from registry.model import BreakerState, ServiceName
-from registry.protocols.native.endpoints.breakers import BreakerApi, BreakerDependencies
-from registry.protocols.native.endpoints.policies import PolicyApi, PolicyDependencies
-from registry.routing.breakers.control import BreakerControl
-from registry.routing.policies.policies import Policies
+from registry.protocols.native.endpoints.breakers import BreakerApi
+from registry.protocols.native.endpoints.policies import PolicyApi
 from tests.support.api.harness import LOOPBACK, Answer
+from tests.support.api.surface import context_of
 from tests.support.api.use_cases import UseCases
 from tests.support.fakes.clock import LoopClock
 
@@ -90,27 +89,12 @@ async def served(
 ) -> AsyncIterator[Served]:
     """Serve the two APIs on a free port while the context lasts."""
     cases = UseCases(clock=LoopClock(), machine=machine)
-    proposals, machine, clock = cases.proposals, cases.machine, cases.clock
-    policies = Policies(proposals=proposals, machine=machine, clock=clock)
-    breakers = BreakerControl(proposals=proposals, machine=machine, clock=clock)
+    context = context_of(cases, request_deadline_s=request_deadline_s)
     app = web.Application(
         middlewares=[outermost(cases.metrics, "a", lambda request, error: None)],
         client_max_size=MAX_BODY_BYTES,
     )
-    app.add_routes(
-        PolicyApi(
-            PolicyDependencies(
-                policies, cases.discovery, clock, request_deadline_s, 10.0
-            )
-        ).routes()
-    )
-    app.add_routes(
-        BreakerApi(
-            BreakerDependencies(
-                breakers, cases.discovery, clock, request_deadline_s, 10.0
-            )
-        ).routes()
-    )
+    app.add_routes([*PolicyApi(context).routes(), *BreakerApi(context).routes()])
     runner = web.AppRunner(app)
     await runner.setup()
     try:

@@ -9,9 +9,10 @@ from aiohttp import ClientSession, UnixConnector, web
 from aiohttp.test_utils import make_mocked_request
 
 from registry.http.access.gate import Caller
-from registry.http.access.guard import caller_of
-from registry.http.access.rules import OPEN, RULES
+from registry.http.access.rules import OPEN
+from registry.http.guard import caller_of
 from registry.ports import PartlyReachable
+from registry.protocols.native.rules import RULES
 from tests.integration.api.routes import paths
 from tests.support.api.harness import Answer, Harness, running
 from tests.support.api.tokens import BILLING, SHOP, by, gate_of

@@ -19,7 +19,7 @@ async def _begin(harness: Harness) -> None:
 async def _watching(harness: Harness, count: int) -> None:
     """Wait until so many clients wait for a change."""
     wanted = b"registry_watchers %d.0" % count
-    while wanted not in harness.deps.metrics.exposition():
+    while wanted not in harness.context.metrics.exposition():
         await asyncio.sleep(0.001)
 
 

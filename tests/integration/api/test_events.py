@@ -141,9 +141,9 @@ async def test_a_client_that_hangs_up_leaves_nothing_behind() -> None:
     async with running() as harness:
         async with watching(harness) as watcher:
             await watcher.until(lambda picture: bool(picture.ids))
-        while b"registry_watchers 0.0" not in harness.deps.metrics.exposition():
+        while b"registry_watchers 0.0" not in harness.context.metrics.exposition():
             await asyncio.sleep(0.001)
-        scraped = harness.deps.metrics.exposition()
+        scraped = harness.context.metrics.exposition()
 
     assert b"registry_watch_streams 0.0" in scraped
     assert b'route="/events",status="2xx"} 1.0' in scraped

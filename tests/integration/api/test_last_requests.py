@@ -18,7 +18,7 @@ from tests.integration.links.certificates import Authority
 from tests.support.api.harness import LOOPBACK, Harness, running
 from tests.support.api.http_bytes import chunked, get, heartbeat, register, request
 from tests.support.api.kept import CLOSE, DEADLINE_S, Answer, Kept, kept
-from tests.support.api.surface import dependencies
+from tests.support.api.surface import context_of, server_of
 from tests.support.api.tls import files_of
 from tests.support.api.tokens import by, gate_of
 from tests.support.api.use_cases import UseCases
@@ -34,8 +34,8 @@ def _with_tls(folder: Path) -> tuple[Callable[[], ApiServer], ssl.SSLContext]:
     certificates = Certificates(files_of(authority), are_clients_known_otherwise=True)
 
     def make() -> ApiServer:
-        return ApiServer(
-            dependencies(UseCases(clock=LoopClock())),
+        return server_of(
+            context_of(UseCases(clock=LoopClock())),
             host=LOOPBACK,
             port=0,
             tls=certificates.context,

@@ -9,8 +9,8 @@ import pytest
 import uvloop
 from structlog.testing import capture_logs
 
-from registry.http.server import ApiServer
 from tests.support.api.harness import LOOPBACK, Harness, running
+from tests.support.api.surface import server_of
 
 LARGE = "/services/large"
 INSTANCES = 650
@@ -131,9 +131,9 @@ async def test_an_unknown_expect_header_gets_a_problem_document(path: str) -> No
 
 async def test_an_address_that_cannot_be_bound_has_a_readable_error() -> None:
     async with running() as harness:
-        deps = harness.deps
-        taken = ApiServer(deps, host=LOOPBACK, port=harness.port)
-        unknown = ApiServer(deps, host="no such host", port=0)
+        context = harness.context
+        taken = server_of(context, host=LOOPBACK, port=harness.port)
+        unknown = server_of(context, host="no such host", port=0)
 
         with pytest.raises(OSError, match=r"^Address already in use$"):
             await taken.start()
@@ -143,7 +143,7 @@ async def test_an_address_that_cannot_be_bound_has_a_readable_error() -> None:
 
 async def test_all_ipv6_addresses_mean_all_ipv4_addresses_too() -> None:
     async with running() as harness:
-        server = ApiServer(harness.deps, host="::", port=0)
+        server = server_of(harness.context, host="::", port=0)
         await server.start()
         try:
             assert await answers("::1", server.port)
@@ -155,7 +155,7 @@ async def test_all_ipv6_addresses_mean_all_ipv4_addresses_too() -> None:
 async def test_all_ipv6_addresses_do_without_ipv4_if_its_port_is_taken() -> None:
     async with running() as harness:
         port = harness.port
-        server = ApiServer(harness.deps, host="::", port=port)
+        server = server_of(harness.context, host="::", port=port)
         with capture_logs() as logs:
             await server.start()
         try:
@@ -272,7 +272,7 @@ def test_the_port_is_free_once_the_server_has_stopped(
         async with running() as harness:
             port = harness.port
             await harness.server.stop()
-            again = ApiServer(harness.deps, host=LOOPBACK, port=port)
+            again = server_of(harness.context, host=LOOPBACK, port=port)
             await again.start()
             await again.stop()
 

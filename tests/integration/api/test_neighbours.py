@@ -20,14 +20,11 @@ from registry.model import ServiceId
 from registry.protocols.consul.frontend import ConsulFrontend
 from registry.protocols.consul.writing.ids import Client, private_id
 from registry.protocols.eureka.frontend import EurekaFrontend
-from registry.protocols.frontend import Frontend
 from registry.protocols.scope import Scope
 from registry.services.registration import Settings
 from tests.support.api.eureka import instance_body
 from tests.support.api.harness import LOOPBACK, Answer, Harness, running
 from tests.support.api.http_bytes import get
-from tests.support.api.protocols import uses_of
-from tests.support.api.use_cases import UseCases
 from tests.support.examples import examples
 from tests.support.oracles import catalog_invariants
 
@@ -110,11 +107,6 @@ def eureka_life(name: str) -> list[Step]:
     ]
 
 
-def frontends(cases: UseCases) -> list[Frontend]:
-    uses = uses_of(cases)
-    return [ConsulFrontend(uses), EurekaFrontend(uses)]
-
-
 @asynccontextmanager
 async def replica() -> AsyncIterator[Harness]:
     entries = [
@@ -123,7 +115,9 @@ async def replica() -> AsyncIterator[Harness]:
     ]
     gate = Gate(token_file.read("".join(entries)))
     settings = Settings(300.0, exclusive=True)
-    async with running(gate=gate, settings=settings, frontends=frontends) as api:
+    async with running(
+        gate=gate, settings=settings, protocols=[ConsulFrontend, EurekaFrontend]
+    ) as api:
         yield api
 
 

@@ -12,9 +12,11 @@ from multidict import CIMultiDict
 from registry.errors import RegistryError
 from registry.http.connections.middleware import outermost
 from registry.http.problems import MAX_BODY_BYTES
-from registry.protocols.native.endpoints.report import ReportApi, ReportDependencies
+from registry.protocols.native.endpoints.report import ReportApi
 from registry.services.discovery import Discovery
 from tests.support.api.harness import LOOPBACK, Answer
+from tests.support.api.surface import context_of
+from tests.support.api.use_cases import UseCases
 from tests.support.fakes.clock import LoopClock
 from tests.support.until import until
 from tests.unit.registry.routing.outcomes.outcomes_world import World
@@ -65,10 +67,10 @@ async def running(*, body_within_s: float = 10.0) -> AsyncIterator[Surface]:
     """Serve on a free port."""
     world = World(LoopClock())
     api = ReportApi(
-        ReportDependencies(
+        context_of(
+            UseCases(clock=world.clock),
             reports=world.reports,
             discovery=Discovery(consensus=world.consensus, machine=world.machine),
-            clock=world.clock,
             request_deadline_s=0.2,
             body_within_s=body_within_s,
         )

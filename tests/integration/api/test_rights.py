@@ -11,7 +11,7 @@ import pytest
 from aiohttp import ClientSession
 
 from registry.http.access import token_file
-from registry.http.access.rules import RULES
+from registry.protocols.native.rules import RULES
 from tests.support.api.harness import Harness, running
 from tests.support.api.tokens import ENTRIES, TOKENS, by, gate_of
 
@@ -65,7 +65,7 @@ class Client:
             lines = [f"{key} = {orjson.dumps(v).decode()}" for key, v in fields.items()]
             text += "\n".join(["[[token]]", 'name = "shop"', *lines])
             text += f'\nsha256 = "{TOKENS["shop"][1]}"\n'
-        self.harness.deps.gate.tokens = token_file.read(text)
+        self.harness.context.gate.tokens = token_file.read(text)
 
     async def send(self, route: str, name: str, *, token: bool = True) -> str:
         """Send a request about a service; return the detail of a refusal, or ""."""

@@ -58,7 +58,7 @@ async def test_a_pick_with_a_lease_has_an_id_and_an_address_for_reports() -> Non
             answer = await routes.get(f"/route/web?{query}")
             assert answer.json["lease_ms"] == lease_ms
             assert answer.json["pick"] == answer.headers["X-Registry-Pick"]
-            assert answer.json["report_to"] == "http://a:8100/report"
+            assert answer.json["report_to"] == "http://a.invalid:8100/report"
             assert "trial" not in answer.json
         inflight = answer.json["instance"]
         plain = await routes.get("/route/web?lease=0&lease_ms=500")

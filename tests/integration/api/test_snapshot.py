@@ -20,10 +20,10 @@ from registry.protocols.native.endpoints.snapshot import (
     CONFIRMED_SINCE_SCHEMA,
     MAX_AT_ONCE,
     SnapshotApi,
-    SnapshotDependencies,
 )
 from registry.replication.backups import name_at
 from tests.support.api.harness import LOOPBACK, Harness, reset, running
+from tests.support.api.surface import context_of
 from tests.support.fakes.clock import START_WALL_MS, FakeClock
 
 SAVED = "registry_snapshot_saved_timestamp_seconds"
@@ -145,7 +145,7 @@ async def test_a_disconnect_before_the_snapshot_is_no_defect() -> None:
                 while harness.server._connections._open:
                     await asyncio.sleep(0.01)
                 await harness.consensus.elect()
-                counts = harness.deps.metrics.counts["registry_requests_total"]
+                counts = harness.context.metrics.counts["registry_requests_total"]
                 while not counts:
                     await asyncio.sleep(0.01)
 
@@ -335,11 +335,7 @@ async def test_older_command_counts_only_while_it_can_read_snapshots(
 async def test_a_corrected_clock_does_not_make_a_backup_look_new() -> None:
     async with running() as harness:
         clock = FakeClock()
-        api = SnapshotApi(
-            SnapshotDependencies(
-                "a", harness.consensus, harness.deps.discovery, clock, 5.0
-            )
-        )
+        api = SnapshotApi(context_of(harness.cases, clock=clock))
         clock.ahead_s = DAY_S
         await api.saved(make_mocked_request("POST", "/snapshot/saved"))
         ahead = api.counters()[SAVED]

@@ -12,11 +12,10 @@ import uvloop
 from registry.http.access.certificates import Certificates
 from registry.http.connections.tls_queue import QueuedHandshake
 from registry.http.connections.turn_queue import Share, TurnQueue
-from registry.http.server import ApiServer
 from tests.integration.links.certificates import Authority
 from tests.support.api.harness import LOOPBACK
 from tests.support.api.http_bytes import register
-from tests.support.api.surface import dependencies
+from tests.support.api.surface import context_of, server_of
 from tests.support.api.tls import files_of
 from tests.support.api.use_cases import UseCases
 from tests.support.fakes.clock import LoopClock
@@ -65,8 +64,8 @@ def test_a_handshake_during_the_stop_does_not_delay_it(
 
     async def scenario() -> None:
         cases = UseCases(clock=LoopClock())
-        server = ApiServer(
-            dependencies(cases),
+        server = server_of(
+            context_of(cases),
             host=LOOPBACK,
             port=0,
             stop_within_s=60.0,

@@ -4,10 +4,9 @@ import asyncio
 
 import pytest
 
-from registry.http.server import ApiServer
 from registry.texts.visible import visible
 from tests.support.api.harness import LOOPBACK, Harness, running
-from tests.support.api.surface import dependencies
+from tests.support.api.surface import context_of, server_of
 from tests.support.api.use_cases import UseCases
 from tests.support.fakes.clock import LoopClock
 from tests.support.machine.browser import SHIFT, Page, browsing
@@ -176,8 +175,8 @@ async def test_the_page_connects_again_after_a_503_and_a_restart() -> None:
         port = harness.port
         await harness.server.stop()
         await page.until(f"!({LIVE})")
-        deps = dependencies(UseCases(clock=LoopClock(), gathers=True))
-        again = ApiServer(deps, host=LOOPBACK, port=port)
+        context = context_of(UseCases(clock=LoopClock(), gathers=True))
+        again = server_of(context, host=LOOPBACK, port=port)
         await again.start()
         try:
             await page.until(LIVE)

@@ -10,28 +10,27 @@ import orjson
 import pytest
 from structlog.testing import capture_logs
 
-from registry.http.mounts import Hold, Mount
-from registry.protocols.frontend import Frontend
+from registry.http.mounts import Mount
+from registry.protocols.frontend import Context, Frontend
 from registry.protocols.xds import rest, rest_answers, rest_order
 from registry.protocols.xds.rejections import Rejections
 from registry.protocols.xds.resource_cache import ResourceCache
 from registry.protocols.xds.resources import ALL_ROUTES
 from tests.support.api.harness import Answer, Harness
-from tests.support.api.protocols import running_protocol, uses_of
+from tests.support.api.protocols import running_protocol
 from tests.support.api.tokens import by, gate_of
-from tests.support.api.use_cases import UseCases
 
 NODE = {"id": "gateway", "user_agent_name": "envoy"}
 REJECTED = "An xDS client rejected its configuration"
 
 
 class RestOnly(Frontend):
-    def __init__(self, cases: UseCases) -> None:
-        self._uses = uses_of(cases)
-        self._cache = ResourceCache(self._uses)
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._cache = ResourceCache(self._context)
 
-    def mount(self, hold: Hold) -> Mount:
-        return rest.RestDiscovery(self._uses, self._cache, Rejections(), hold).mount()
+    def mount(self) -> Mount:
+        return rest.RestDiscovery(self._context, self._cache, Rejections()).mount()
 
     async def run(self) -> None:
         await self._cache.run()

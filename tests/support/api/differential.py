@@ -15,12 +15,11 @@ from dataclasses import dataclass, replace
 
 from aiohttp import web
 
+from registry.http.app import refusing_as_problems
 from registry.http.connections.connection import ApiProtocol, ConnectionSettings
 from registry.http.fast.protocol import FastProtocol
-from registry.http.server import refusing_as_problems
-from registry.protocols.native.frontend import create_api
 from tests.support.api.http_bytes import WARM, get
-from tests.support.api.surface import dependencies
+from tests.support.api.surface import Api, context_of
 from tests.support.api.use_cases import UseCases
 from tests.support.fakes.recording_wire import Wire
 from tests.support.oracles.alike import SteadyClock, Told, effects, fill, masked, writes
@@ -66,8 +65,8 @@ class Side:
         self._settings = settings
         self.clock = SteadyClock()
         self.cases = UseCases(clock=self.clock, gathers=settings.gathers)
-        deps = dependencies(self.cases, body_within_s=settings.body_within_s)
-        self._api = create_api(deps)
+        context = context_of(self.cases, body_within_s=settings.body_within_s)
+        self._api = Api(context)
         self._runner = web.AppRunner(
             self._api.app, shutdown_timeout=settings.stop_within_s
         )

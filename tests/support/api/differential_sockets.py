@@ -10,7 +10,7 @@ from typing import Self
 from registry.http.server import ApiServer
 from tests.support.api.harness import LOOPBACK
 from tests.support.api.http_bytes import WARM, get
-from tests.support.api.surface import dependencies
+from tests.support.api.surface import context_of, server_of
 from tests.support.api.use_cases import UseCases
 from tests.support.oracles.alike import SteadyClock, fill, masked
 
@@ -117,8 +117,8 @@ async def replicas(
         started: list[Replica] = []
         for is_plain in (True, False):
             cases = UseCases(clock=SteadyClock(), gathers=True)
-            server = ApiServer(
-                dependencies(cases, keep_alive_s=keep_alive_s),
+            server = server_of(
+                context_of(cases, keep_alive_s=keep_alive_s),
                 host=LOOPBACK,
                 port=0,
                 stop_within_s=stop_within_s,

@@ -6,18 +6,13 @@ from typing import Any
 from registry.config.settings import Config
 from registry.protocols.eureka.frontend import EurekaFrontend
 from tests.support.api.harness import Harness
-from tests.support.api.protocols import running_protocol, uses_of
-from tests.support.api.use_cases import UseCases
-
-
-def eureka_of(cases: UseCases, config: Config | None = None) -> EurekaFrontend:
-    return EurekaFrontend(uses_of(cases, config))
+from tests.support.api.protocols import running_protocol
 
 
 def running_eureka(
     config: Config | None = None, **options: Any
 ) -> AbstractAsyncContextManager[Harness]:
-    return running_protocol(lambda cases: eureka_of(cases, config), **options)
+    return running_protocol(EurekaFrontend, config=config, **options)
 
 
 def instance_body(app: str = "SHOP", **fields: object) -> dict[str, object]:

@@ -5,21 +5,22 @@ import socket
 import struct
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 import orjson
 from aiohttp import ClientSession, ClientTimeout
 from multidict import CIMultiDict
 
+from registry.config.settings import Config
 from registry.http.access.gate import Gate
 from registry.http.connections.request_queue import SHARES, Priority
 from registry.http.connections.turn_queue import Share
 from registry.http.server import ApiServer
-from registry.protocols.frontend import Frontend
-from registry.protocols.native.frontend import ApiDependencies
+from registry.protocols.frontend import Context, Frontend
 from registry.services.registration import Settings
-from tests.support.api.surface import dependencies
+from tests.support.api.surface import context_of, server_of
 from tests.support.api.use_cases import UseCases
 from tests.support.fakes.clock import LoopClock
 
@@ -64,14 +65,14 @@ class Harness:
     def __init__(
         self,
         cases: UseCases,
-        deps: ApiDependencies,
+        context: Context,
         server: ApiServer,
         session: ClientSession,
         frontends: Sequence[Frontend] = (),
     ) -> None:
         self.frontends = frontends
         self.cases = cases
-        self.deps = deps
+        self.context = context
         self.consensus = cases.consensus
         self.server = server
         self._session = session
@@ -127,10 +128,16 @@ class Harness:
         return await self.request("POST", "/register", body=body or default)
 
 
+def prepare_for_protocols(cases: UseCases, context: Context) -> None:
+    """Do what a real replica has done before other protocols answer."""
+    cases.consensus.skip()  # The log's first entry is never a command.
+    cases.machine.listeners.append(context.hosts)
+
+
 @asynccontextmanager
 async def running(
     *,
-    request_deadline_s: float = 5.0,
+    request_deadline_s: float | None = None,
     stop_within_s: float = 5.0,
     body_within_s: float = 10.0,
     keep_alive_s: float = 75.0,
@@ -142,23 +149,32 @@ async def running(
     admin_socket: Path | None = None,
     settings: Settings | None = None,
     shares: Mapping[Priority, Share] = SHARES,
-    frontends: Callable[[UseCases], Sequence[Frontend]] = lambda _: (),
+    protocols: Sequence[Callable[[Context], Frontend]] = (),
+    config: Config | None = None,
+    parts: Callable[[UseCases], dict[str, Any]] = lambda _: {},
 ) -> AsyncIterator[Harness]:
-    """Start a server on a free port, and stop it at the end; ``plain``: by aiohttp."""
+    """Start a server on a free port, and stop it at the end; ``plain``: by aiohttp.
+
+    ``parts`` returns further parts of the context.
+    """
     cases = UseCases(clock=LoopClock(), settings=settings, gathers=True)
-    deps = dependencies(
+    context = context_of(
         cases,
+        config,
         request_deadline_s=request_deadline_s,
         body_within_s=body_within_s,
         keep_alive_s=keep_alive_s,
         gate=gate,
         has_open_metrics=has_open_metrics,
         shares=shares,
+        **parts(cases),
     )
-    protocols = frontends(cases)
-    deps = replace(deps, mounts=[protocol.mount for protocol in protocols])
-    server = ApiServer(
-        deps,
+    if protocols:
+        prepare_for_protocols(cases, context)
+    frontends = [make(context) for make in protocols]
+    server = server_of(
+        context,
+        frontends,
         host=LOOPBACK,
         port=0,
         stop_within_s=stop_within_s,
@@ -170,6 +186,6 @@ async def running(
     await server.start()
     try:
         async with ClientSession(timeout=ClientTimeout(total=20.0)) as session:
-            yield Harness(cases, deps, server, session, protocols)
+            yield Harness(cases, context, server, session, frontends)
     finally:
         await server.stop()

@@ -6,46 +6,27 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 from registry.config.settings import Config
-from registry.http.access.gate import Gate
-from registry.protocols import frontend
-from registry.protocols.host_addresses import HostAddresses
-from tests.support.api.harness import Harness, running
+from registry.protocols.frontend import Context, Frontend
+from tests.support.api.harness import Harness, prepare_for_protocols, running
+from tests.support.api.surface import context_of
 from tests.support.api.use_cases import UseCases
 
 
-def uses_of(
-    cases: UseCases, config: Config | None = None, hosts: HostAddresses | None = None
-) -> frontend.UseCases:
-    """Return what a protocol gets, wired as the product wires it.
-
-    A test that needs host names resolved passes ``hosts``, and runs them.
-    """
-    cases.consensus.skip()  # The log's first entry is never a command.
-    if hosts is None:
-        hosts = HostAddresses(cases.machine.catalog)
-    cases.machine.listeners.append(hosts)
-    return frontend.UseCases(
-        config=config or Config(),
-        registrar=cases.registrar,
-        discovery=cases.discovery,
-        catalog=cases.machine.catalog,
-        watch=cases.watch,
-        hosts=hosts,
-        listen=cases.machine.listeners.append,
-        view=cases.consensus.view,
-        clock=cases.clock,
-        metrics=cases.metrics,
-        gate=Gate(),
-        certificates=None,
-    )
+def protocol_context(
+    cases: UseCases, config: Config | None = None, **fields: Any
+) -> Context:
+    """Return the context for a test of another protocol that needs no HTTP."""
+    context = context_of(cases, config, **fields)
+    prepare_for_protocols(cases, context)
+    return context
 
 
 @asynccontextmanager
 async def running_protocol(
-    make: Callable[[UseCases], frontend.Frontend], **options: Any
+    make: Callable[[Context], Frontend], **options: Any
 ) -> AsyncIterator[Harness]:
     """As ``running``, with its options. No leader's duties run: no TTL ever ends."""
-    async with running(frontends=lambda cases: [make(cases)], **options) as api:
+    async with running(protocols=[make], **options) as api:
         background = asyncio.create_task(api.frontends[0].run())
         try:
             yield api

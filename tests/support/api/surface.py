@@ -1,49 +1,81 @@
 """The parts that an HTTP server over the use cases needs."""
 
-from collections.abc import Mapping
+from collections.abc import Sequence
+from typing import Any
 
+from aiohttp import web
+from msgspec.structs import replace
+
+from registry.config.settings import Config
 from registry.http.access.gate import Gate
-from registry.http.connections.request_queue import SHARES, Priority
-from registry.http.connections.turn_queue import Share
-from registry.protocols.native.frontend import ApiDependencies
+from registry.http.app import create_app
+from registry.http.mounts import Mounts
+from registry.http.server import ApiServer
+from registry.protocols.frontend import Context, Frontend
+from registry.protocols.host_addresses import HostAddresses
+from registry.protocols.native.frontend import NativeFrontend
 from tests.support.api.use_cases import UseCases
 
 
-def dependencies(
+def context_of(
     cases: UseCases,
+    config: Config | None = None,
     *,
-    request_deadline_s: float = 5.0,
-    body_within_s: float = 10.0,
-    keep_alive_s: float = 75.0,
-    gate: Gate | None = None,
+    request_deadline_s: float | None = None,
     has_open_metrics: bool = False,
-    shares: Mapping[Priority, Share] = SHARES,
-) -> ApiDependencies:
-    """Return it, as the composition root would for a replica called a."""
-    return ApiDependencies(
-        node_id="a",
-        registrar=cases.registrar,
-        drains=cases.drains,
-        discovery=cases.discovery,
-        routing=cases.routing.picker,
-        reports=cases.routing.reports,
-        policies=cases.routing.policies,
-        breakers=cases.routing.breakers,
-        refusals=cases.refusals,
-        why=cases.why,
-        watch=cases.watch,
-        metrics=cases.metrics,
-        activity=cases.activity,
-        clock=cases.clock,
-        view=cases.consensus.view,
-        vitals=lambda: cases.vitals,
-        membership=cases.consensus,
-        consensus=cases.consensus,
-        gate=gate or Gate(),
-        has_open_metrics=has_open_metrics,
-        troubles=lambda: cases.troubles,
-        request_deadline_s=request_deadline_s,
-        body_within_s=body_within_s,
-        keep_alive_s=keep_alive_s,
-        shares=shares,
+    **fields: Any,
+) -> Context:
+    """Return the context of a replica called a; ``fields`` replace its parts."""
+    config = config or Config()
+    config = replace(
+        config,
+        cluster=replace(config.cluster, node_id="a"),
+        auth=replace(config.auth, open_metrics=has_open_metrics),
     )
+    if request_deadline_s is not None:
+        config = replace(config, request_deadline_seconds=request_deadline_s)
+    usual: dict[str, Any] = {
+        "clock": cases.clock,
+        "metrics": cases.metrics,
+        "discovery": cases.discovery,
+        "registrar": cases.registrar,
+        "gate": Gate(),
+        "refusals": cases.refusals,
+        "catalog": cases.machine.catalog,
+        "watch": cases.watch,
+        "hosts": HostAddresses(cases.machine.catalog),
+        "listen": cases.machine.listeners.append,
+        "drains": cases.drains,
+        "picker": cases.routing.picker,
+        "reports": cases.routing.reports,
+        "policies": cases.routing.policies,
+        "breakers": cases.routing.breakers,
+        "why": cases.why,
+        "activity": cases.activity,
+        "consensus": cases.consensus,
+        "membership": cases.consensus,
+        "vitals": lambda: cases.vitals,
+        "troubles": lambda: cases.troubles,
+        "certificates": None,
+    }
+    given = {name: value for name, value in fields.items() if value is not None}
+    return Context(config=config, **usual | given)
+
+
+def server_of(
+    context: Context, others: Sequence[Frontend] = (), **options: Any
+) -> ApiServer:
+    """Return a server with our own API, and with these other protocols."""
+    mounts = [frontend.mount() for frontend in (NativeFrontend(context), *others)]
+    return ApiServer(context, mounts, **options)
+
+
+class Api:
+    """Our own API without sockets."""
+
+    def __init__(self, context: Context) -> None:
+        mount = NativeFrontend(context).mount()
+        assert mount.fast_path is not None
+        self.mounts = Mounts([mount])
+        self.app: web.Application = create_app(context, self.mounts)
+        self.fast_path = mount.fast_path

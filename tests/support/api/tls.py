@@ -5,10 +5,9 @@ from contextlib import asynccontextmanager
 
 from registry.http.access.certificates import Certificates, TlsFiles
 from registry.http.access.gate import Gate
-from registry.http.server import ApiServer
 from tests.integration.links.certificates import Authority
 from tests.support.api.harness import LOOPBACK
-from tests.support.api.surface import dependencies
+from tests.support.api.surface import context_of, server_of
 from tests.support.api.use_cases import UseCases
 from tests.support.fakes.clock import LoopClock
 
@@ -26,8 +25,8 @@ async def serving(
     max_connections: int | None = None,
 ) -> AsyncIterator[int]:
     """Serve with them; yield the port."""
-    server = ApiServer(
-        dependencies(UseCases(clock=LoopClock()), gate=gate),
+    server = server_of(
+        context_of(UseCases(clock=LoopClock()), gate=gate),
         host=LOOPBACK,
         port=0,
         tls=certificates.context,

@@ -18,10 +18,11 @@ from aiohttp import web
 from registry.catalog.records import key_of
 from registry.errors import Overloaded, UnknownService, UnknownServiceId
 from registry.http.access.grants import Right
-from registry.http.access.guard import may
 from registry.http.access.rules import KNOWN
+from registry.http.answers import pieces_response
 from registry.http.connections.request_queue import Priority
-from registry.http.mounts import Hold, Route
+from registry.http.guard import may
+from registry.http.mounts import Route
 from registry.model import Registration
 from registry.protocols.consul import annotations
 from registry.protocols.consul.conventions import json_response
@@ -41,11 +42,9 @@ from registry.protocols.consul.writing.ids import (
     own_registrations,
 )
 from registry.protocols.consul.writing.origin import origin_of
-from registry.protocols.frontend import UseCases
-from registry.protocols.native.messages.service_lists import pieces_response
+from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
 from registry.protocols.scope import Scope
-from registry.services.discovery import PLAIN
 
 # Answers about many registrations that are rendered at the same time.
 AT_ONCE = 2
@@ -56,11 +55,10 @@ _CODES = {PASSING: 200, WARNING: 429, CRITICAL: 503}
 class AgentPaths:
     """Nothing here is cached, and there is no index."""
 
-    def __init__(self, uses: UseCases, hold: Hold) -> None:
-        self._uses = uses
-        self._hold = hold
-        self._catalog = uses.catalog
-        self._datacenter = uses.config.consul.datacenter
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._catalog = context.catalog
+        self._datacenter = context.config.consul.datacenter
         self._places = asyncio.Semaphore(AT_ONCE)
 
     def routes(self) -> list[Route]:
@@ -94,7 +92,7 @@ class AgentPaths:
         fields: selectors.Fields,
     ) -> web.Response:
         wanted = options.filter_of(request, fields)
-        client = Client(origin_of(request, self._uses.config))
+        client = Client(origin_of(request, self._context.config))
         seen = self._scope(request, Right.DISCOVER)
         texts: dict[str, bytes] = {}
         ranks: dict[str, tuple[bool, bool]] = {}
@@ -130,9 +128,9 @@ class AgentPaths:
         known, wait_s = request.query.get("hash"), options.blocking(request).wait_s
         registration = await self._in_path(request)
         if known == self._hashed(registration)["ContentHash"]:
-            deadline_s = self._uses.clock.now_s() + wait_s
+            deadline_s = self._context.clock.now_s() + wait_s
             waiting = self._until_changed(registration, self._catalog.index, deadline_s)
-            await self._hold(request, asyncio.ensure_future(waiting))
+            await self._context.watchers.hold(request, asyncio.ensure_future(waiting))
             registration = await self._in_path(request)
         document = self._hashed(registration)
         response = json_response(request, document)
@@ -147,7 +145,7 @@ class AgentPaths:
     async def _until_changed(
         self, registration: Registration, index: int, deadline_s: float
     ) -> None:
-        known, watch = self._hashed(registration), self._uses.watch
+        known, watch = self._hashed(registration), self._context.watch
         while await watch.wait(registration.name, index, deadline_s=deadline_s):
             index = self._catalog.index
             now = self._catalog.registration(registration.service_id)
@@ -190,7 +188,7 @@ class AgentPaths:
         """Return the registration with the id in the path. A hidden one is unknown."""
         await self._reach()
         consul_id = request.match_info["id"]
-        client = Client(origin_of(request, self._uses.config))
+        client = Client(origin_of(request, self._context.config))
         own = self._scope(request, Right.DISCOVER, Right.REGISTER)
         found = find_service(own, consul_id, client)
         if found == Found() and not has_ended(own, consul_id, client):
@@ -240,9 +238,8 @@ class AgentPaths:
             raise Overloaded(detail) from None
 
     async def _reach(self) -> None:
-        uses = self._uses
-        deadline_s = uses.clock.now_s() + uses.config.request_deadline_seconds
-        await uses.discovery.reach(PLAIN, deadline_s=deadline_s)
+        context = self._context
+        await context.reach()
 
 
 def _text(request: web.Request, document: Document) -> bytes:

@@ -10,16 +10,16 @@ from aiohttp import web
 from registry.errors import IndexUnknownHistory, InvalidField
 from registry.http.access.grants import Right
 from registry.http.access.rules import KNOWN, Rule
+from registry.http.answers import pieces_response
 from registry.http.connections.request_queue import Priority
-from registry.http.mounts import Hold, Route
+from registry.http.mounts import Route
 from registry.protocols.consul.conventions import query_headers
 from registry.protocols.consul.reading import options, queries
 from registry.protocols.consul.reading.checks import CRITICAL, PASSING, WARNING
 from registry.protocols.consul.reading.live_query import FIRST_INDEX, Answer, LiveQuery
 from registry.protocols.consul.reading.queries import Listing, Query
 from registry.protocols.consul.reading.query_cache import QueryCache
-from registry.protocols.frontend import UseCases
-from registry.protocols.native.messages.service_lists import pieces_response
+from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
 from registry.services.discovery import Consistency
 from registry.services.watch import LATE_WAIT_S
@@ -52,11 +52,10 @@ class CatalogPaths:
     """A token for some services sees only these in lists of several."""
 
     def __init__(
-        self, uses: UseCases, cache: QueryCache, hold: Hold, random: Callable[[], float]
+        self, context: Context, cache: QueryCache, random: Callable[[], float]
     ) -> None:
-        self._uses = uses
+        self._context = context
         self._cache = cache
-        self._hold = hold
         self._random = random
         self._is_stopping = False
 
@@ -102,7 +101,7 @@ class CatalogPaths:
         has_tags = is_health or listing is queries.CATALOG_SERVICE
         return Query(
             listing,
-            self._uses.config.consul.datacenter,
+            self._context.config.consul.datacenter,
             service=path.get("service_name", ""),
             node=path.get("node", "").lower(),
             tags=options.tags(request) if has_tags else frozenset(),
@@ -116,18 +115,20 @@ class CatalogPaths:
 
     async def _reach(self, request: web.Request) -> bool:
         """Wait until this replica may answer (I10); True if the read is consistent."""
-        discovery = self._uses.discovery
+        discovery = self._context.discovery
         max_stale_s = options.duration_s(request, "max_stale")
         is_too_old = 0 < max_stale_s < discovery.silent_ms() / 1000
         wanted = Consistency(consistent=options.is_consistent(request) or is_too_old)
-        await discovery.reach(wanted, deadline_s=self._deadline_s())
+        await self._context.reach(wanted)
         return wanted.consistent
 
     async def _confirmed(self, index: int) -> int:
         """Catch up with a client's index. Return it, or 0 if the log never had it."""
         if index > FIRST_INDEX:
             try:
-                await self._uses.watch.confirm(index, deadline_s=self._deadline_s())
+                await self._context.watch.confirm(
+                    index, deadline_s=self._context.deadline_s()
+                )
             except IndexUnknownHistory:
                 return 0
         return index
@@ -145,19 +146,16 @@ class CatalogPaths:
         live.watchers[watcher] = index
         timer = loop.call_later(wait_s, _wake, watcher)
         try:
-            await self._hold(request, watcher)
+            await self._context.watchers.hold(request, watcher)
         finally:
             timer.cancel()
             del live.watchers[watcher]
 
     def _response(self, answer: Answer, *, is_consistent: bool) -> web.Response:
-        headers = query_headers(answer.index, self._uses.view())
+        headers = query_headers(answer.index, self._context.view())
         level = "consistent" if is_consistent else "stale"
         headers["X-Consul-Effective-Consistency"] = level
         return pieces_response(answer.pieces, headers)
-
-    def _deadline_s(self) -> float:
-        return self._uses.clock.now_s() + self._uses.config.request_deadline_seconds
 
 
 def _wake(watcher: asyncio.Future[None]) -> None:

@@ -12,7 +12,7 @@ from registry.http.mounts import Route
 from registry.ports import ClusterView, MemberView
 from registry.protocols.consul.conventions import json_response
 from registry.protocols.consul.reading.documents import Document, node_id
-from registry.protocols.frontend import UseCases
+from registry.protocols.frontend import Context
 from registry.replication.readiness import is_leader_silent
 from registry.version import VERSION
 
@@ -25,10 +25,10 @@ _ALIVE, _FAILED = 1, 4
 class ClusterPaths:
     """They answer before the replica has caught up, as they show no service."""
 
-    def __init__(self, uses: UseCases) -> None:
-        self._view = uses.view
-        self._datacenter = uses.config.consul.datacenter
-        self._usual_port = uses.config.bind_address.port
+    def __init__(self, context: Context) -> None:
+        self._view = context.view
+        self._datacenter = context.config.consul.datacenter
+        self._usual_port = context.config.bind_address.port
 
     def routes(self) -> list[Route]:
         """Return the paths of these handlers."""

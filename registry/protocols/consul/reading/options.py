@@ -7,7 +7,7 @@ from aiohttp import web
 
 from registry.errors import InvalidField
 from registry.http.access.grants import EVERY, Right
-from registry.http.access.guard import judged_grant
+from registry.http.guard import judged_grant
 from registry.protocols.consul.reading.filtering.expressions import Filter, parse_filter
 from registry.protocols.consul.reading.filtering.selectors import Fields
 from registry.protocols.consul.writing.document import go_seconds

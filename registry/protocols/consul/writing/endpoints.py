@@ -23,10 +23,10 @@ from registry.protocols.consul.writing.document import Document
 from registry.protocols.consul.writing.ids import Client
 from registry.protocols.consul.writing.origin import default_host, origin_of
 from registry.protocols.consul.writing.writer import Writer
-from registry.protocols.frontend import UseCases
+from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
 from registry.protocols.probe_urls import Address
-from registry.protocols.writes import BODY_WITHIN_S, Rights
+from registry.protocols.writes import Rights
 from registry.texts import scalars
 
 # The writer finds out which service a request is about, and checks the right for it.
@@ -46,8 +46,8 @@ _Judge = Callable[[Document, Warn], None]
 class Writes:
     """The PUT paths of one replica."""
 
-    def __init__(self, uses: UseCases) -> None:
-        self._uses = uses
+    def __init__(self, context: Context) -> None:
+        self._context = context
 
     def routes(self) -> list[Route]:
         """Return the paths of these handlers."""
@@ -69,8 +69,8 @@ class Writes:
         ]
 
     async def _register(self, request: web.Request) -> web.Response:
-        body = await _body(request, spelling.judge_service)
-        service = services.of_agent(body, default_host(request, self._uses.config))
+        body = await self._body(request, spelling.judge_service)
+        service = services.of_agent(body, default_host(request, self._context.config))
         _describe(request, service)
         option = request.query.get("replace-existing-checks")
         replaces = option is not None and (not option or scalars.flag(option))
@@ -91,7 +91,7 @@ class Writes:
         return web.Response()
 
     async def _add_check(self, request: web.Request) -> web.Response:
-        definition = await _body(request, spelling.judge_check)
+        definition = await self._body(request, spelling.judge_check)
         check_id = checks.own_id(definition)
         consul_id = services.checked_service(definition)
         request[parse.SUBJECT] = {"service_id": consul_id, "check_id": check_id}
@@ -116,7 +116,7 @@ class Writes:
         return web.Response()
 
     async def _update(self, request: web.Request) -> web.Response:
-        body = await _body(request, spelling.judge_check)
+        body = await self._body(request, spelling.judge_check)
         if not body.get("Status"):
             raise body.invalid("Status", "is missing")
         finding = checks.finding(body, request.match_info["check_id"])
@@ -151,7 +151,10 @@ class Writes:
         return web.json_response(True)
 
     async def _catalog_body(self, request: web.Request, judge: _Judge) -> Document:
-        body, own = await _body(request, judge), self._uses.config.consul.datacenter
+        body, own = (
+            await self._body(request, judge),
+            self._context.config.consul.datacenter,
+        )
         if (asked := body.free_text("Datacenter")).lower() not in ("", own):
             rule = f"is {shown(asked)}, but this registry is {own}"
             raise body.invalid("Datacenter", rule)
@@ -159,9 +162,14 @@ class Writes:
 
     def _writer(self, request: web.Request, node: str = "") -> Writer:
         """Call it once the body has arrived: the deadline begins now."""
-        origin = "" if node else origin_of(request, self._uses.config)
+        origin = "" if node else origin_of(request, self._context.config)
         client = Client(origin=origin, node=node)
-        return Writer(self._uses, client, Rights(request), partial(warn, request))
+        return Writer(self._context, client, Rights(request), partial(warn, request))
+
+    async def _body(self, request: web.Request, judge: _Judge) -> Document:
+        body = Document.of_body(await self._context.read_body(request))
+        judge(body, partial(warn, request))
+        return body
 
 
 def _put(
@@ -178,12 +186,6 @@ async def _refuse_node_maintenance(_request: web.Request) -> web.Response:
         "This registry has no maintenance of nodes. To take all services of a machine"
         " off the list, use `registry drain --host HOST`."
     )
-
-
-async def _body(request: web.Request, judge: _Judge) -> Document:
-    body = Document.of_body(await parse.read_body(request, within_s=BODY_WITHIN_S))
-    judge(body, partial(warn, request))
-    return body
 
 
 def _describe(request: web.Request, service: services.Service) -> None:

@@ -34,18 +34,17 @@ from registry.protocols.consul.writing import changes, ids
 from registry.protocols.consul.writing.changes import Former
 from registry.protocols.consul.writing.ids import Client, Found
 from registry.protocols.consul.writing.services import CatalogEntry, Service
-from registry.protocols.frontend import UseCases
+from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
 from registry.protocols.scope import Scope
 from registry.protocols.writes import Rights, repeated
-from registry.services.discovery import Consistency
+from registry.services.discovery import CONSISTENT
 
 # Registrations that one request for a whole node ends.
 MAX_OF_A_NODE = 1_000
 # Instances that a search for a node looks at in one turn of the loop.
 SEARCHED_AT_ONCE = 1_000
 
-_CERTAIN = Consistency(consistent=True)
 _AMBIGUOUS = (
     " Several machines have registered it: send the request from the one that is meant."
 )
@@ -60,16 +59,16 @@ class Writer:
     """For one request. Its methods raise like those of ``Registrar``."""
 
     def __init__(
-        self, uses: UseCases, client: Client, rights: Rights, warn: Warn
+        self, context: Context, client: Client, rights: Rights, warn: Warn
     ) -> None:
-        self._uses = uses
-        self._catalog = uses.catalog
-        self._scope = Scope(uses.catalog, rights.covers)
-        self._registrar = uses.registrar
+        self._context = context
+        self._catalog = context.catalog
+        self._scope = Scope(context.catalog, rights.covers)
+        self._registrar = context.registrar
         self._client = client
         self._rights = rights
         self._warn = warn
-        self._deadline_s = uses.clock.now_s() + uses.config.request_deadline_seconds
+        self._deadline_s = context.deadline_s()
 
     # Services
 
@@ -221,7 +220,7 @@ class Writer:
                 break
             if count % SEARCHED_AT_ONCE == 0:
                 await asyncio.sleep(0)
-                if self._uses.clock.now_s() > self._deadline_s:
+                if self._context.clock.now_s() > self._deadline_s:
                     raise Overloaded(
                         "the node's services were not found in time: name each by its"
                         " ServiceID"
@@ -276,7 +275,7 @@ class Writer:
         return "" if self._rights.covers_all() else _NARROW
 
     async def _catch_up(self) -> None:
-        await self._uses.discovery.reach(_CERTAIN, deadline_s=self._deadline_s)
+        await self._context.discovery.reach(CONSISTENT, deadline_s=self._deadline_s)
 
     def _former(self, registration: Registration) -> Former:
         slot = self._catalog.slot(key_of(registration))

@@ -11,18 +11,17 @@ from aiohttp import web
 from registry.catalog.records import key_of
 from registry.errors import NotFound, Overloaded
 from registry.http.access.grants import EVERY, Right
-from registry.http.access.guard import judged_grant, may
 from registry.http.access.rules import KNOWN
+from registry.http.answers import pieces_response
 from registry.http.connections.request_queue import Priority
+from registry.http.guard import judged_grant, may
 from registry.http.mounts import Route
 from registry.protocols.eureka.conventions import refuse_if_cut_off
 from registry.protocols.eureka.reading import documents, lists
 from registry.protocols.eureka.reading.answers import Answers, Query
 from registry.protocols.eureka.reading.documents import JSON, XML, Format
 from registry.protocols.eureka.reading.mirror import MAX_DELETED, By, Mirror, term_of
-from registry.protocols.frontend import UseCases
-from registry.protocols.native.messages.service_lists import pieces_response
-from registry.services.discovery import PLAIN
+from registry.protocols.frontend import Context
 from registry.texts.visible import visible
 
 ANSWER_WITHIN_S = 30.0
@@ -37,11 +36,13 @@ Handler = Callable[[web.Request], Awaitable[web.Response]]
 class Reads:
     """It must be run, and be told of each snapshot."""
 
-    def __init__(self, uses: UseCases, max_deleted: int = MAX_DELETED) -> None:
-        self._uses = uses
-        self._mirror = Mirror(uses.catalog, uses.watch, uses.clock, max_deleted)
-        self._answers = Answers(self._mirror, uses.clock)
-        uses.listen(self._mirror)
+    def __init__(self, context: Context, max_deleted: int = MAX_DELETED) -> None:
+        self._context = context
+        self._mirror = Mirror(
+            context.catalog, context.watch, context.clock, max_deleted
+        )
+        self._answers = Answers(self._mirror, context.clock)
+        context.listen(self._mirror)
 
     def routes(self) -> list[Route]:
         """Return its paths, without the prefix."""
@@ -72,9 +73,8 @@ class Reads:
         self._mirror.restored()
 
     async def _read(self, handler: Handler, request: web.Request) -> web.Response:
-        uses = self._uses
-        deadline_s = uses.clock.now_s() + uses.config.request_deadline_seconds
-        await uses.discovery.reach(PLAIN, deadline_s=deadline_s)
+        context = self._context
+        await context.reach()
         try:
             async with asyncio.timeout(ANSWER_WITHIN_S):
                 response = await handler(request)
@@ -91,7 +91,7 @@ class Reads:
     async def _delta(self, request: web.Request) -> web.Response:
         # Java's clients poll one server until it fails, wherever their heartbeats go.
         # A client that asks for a delta has a list, and keeps it if all servers fail.
-        refuse_if_cut_off(self._uses.discovery, DELTAS_WITHOUT_LEADER_S)
+        refuse_if_cut_off(self._context.discovery, DELTAS_WITHOUT_LEADER_S)
         query = _query(request)
         # Only eureka-js-client asks like this. Its delta is right for others, too.
         is_js = query.form is JSON and "User-Agent" not in request.headers
@@ -125,7 +125,7 @@ class Reads:
         found = [entry for entry in found if entry.names.identity[1] == wanted] or found
         own = [e for e in found if may(request, Right.REGISTER, e.names.service)]
         entry = max(own or found, key=lists.rank_of)
-        now = self._uses.catalog.shown(key_of(entry.sighting.instance.registration))
+        now = self._context.catalog.shown(key_of(entry.sighting.instance.registration))
         assert now is not None
         body = documents.instance_document(_form(request), entry, now.last_heartbeat_ms)
         return web.Response(body=body)

@@ -17,8 +17,8 @@ from registry.protocols.eureka.stored import EurekaStatus
 from registry.protocols.eureka.writing import bodies, instances
 from registry.protocols.eureka.writing.translation import request_of
 from registry.protocols.eureka.writing.writer import Writer
-from registry.protocols.frontend import UseCases
-from registry.protocols.writes import BODY_WITHIN_S, Rights, by_our_rule
+from registry.protocols.frontend import Context
+from registry.protocols.writes import Rights, by_our_rule
 
 # The writer finds out which service a request is about, and checks the right for it.
 _WRITE = Rule(Right.REGISTER)
@@ -29,8 +29,8 @@ _INSTANCE = "/apps/{app}/{instance_id}"
 class Writes:
     """The POST, PUT and DELETE paths of one replica."""
 
-    def __init__(self, uses: UseCases) -> None:
-        self._uses = uses
+    def __init__(self, context: Context) -> None:
+        self._context = context
 
     def routes(self) -> list[Route]:
         """Return the paths of these handlers, without the prefix."""
@@ -48,7 +48,9 @@ class Writes:
         app = request.match_info["app"]
         # For the audit log and `registry why`, also if the body is refused.
         subject = request[parse.SUBJECT] = {"name": str(stored.service_name_of(app))}
-        sent = instances.sent_instance(bodies.document_of(await _body(request)), app)
+        sent = instances.sent_instance(
+            bodies.document_of(await self._body(request)), app
+        )
         subject["name"] = stored.names_of(sent.original)[0]
         wanted = request_of(sent)
         subject["host"] = wanted.host
@@ -97,14 +99,15 @@ class Writes:
         subject = request.setdefault(parse.SUBJECT, {})
         subject["service_id"] = stored.service_id_of(app, instance_id)
         # Spring gives up a heartbeat that outlasts its interval, and then stays here.
-        uses = self._uses
-        refuse_if_cut_off(uses.discovery, uses.config.request_deadline_seconds)
+        context = self._context
+        refuse_if_cut_off(context.discovery, context.config.request_deadline_seconds)
         rights = Rights(request)
-        return Writer(uses, app, instance_id, rights, partial(warn, request))
+        return Writer(context, app, instance_id, rights, partial(warn, request))
 
-
-async def _body(request: web.Request) -> bytes:
-    try:
-        return await parse.read_body(request, within_s=BODY_WITHIN_S)
-    except EncodedBody:
-        return bodies.unpacked(request[parse.BODY], request.headers["Content-Encoding"])
+    async def _body(self, request: web.Request) -> bytes:
+        try:
+            return await self._context.read_body(request)
+        except EncodedBody:
+            return bodies.unpacked(
+                request[parse.BODY], request.headers["Content-Encoding"]
+            )

@@ -32,35 +32,33 @@ from registry.protocols.eureka import stored
 from registry.protocols.eureka.stored import EurekaStatus, Original
 from registry.protocols.eureka.writing.instances import SentInstance
 from registry.protocols.eureka.writing.translation import request_of, status_checks
-from registry.protocols.frontend import UseCases
+from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
 from registry.protocols.scope import Scope, annotations_for
 from registry.protocols.writes import Rights, repeated
-from registry.services.discovery import Consistency, as_text
+from registry.services.discovery import CONSISTENT, as_text
 
 # For so long after a registration, a request with an older stamp counts as delayed.
 LATE_WITHIN_S = 30.0
-
-_CERTAIN = Consistency(consistent=True)
 
 
 class Writer:
     """For one request about one instance. Its methods raise like ``Registrar``'s."""
 
     def __init__(
-        self, uses: UseCases, app: str, instance_id: str, rights: Rights, warn: Warn
+        self, context: Context, app: str, instance_id: str, rights: Rights, warn: Warn
     ) -> None:
-        self._uses = uses
-        self._catalog = uses.catalog
-        self._registrar = uses.registrar
+        self._context = context
+        self._catalog = context.catalog
+        self._registrar = context.registrar
         self._identity = app.upper(), instance_id
-        self._scope = Scope(uses.catalog, rights.covers)
+        self._scope = Scope(context.catalog, rights.covers)
         self._wanted = stored.service_id_of(app, instance_id)
         # Chosen again whenever this replica has caught up, and for each attempt.
         self._service_id = self._our_id()
         self._rights = rights
         self._warn = warn
-        self._deadline_s = uses.clock.now_s() + uses.config.request_deadline_seconds
+        self._deadline_s = context.deadline_s()
 
     # The instance's own client
 
@@ -150,7 +148,7 @@ class Writer:
 
     def _is_late(self, dirty_ms: int, living: Registration) -> bool:
         # Another replica's clock has given this time, and may be ahead.
-        age_ms = abs(self._uses.clock.wall_ms() - living.registered_at_ms)
+        age_ms = abs(self._context.clock.wall_ms() - living.registered_at_ms)
         if not dirty_ms or age_ms >= LATE_WITHIN_S * 1000:
             return False
         original = stored.original_of(living)
@@ -279,7 +277,7 @@ class Writer:
         return UnknownServiceId(f"the application {app} has no instance {instance_id}")
 
     async def _catch_up(self) -> None:
-        await self._uses.discovery.reach(_CERTAIN, deadline_s=self._deadline_s)
+        await self._context.discovery.reach(CONSISTENT, deadline_s=self._deadline_s)
         self._service_id = self._our_id()
 
     # Commands

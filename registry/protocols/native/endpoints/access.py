@@ -9,27 +9,24 @@ import asyncio
 import orjson
 from aiohttp import web
 
-from registry.http.access.gate import Gate
 from registry.http.access.grants import EVERY, PER_SERVICE, Right
-from registry.http.access.guard import grant_of, page_obstacle
+from registry.http.answers import (
+    json_response,
+)
+from registry.http.guard import grant_of, page_obstacle
 from registry.model import FROM_ELSEWHERE, Instance
-from registry.protocols.native.messages.render import json_response
+from registry.protocols.native.endpoints import Endpoints
 from registry.services import discovery
-from registry.services.discovery import PER_TURN, Discovery
+from registry.services.discovery import PER_TURN
 
 MAX_EXPOSED = 10
 _ANYONE = (Right.REGISTER, Right.DISCOVER, Right.REPORT)
 
 
-class AccessApi:
+class AccessApi(Endpoints):
     """The handlers of one replica."""
 
-    def __init__(self, gate: Gate, catalog: Discovery) -> None:
-        self._gate = gate
-        self._catalog = catalog
-
     def routes(self) -> list[web.RouteDef]:
-        """Return the paths of these handlers."""
         return [
             web.get("/access", self.access),
             web.get("/access/snapshot", self.snapshot),
@@ -37,8 +34,8 @@ class AccessApi:
 
     async def access(self, request: web.Request) -> web.Response:
         """``GET /access``."""
-        gate = self._gate
-        grant = grant_of(request, gate)
+        gate = self._context.gate
+        grant = grant_of(request, gate, request.headers.get("Authorization"))
         document: dict[str, object] = {
             "tokens": not gate.is_open,
             "client": "" if grant is None or gate.is_open else grant.name,
@@ -58,7 +55,7 @@ class AccessApi:
 
     async def snapshot(self, request: web.Request) -> web.Response:
         """``GET /access/snapshot``."""
-        tokens = self._gate.tokens
+        tokens = self._context.gate.tokens
         if tokens is not None and tokens.has_backup_entry:
             readers, exposed = "backup", []
         else:
@@ -70,8 +67,10 @@ class AccessApi:
         """Return the first few of them. Other tasks get their turns meanwhile."""
         found: list[str] = []
         seen = 0
-        for name in self._catalog.names():
-            instances = self._catalog.candidates(name, discovery.EVERY).instances
+        for name in self._context.discovery.names():
+            instances = self._context.discovery.candidates(
+                name, discovery.EVERY
+            ).instances
             if any(map(_has_secrets, instances)):
                 found.append(name)
                 if len(found) == MAX_EXPOSED:

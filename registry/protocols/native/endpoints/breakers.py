@@ -4,7 +4,6 @@ The instance of an order is looked up in this replica's catalog. So the replica 
 catches up with all acknowledged writes, such as a registration at another replica.
 """
 
-from dataclasses import dataclass
 from functools import partial
 
 import orjson
@@ -13,54 +12,36 @@ from multidict import MultiMapping
 
 from registry.addresses import split_host_port
 from registry.catalog.commands import Key
+from registry.http.answers import (
+    INDEX_HEADER,
+    json_response,
+    read_headers,
+)
 from registry.http.reading import parse
 from registry.http.reading.fields import invalid
 from registry.http.warnings import warn
 from registry.model import Breaker, BreakerState, Instance, ServiceName
-from registry.ports import Clock
+from registry.protocols.native.endpoints import Endpoints
 from registry.protocols.native.messages import options, orders
-from registry.protocols.native.messages.render import (
-    INDEX_HEADER,
-    add_age,
-    json_response,
-    timestamp,
-)
+from registry.protocols.native.messages.render import timestamp
 from registry.routing.breakers.control import (
     Action,
-    BreakerControl,
     BreakerWanted,
     Order,
 )
-from registry.services.discovery import Consistency, Discovery
+from registry.services.discovery import CONSISTENT, Consistency
 
 ALL = "all"
 
-_EVERY_WRITE = Consistency(consistent=True)
 _MAX_CURSOR = 1_024
 _STATES = {s.value: s for s in BreakerState}
 _ACTIONS = {a.value: a for a in Action}
 
 
-@dataclass(frozen=True, slots=True)
-class BreakerDependencies:
-    """What the handlers use."""
-
-    breakers: BreakerControl
-    discovery: Discovery
-    clock: Clock
-    request_deadline_s: float
-    body_within_s: float
-
-
-class BreakerApi:
+class BreakerApi(Endpoints):
     """Handlers for circuit breakers."""
 
-    def __init__(self, deps: BreakerDependencies) -> None:
-        self._deps = deps
-        self._breakers = deps.breakers
-
     def routes(self) -> list[web.RouteDef]:
-        """Return the paths of these handlers."""
         return [
             web.get("/breakers", self.listed),
             web.post("/breakers/{service_name}/{instance}/{action}", self.order),
@@ -69,18 +50,15 @@ class BreakerApi:
     async def listed(self, request: web.Request) -> web.Response:
         """``GET /breakers``: by default, those that are not closed."""
         wanted, consistency = _wanted(request)
-        provenance = await self._deps.discovery.reach(
-            consistency, deadline_s=self._deadline_s()
-        )
-        answer = await self._breakers.listed(wanted)
+        provenance = await self._context.reach(consistency)
+        answer = await self._context.breakers.listed(wanted)
         document: dict[str, object] = {
             "breakers": [breaker_fields(i) for i in answer.instances]
         }
         if answer.next is not None:
             name, host, port = answer.next
             document["next"] = f"{name}/{host}:{port}"
-        headers = {INDEX_HEADER: str(answer.index)}
-        add_age(provenance, headers)
+        headers = read_headers(answer.index, provenance)
         return json_response(orjson.dumps(document), headers)
 
     async def order(self, request: web.Request) -> web.Response:
@@ -90,23 +68,17 @@ class BreakerApi:
         if action is None:
             raise invalid("action", f"must be one of {', '.join(_ACTIONS)}")
         order = await self._order(request, action)
-        deadline_s = self._deadline_s()
-        await self._deps.discovery.reach(_EVERY_WRITE, deadline_s=deadline_s)
-        ordered = await self._breakers.order(
+        deadline_s = self._context.deadline_s()
+        await self._context.discovery.reach(CONSISTENT, deadline_s=deadline_s)
+        ordered = await self._context.breakers.order(
             name, request.match_info["instance"], order, deadline_s=deadline_s
         )
         body = orjson.dumps(breaker_fields(ordered.instance))
         return json_response(body, {INDEX_HEADER: str(ordered.index)})
 
     async def _order(self, request: web.Request, action: Action) -> Order:
-        body = b""
-        if request.body_exists:
-            within_s = self._deps.body_within_s
-            body = await parse.read_body(request, within_s=within_s)
+        body = await self._context.read_body(request) if request.body_exists else b""
         return orders.breaker(action, body, partial(warn, request))
-
-    def _deadline_s(self) -> float:
-        return self._deps.clock.now_s() + self._deps.request_deadline_s
 
 
 def breaker_fields(instance: Instance) -> dict[str, object]:

@@ -5,47 +5,32 @@ acknowledged writes, such as a registration at another replica.
 """
 
 from contextlib import suppress
-from dataclasses import dataclass
 from functools import partial
 
 import orjson
 from aiohttp import web
 
 from registry.errors import IndexNotReached, NotCaughtUp, NotReplicated
-from registry.http.access.guard import judged_service
+from registry.http.answers import (
+    INDEX_HEADER,
+    json_response,
+)
+from registry.http.guard import judged_service
 from registry.http.reading import parse
 from registry.http.warnings import warn
-from registry.ports import Clock
+from registry.protocols.native.endpoints import Endpoints
 from registry.protocols.native.messages import orders, render
-from registry.services.discovery import Consistency, Discovery
-from registry.services.drains import Drained, DrainRequest, Drains
+from registry.services.discovery import CONSISTENT, Consistency
+from registry.services.drains import Drained, DrainRequest
 
 # Services in the answer for a host.
 MAX_NAMED = 100
 
-_EVERY_WRITE = Consistency(consistent=True)
 
-
-@dataclass(frozen=True, slots=True)
-class DrainingDependencies:
-    """What the handlers use."""
-
-    drains: Drains
-    discovery: Discovery
-    clock: Clock
-    request_deadline_s: float
-    body_within_s: float
-
-
-class DrainingApi:
+class DrainingApi(Endpoints):
     """Handlers for drains."""
 
-    def __init__(self, deps: DrainingDependencies) -> None:
-        self._deps = deps
-        self._drains = deps.drains
-
     def routes(self) -> list[web.RouteDef]:
-        """Return the paths of these handlers."""
         return [
             web.post("/instances/{service_id}/drain", self.drain),
             web.post("/instances/{service_id}/undrain", self.undrain),
@@ -58,7 +43,7 @@ class DrainingApi:
         service_id = parse.service_id(request.match_info["service_id"])
         wanted = await self._request(request)
         deadline_s = await self._caught_up()
-        index = await self._drains.drain(
+        index = await self._context.drains.drain(
             service_id, wanted, deadline_s=deadline_s, name=judged_service(request)
         )
         return render.written_response(service_id, "draining", index)
@@ -67,7 +52,7 @@ class DrainingApi:
         """``POST /instances/{service_id}/undrain``."""
         service_id = parse.service_id(request.match_info["service_id"])
         deadline_s = await self._caught_up()
-        index = await self._drains.undrain(
+        index = await self._context.drains.undrain(
             service_id, deadline_s=deadline_s, name=judged_service(request)
         )
         return render.written_response(service_id, "undrained", index)
@@ -77,7 +62,9 @@ class DrainingApi:
         host = parse.host_in_path(request.match_info["host"])
         wanted = await self._request(request)
         deadline_s = await self._caught_up()
-        done = await self._drains.drain_host(host, wanted, deadline_s=deadline_s)
+        done = await self._context.drains.drain_host(
+            host, wanted, deadline_s=deadline_s
+        )
         if not done.count:
             warn(request, f"nothing was drained: no instance is registered at {host}")
         return await self._done(host, "drained", done, deadline_s)
@@ -86,14 +73,13 @@ class DrainingApi:
         """``POST /hosts/{host}/undrain``."""
         host = parse.host_in_path(request.match_info["host"])
         deadline_s = await self._caught_up()
-        done = await self._drains.undrain_host(host, deadline_s=deadline_s)
+        done = await self._context.drains.undrain_host(host, deadline_s=deadline_s)
         return await self._done(host, "undrained", done, deadline_s)
 
     async def _request(self, request: web.Request) -> DrainRequest:
         if not request.body_exists:
             return DrainRequest()
-        within_s = self._deps.body_within_s
-        body = await parse.read_body(request, within_s=within_s)
+        body = await self._context.read_body(request)
         return orders.drain(body, partial(warn, request))
 
     async def _caught_up(self) -> float:
@@ -101,8 +87,8 @@ class DrainingApi:
 
         Raises a subclass of NotReplicated, or NotCaughtUp.
         """
-        deadline_s = self._deps.clock.now_s() + self._deps.request_deadline_s
-        await self._deps.discovery.reach(_EVERY_WRITE, deadline_s=deadline_s)
+        deadline_s = self._context.deadline_s()
+        await self._context.discovery.reach(CONSISTENT, deadline_s=deadline_s)
         return deadline_s
 
     async def _done(
@@ -114,9 +100,9 @@ class DrainingApi:
         # the client knows that it was not told.
         with suppress(NotReplicated, NotCaughtUp, IndexNotReached):
             applied = Consistency(min_index=done.index)
-            await self._deps.discovery.reach(applied, deadline_s=deadline_s)
-            names = self._deps.discovery.none_healthy(done.services)
+            await self._context.discovery.reach(applied, deadline_s=deadline_s)
+            names = self._context.discovery.none_healthy(done.services)
             fields["none_healthy"] = names[:MAX_NAMED]
             fields["none_healthy_count"] = len(names)
-        headers = {render.INDEX_HEADER: str(done.index)}
-        return render.json_response(orjson.dumps(fields), headers)
+        headers = {INDEX_HEADER: str(done.index)}
+        return json_response(orjson.dumps(fields), headers)

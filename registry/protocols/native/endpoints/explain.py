@@ -8,63 +8,55 @@ from functools import partial
 
 import orjson
 from aiohttp import web
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
-from registry.catalog.records import Lease
+from registry.catalog.records import POSITION_BITS, Lease
 from registry.errors import UnknownServiceId
 from registry.health.plan import Plan
 from registry.http.access.grants import EVERY, Right
-from registry.http.access.guard import may, permit, permit_found
+from registry.http.answers import (
+    json_response,
+    read_headers,
+)
+from registry.http.guard import may, permit, permit_found
 from registry.http.problems import problem_response
 from registry.http.reading import parse
 from registry.http.reading.fields import NAME
 from registry.model import CheckResult, Drain, Instance, Transition
-from registry.ports import Clock
+from registry.protocols.native.endpoints import Endpoints
 from registry.protocols.native.messages import options
 from registry.protocols.native.messages.render import (
-    INDEX_HEADER,
-    add_age,
     instance_fields,
-    json_response,
     timestamp,
 )
 from registry.protocols.registrations.checks import lenient_fields
 from registry.replication.readiness import degraded
-from registry.services.discovery import Discovery
 from registry.services.findings import Explanation
 from registry.services.refusals import Refusal
-from registry.services.why import Sees, Why, cause_for, line_for
+from registry.services.why import Sees, cause_for, line_for
 
 MAX_HISTORY = 50
 # What begins like an IP address, which could also be the name of a service.
 _IP = re.compile(r"\d+\.\d+\.\d+\.\d+|[0-9a-fA-F]*:[0-9a-fA-F:]*:")
 
 
-class ExplainApi:
+class ExplainApi(Endpoints):
     """Handlers that explain the state of services and instances."""
 
-    def __init__(
-        self, *, why: Why, discovery: Discovery, clock: Clock, request_deadline_s: float
-    ) -> None:
-        self._why = why
-        self._discovery = discovery
-        self._clock = clock
-        self._request_deadline_s = request_deadline_s
-
     def routes(self) -> list[web.RouteDef]:
-        """Return the paths of these handlers."""
         return [
             web.get("/history", self.latest),
             web.get("/services/{service_name}/history", self.history),
             web.get("/instances/{service_id}", self.instance),
             web.get("/why", self.why),
+            web.get("/refusals", self.refusals),
         ]
 
     async def latest(self, request: web.Request) -> web.Response:
         """``GET /history``: the last changes of all services, newest first."""
         names, limit = options.history_options(request.rel_url)
         headers = await self._reach(request)
-        lines = self._why.catalog.latest(limit, names)
+        lines = self._context.catalog.latest(limit, names)
         sees = _sees(request)
         shown = [
             {"service_name": name, **_line(line_for(line, sees))}
@@ -76,7 +68,7 @@ class ExplainApi:
         """``GET /services/{service_name}/history``: newest first."""
         name = parse.service_name(request.match_info["service_name"])
         headers = await self._reach(request)
-        lines = self._why.catalog.history(name)[::-1][:MAX_HISTORY]
+        lines = self._context.catalog.history(name)[::-1][:MAX_HISTORY]
         shown = [_line(line_for(line, _sees(request))) for line in lines]
         document = {"service_name": name, "history": shown}
         return json_response(orjson.dumps(document), headers)
@@ -85,10 +77,10 @@ class ExplainApi:
         """``GET /instances/{service_id}``: one registration, also after its end."""
         service_id = parse.service_id(request.match_info["service_id"])
         headers = await self._reach(request)
-        if (name := self._discovery.name_of(service_id)) is not None:
+        if (name := self._context.discovery.name_of(service_id)) is not None:
             # The id may have moved to another service during the wait.
             permit_found(request, Right.DISCOVER, name)
-        catalog = self._why.catalog
+        catalog = self._context.catalog
         instance, lease = catalog.instance(service_id), catalog.lease(service_id)
         if instance is not None and lease is not None:
             r = lease.registration
@@ -97,11 +89,11 @@ class ExplainApi:
                 "ttl_seconds": r.ttl_seconds,
                 "last_heartbeat": timestamp(lease.heartbeat_ms),
                 "expired": lease.expired,
-                "renewed_index": lease.renewed_at >> 8,
+                "renewed_index": lease.renewed_at >> POSITION_BITS,
             }
-            plan = self._why.plan(replace(r, checks=()))
+            plan = self._context.why.plan(replace(r, checks=()))
             fields["check"] = None if plan is None else _plan(plan)
-            drain = self._discovery.drain(instance)
+            drain = self._context.discovery.drain(instance)
             fields["drain"] = None if drain is None else _drain(drain)
             return json_response(orjson.dumps(fields), headers)
         gone = catalog.gone(service_id)
@@ -127,20 +119,24 @@ class ExplainApi:
         asked = options.question(request.rel_url)
         headers = await self._reach(request)
         sees = _sees(request)
-        explanation = await self._why.explain(asked, sees)
+        explanation = await self._context.why.explain(asked, sees)
         if explanation.matched == "nothing":
             # There may be something that the client must not know of.
             permit(request, Right.DISCOVER, _service_of(asked))
         return json_response(orjson.dumps(_document(explanation)), headers)
 
+    async def refusals(self, request: web.Request) -> web.Response:
+        """``GET /refusals``: those of this replica, newest first."""
+        name, limit = options.refusals_options(request.rel_url)
+        latest = self._context.refusals.latest(name, limit)
+        shown = [_refused(refusal) for refusal in latest]
+        return json_response(orjson.dumps({"refusals": shown}))
+
     async def _reach(self, request: web.Request) -> dict[str, str]:
         """Wait for the wanted consistency; return the index and the age as headers."""
         _, consistency = options.services_options(request.rel_url)
-        deadline_s = self._clock.now_s() + self._request_deadline_s
-        provenance = await self._discovery.reach(consistency, deadline_s=deadline_s)
-        headers = {INDEX_HEADER: str(self._discovery.index)}
-        add_age(provenance, headers)
-        return headers
+        provenance = await self._context.reach(consistency)
+        return read_headers(self._context.discovery.index, provenance)
 
 
 def _sees(request: web.Request) -> Sees:
@@ -233,7 +229,7 @@ def _line(line: Transition) -> dict[str, object]:
         "from": line.before,
         "to": line.after,
         "cause": line.cause,
-        "index": line.position >> 8,
+        "index": line.position >> POSITION_BITS,
     }
 
 
@@ -256,3 +252,9 @@ def _refusal(refusal: Refusal) -> dict[str, object]:
         "code": refusal.code,
         "detail": refusal.detail,
     }
+
+
+def _refused(refusal: Refusal) -> dict[str, object]:
+    at = timestamp(refusal.at_ms)
+    kept = asdict(refusal)
+    return {"at": at, **{k: v for k, v in kept.items() if v and k != "at_ms"}}

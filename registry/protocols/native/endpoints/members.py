@@ -1,7 +1,6 @@
 """`/cluster/members`: adds and removes replicas, for administrators."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from types import MappingProxyType
 
 import orjson
@@ -9,32 +8,21 @@ from aiohttp import web
 
 from registry.config.parsers import parse_node_id
 from registry.errors import InvalidField
-from registry.ports import Clock
-from registry.protocols.native.messages.render import json_response
-from registry.replication.membership import Membership, Roster
+from registry.http.answers import (
+    json_response,
+)
+from registry.protocols.native.endpoints import Endpoints
+from registry.replication.membership import Roster
 from registry.services.advice import ADVICE, COMPLAINTS
 
 # For these reasons a replica was refused before it was added.
 ENDED_BY_ADDING = frozenset({"removed", "left", "not_a_member"})
 
 
-@dataclass(frozen=True, slots=True)
-class MembersDependencies:
-    """What the handlers use."""
-
-    membership: Membership
-    clock: Clock
-    request_deadline_s: float
-
-
-class MembersApi:
+class MembersApi(Endpoints):
     """Handlers for the members of the cluster."""
 
-    def __init__(self, deps: MembersDependencies) -> None:
-        self._deps = deps
-
     def routes(self) -> list[web.RouteDef]:
-        """Return the paths of these handlers."""
         return [
             web.put("/cluster/members/{node_id}", self.add),
             web.delete("/cluster/members/{node_id}", self.remove),
@@ -43,14 +31,14 @@ class MembersApi:
     async def add(self, request: web.Request) -> web.Response:
         """``PUT /cluster/members/{node_id}``: it votes as soon as it has caught up."""
         node_id, deadline_s = self._asked(request)
-        membership = self._deps.membership
+        membership = self._context.membership
         roster = await membership.add_member(node_id, deadline_s=deadline_s)
         return _answer(roster, _trouble(node_id, roster))
 
     async def remove(self, request: web.Request) -> web.Response:
         """``DELETE /cluster/members/{node_id}``."""
         node_id, deadline_s = self._asked(request)
-        membership = self._deps.membership
+        membership = self._context.membership
         return _answer(await membership.remove_member(node_id, deadline_s=deadline_s))
 
     def _asked(self, request: web.Request) -> tuple[str, float]:
@@ -58,7 +46,7 @@ class MembersApi:
             node_id = parse_node_id(request.match_info["node_id"])
         except ValueError as error:
             raise InvalidField(f"node_id {error}", field="node_id") from None
-        return node_id, self._deps.clock.now_s() + self._deps.request_deadline_s
+        return node_id, self._context.deadline_s()
 
 
 def _trouble(node_id: str, roster: Roster) -> dict[str, object]:

@@ -7,7 +7,6 @@ The other fields that only answers have are ignored.
 """
 
 import re
-from dataclasses import dataclass
 
 import orjson
 from aiohttp import web
@@ -16,49 +15,34 @@ from registry.catalog.policy import DEFAULT, Policy
 from registry.catalog.records import PolicyRecord
 from registry.errors import InvalidField, InvalidPolicy, PolicyChanged
 from registry.http.access.grants import Right
-from registry.http.access.guard import permit
+from registry.http.answers import (
+    INDEX_HEADER,
+    age_headers,
+    is_unchanged,
+    json_response,
+    without_encoding,
+)
+from registry.http.guard import permit
 from registry.http.reading import parse
 from registry.http.reading.json_body import Fields, json_object
 from registry.model import ServiceName
-from registry.ports import Clock
+from registry.protocols.native.endpoints import Endpoints
 from registry.protocols.native.messages import options
-from registry.protocols.native.messages.render import (
-    INDEX_HEADER,
-    add_age,
-    json_response,
-    timestamp,
-)
+from registry.protocols.native.messages.render import timestamp
 from registry.routing.policies.document import full
-from registry.routing.policies.policies import NONE, WHATEVER, Policies, parsed
-from registry.services.discovery import Consistency, Discovery
+from registry.routing.policies.policies import NONE, WHATEVER, parsed
+from registry.services.discovery import CONSISTENT
 from registry.texts.spelling import Names
 
-_EVERY_WRITE = Consistency(consistent=True)
 ETAG = re.compile(r'(?:W/)?"([0-9A-Za-z]{1,8})-([0-9]{1,19})"')
 # Fields that an answer has in addition to the policy.
 _ANSWERED = Names(("service_name", "default", "position", "updated_at", "warnings"))
 
 
-@dataclass(frozen=True, slots=True)
-class PolicyDependencies:
-    """What the handlers use."""
-
-    policies: Policies
-    discovery: Discovery
-    clock: Clock
-    request_deadline_s: float
-    body_within_s: float
-
-
-class PolicyApi:
+class PolicyApi(Endpoints):
     """Handlers for the policies of services."""
 
-    def __init__(self, deps: PolicyDependencies) -> None:
-        self._deps = deps
-        self._policies = deps.policies
-
     def routes(self) -> list[web.RouteDef]:
-        """Return the paths of these handlers."""
         path = "/services/{service_name}/policy"
         return [
             web.get(path, self.get),
@@ -70,34 +54,31 @@ class PolicyApi:
         """``GET /services/{service_name}/policy``; by default it has the defaults."""
         name = parse.service_name(request.match_info["service_name"])
         _, consistency = options.services_options(request.rel_url)
-        provenance = await self._deps.discovery.reach(
-            consistency, deadline_s=self._deadline_s()
-        )
-        record = self._policies.get(name)
+        provenance = await self._context.reach(consistency)
+        record = self._context.policies.get(name)
         position = NONE if record is None else record.position
-        headers = self._headers(position, self._policies.index)
-        add_age(provenance, headers)
+        headers = self._headers(position, self._context.policies.index)
+        headers |= age_headers(provenance)
         condition = request.headers.get("If-None-Match")
-        if options.is_unchanged(condition, headers.get("ETag")):
+        if is_unchanged(condition, headers.get("ETag")):
             return web.Response(status=304, headers=headers)
         return json_response(_document(name, record), headers)
 
     async def put(self, request: web.Request) -> web.Response:
         """``PUT /services/{service_name}/policy``, with ``If-Match`` or without."""
         name = parse.service_name(request.match_info["service_name"])
-        within_s = self._deps.body_within_s
-        body = await parse.read_body(request, within_s=within_s)
+        body = await self._context.read_body(request)
         fields = json_object(body)
         policy, position = _taken(fields, name)
         # Clients of this service will see instances of these services, too.
         permit(request, Right.DISCOVER, *policy.failover)
-        deadline_s = self._deadline_s()
+        deadline_s = self._context.deadline_s()
         expected = await self._expected(request, name, deadline_s)
         if position is not None:
             if expected not in (WHATEVER, position):
                 raise PolicyChanged("If-Match and position name different policies")
             expected = position
-        written = await self._policies.put(
+        written = await self._context.policies.put(
             name, policy, expected=expected, deadline_s=deadline_s
         )
         record = PolicyRecord(policy, written.position, written.at_ms)
@@ -107,9 +88,9 @@ class PolicyApi:
     async def delete(self, request: web.Request) -> web.Response:
         """``DELETE /services/{service_name}/policy``; may be repeated."""
         name = parse.service_name(request.match_info["service_name"])
-        deadline_s = self._deadline_s()
+        deadline_s = self._context.deadline_s()
         expected = await self._expected(request, name, deadline_s)
-        written = await self._policies.delete(
+        written = await self._context.policies.delete(
             name, expected=expected, deadline_s=deadline_s
         )
         headers = self._headers(NONE, written.index)
@@ -117,7 +98,7 @@ class PolicyApi:
 
     def _headers(self, position: int, index: int) -> dict[str, str]:
         headers = {INDEX_HEADER: str(index)}
-        cluster_id = self._deps.discovery.cluster_id()
+        cluster_id = self._context.discovery.cluster_id()
         if cluster_id:
             headers["ETag"] = etag(cluster_id, position)
         return headers
@@ -139,11 +120,11 @@ class PolicyApi:
         if wanted is None or wanted.strip() == "*":
             return WHATEVER
         # Before it has caught up, this replica may not know the id of its cluster.
-        await self._deps.discovery.reach(_EVERY_WRITE, deadline_s=deadline_s)
+        await self._context.discovery.reach(CONSISTENT, deadline_s=deadline_s)
         positions = self._positions(wanted)
         if len(positions) == 1:
             return positions.pop()
-        record = self._policies.get(name)
+        record = self._context.policies.get(name)
         position = NONE if record is None else record.position
         if position not in positions:
             raise PolicyChanged("no ETag in If-Match is that of the present policy")
@@ -154,10 +135,10 @@ class PolicyApi:
 
         Clients of earlier versions still have weak ETags. They are taken, too.
         """
-        cluster = self._deps.discovery.cluster_id()[:8]
+        cluster = self._context.discovery.cluster_id()[:8]
         positions = set()
         for tag in if_match.split(","):
-            matched = ETAG.fullmatch(options.without_encoding(tag.strip()))
+            matched = ETAG.fullmatch(without_encoding(tag.strip()))
             if matched is None:
                 raise InvalidField(
                     "If-Match must be *, or ETags of this policy in double quotes",
@@ -168,9 +149,6 @@ class PolicyApi:
         if not positions:
             raise PolicyChanged("If-Match names a policy of another cluster")
         return positions
-
-    def _deadline_s(self) -> float:
-        return self._deps.clock.now_s() + self._deps.request_deadline_s
 
 
 def etag(cluster_id: str, position: int) -> str:

@@ -9,18 +9,25 @@ error Prometheus keeps its targets, so an answer has the whole list or is an err
 import asyncio
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass, field
 
 import orjson
 from aiohttp import web
 
 from registry.addresses import host_port
 from registry.errors import InvalidField, Overloaded
+from registry.http.answers import (
+    pieces_response,
+    read_headers,
+)
 from registry.model import Instance
-from registry.ports import Clock
-from registry.protocols.native.messages import options, service_lists
-from registry.protocols.native.messages.render import INDEX_HEADER, add_age
-from registry.services.discovery import PLAIN, Discovery, InstanceFilter, as_text
+from registry.protocols.frontend import Context
+from registry.protocols.native.endpoints import Endpoints
+from registry.protocols.native.messages import options
+from registry.services.discovery import (
+    PLAIN,
+    InstanceFilter,
+    as_text,
+)
 
 # Far more than one Prometheus can scrape.
 MAX_TARGETS = 50_000
@@ -37,28 +44,25 @@ MAX_AT_ONCE = 1
 _NO_LABEL = re.compile(r"[^a-zA-Z0-9_]")
 
 
-@dataclass(frozen=True, slots=True)
-class PrometheusApi:
+class PrometheusApi(Endpoints):
     """The handler for Prometheus' targets."""
 
-    discovery: Discovery
-    clock: Clock
-    request_deadline_s: float
-    _places: asyncio.Semaphore = field(
-        default_factory=lambda: asyncio.Semaphore(MAX_AT_ONCE)
-    )
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        self._places = asyncio.Semaphore(MAX_AT_ONCE)
 
     def routes(self) -> list[web.RouteDef]:
-        """Return the paths of these handlers."""
         return [web.get("/sd/prometheus", self.targets)]
 
     async def targets(self, request: web.Request) -> web.Response:
         """``GET /sd/prometheus``, filtered by services and as lists are."""
         names, wanted, consistency = options.targets_options(request.rel_url)
-        deadline_s = self.clock.now_s() + self.request_deadline_s
-        await self.discovery.reach(consistency, deadline_s=deadline_s)
+        deadline_s = self._context.deadline_s()
+        await self._context.discovery.reach(consistency, deadline_s=deadline_s)
         try:
-            async with asyncio.timeout(max(0.0, deadline_s - self.clock.now_s())):
+            async with asyncio.timeout(
+                max(0.0, deadline_s - self._context.clock.now_s())
+            ):
                 await self._places.acquire()
         except TimeoutError as error:
             raise Overloaded("too many lists of targets are being built") from error
@@ -71,21 +75,22 @@ class PrometheusApi:
         self, names: frozenset[str] | None, wanted: InstanceFilter
     ) -> web.Response:
         # This does not wait. It only finds out how old the list may be.
-        provenance = await self.discovery.reach(PLAIN, deadline_s=self.clock.now_s())
-        headers = {INDEX_HEADER: str(self.discovery.index)}
-        add_age(provenance, headers)
+        provenance = await self._context.discovery.reach(
+            PLAIN, deadline_s=self._context.clock.now_s()
+        )
+        headers = read_headers(self._context.discovery.index, provenance)
         matching = await self._matching(names, wanted)
-        pieces, texts, began_s = [b"["], [], self.clock.now_s()
+        pieces, texts, began_s = [b"["], [], self._context.clock.now_s()
         for number, instance in enumerate(matching, 1):
             texts.append(orjson.dumps(target(instance)))
             if len(texts) == PIECE and number < len(matching):
                 pieces.append(b",".join((*texts, b"")))
                 texts.clear()
-            if self.clock.now_s() - began_s > MAX_TURN_S:
+            if self._context.clock.now_s() - began_s > MAX_TURN_S:
                 await asyncio.sleep(0)
-                began_s = self.clock.now_s()
+                began_s = self._context.clock.now_s()
         pieces.append(b",".join(texts) + b"]")
-        return service_lists.pieces_response(pieces, headers)
+        return pieces_response(pieces, headers)
 
     async def _matching(
         self, names: frozenset[str] | None, wanted: InstanceFilter
@@ -96,8 +101,8 @@ class PrometheusApi:
         """
         matching: list[Instance] = []
         seen = 0
-        for name in self.discovery.names() if names is None else sorted(names):
-            for instance in self.discovery.candidates(name, wanted).instances:
+        for name in self._context.discovery.names() if names is None else sorted(names):
+            for instance in self._context.discovery.candidates(name, wanted).instances:
                 seen += 1
                 if seen % MATCHED_AT_ONCE == 0:
                     await asyncio.sleep(0)

@@ -7,59 +7,35 @@ judges those a moment later, by the reports of all replicas. Then ``GET /breaker
 
 import asyncio
 from collections.abc import Iterator
-from dataclasses import dataclass
 from functools import partial
 from itertools import compress, islice
-from typing import Protocol
 
 import orjson
 from aiohttp import web
 
-from registry.errors import BodyTooLarge, NotPermitted
+from registry.errors import NotPermitted
 from registry.http.access.grants import EVERY, Right
-from registry.http.access.guard import may, permit
+from registry.http.guard import may, permit
 from registry.http.reading import parse
 from registry.http.reading.fields import NAME
 from registry.http.warnings import warn
-from registry.ports import Clock
+from registry.protocols.native.endpoints import Endpoints
 from registry.protocols.native.messages import report_rules
 from registry.protocols.native.messages.render import reported_response
 from registry.protocols.native.messages.report_rules import reporter_of
-from registry.routing.outcomes.reports import Report, ReportAnswer, Reports
-from registry.services.discovery import PLAIN, Consistency, Provenance
+from registry.routing.outcomes.reports import Report, ReportAnswer
 
 # Larger than for other requests, so that a thousand reports fit.
 MAX_BODY_BYTES = 256 * 1024
+_TOO_LARGE = f"reports may have at most {MAX_BODY_BYTES} bytes at once"
 # Reports that are handled in one turn of the event loop: about a millisecond.
 SLICE = 200
 
 
-class Reach(Protocol):
-    """Waits until this replica may answer from its catalog."""
-
-    async def reach(self, wanted: Consistency, *, deadline_s: float) -> Provenance:
-        """Raise NotCaughtUp if an instance may be unknown only because of that."""
-
-
-@dataclass(frozen=True, slots=True)
-class ReportDependencies:
-    """What the handler uses."""
-
-    reports: Reports
-    discovery: Reach
-    clock: Clock
-    request_deadline_s: float
-    body_within_s: float
-
-
-class ReportApi:
+class ReportApi(Endpoints):
     """The handler for reports of calls."""
 
-    def __init__(self, deps: ReportDependencies) -> None:
-        self._deps = deps
-
     def routes(self) -> list[web.RouteDef]:
-        """Return the paths of these handlers."""
         return [web.post("/report", self.report)]
 
     async def report(self, request: web.Request) -> web.Response:
@@ -68,14 +44,14 @@ class ReportApi:
         Those that the client may not send are ignored. Raises NotPermitted if it may
         send none of them.
         """
-        deps = self._deps
-        body = await _read(request, within_s=deps.body_within_s)
+        body = await self._context.read_large_body(request, MAX_BODY_BYTES, _TOO_LARGE)
+        request[parse.BODY] = body  # The log of refusals looks there for the service.
         found = report_rules.documents(body, request.content_type)
         reports: list[Report] = []
         refused: set[str] = set()
         checked = report_rules.parsed(found, partial(warn, request))
         while part := list(islice(checked, SLICE)):
-            concerned = [deps.reports.service_of(each) for each in part]
+            concerned = [self._context.reports.service_of(each) for each in part]
             permitted = {of: _is_permitted(request, of) for of in set(concerned)}
             refused |= {of for of in permitted if of and not permitted[of]}
             reports += compress(part, (permitted[of] for of in concerned))
@@ -86,12 +62,11 @@ class ReportApi:
             if not reports:
                 raise
             warn(request, f"some reports were ignored: {error.detail}")
-        deadline_s = deps.clock.now_s() + deps.request_deadline_s
-        await deps.discovery.reach(PLAIN, deadline_s=deadline_s)
+        await self._context.reach()
         reporter = reporter_of(request.remote)
         answer = ReportAnswer(ignored=len(found) - len(reports))
         for part in _parts(reports):
-            answer += deps.reports.report(part, reporter=reporter)
+            answer += self._context.reports.report(part, reporter=reporter)
             await _yield_after(len(part))
         return reported_response(orjson.dumps(answer))
 
@@ -102,17 +77,6 @@ def _is_permitted(request: web.Request, service: str | None) -> bool:
         return may(request, Right.REPORT, EVERY)
     # No service has another name, so the report will be counted as unknown.
     return NAME.fullmatch(service) is None or may(request, Right.REPORT, service)
-
-
-async def _read(request: web.Request, *, within_s: float) -> bytes:
-    larger = request.clone(client_max_size=MAX_BODY_BYTES)
-    try:
-        body = await parse.read_body(larger, within_s=within_s)
-    except BodyTooLarge as error:
-        detail = f"reports may have at most {MAX_BODY_BYTES} bytes at once"
-        raise BodyTooLarge(detail) from error
-    request[parse.BODY] = body  # The log of refusals looks there for the service.
-    return body
 
 
 def _parts(reports: list[Report]) -> Iterator[list[Report]]:

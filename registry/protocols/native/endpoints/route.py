@@ -6,7 +6,7 @@ and there is no HEAD.
 
 import asyncio
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 
 import orjson
@@ -15,21 +15,25 @@ from aiohttp import web
 from registry.catalog.policy import Retry
 from registry.errors import RegistryError
 from registry.http.access.grants import Right
-from registry.http.access.guard import permit
+from registry.http.answers import (
+    INDEX_HEADER,
+    age_headers,
+    json_response,
+)
+from registry.http.guard import permit
 from registry.http.problems import problem_document, problem_response
 from registry.http.reading import parse
 from registry.http.warnings import warn
 from registry.model import BreakerState, Instance
-from registry.ports import Clock
+from registry.protocols.frontend import Context
+from registry.protocols.native.endpoints import Endpoints
 from registry.protocols.native.messages import options, route_options
-from registry.protocols.native.messages.render import (
-    INDEX_HEADER,
-    add_age,
-    json_response,
-)
-from registry.routing.picks.picker import Picker
 from registry.routing.picks.request import Picked, PickRequest, Verdict
-from registry.services.discovery import EVERY, PLAIN, Consistency, Discovery, Provenance
+from registry.services.discovery import (
+    EVERY,
+    PLAIN,
+    Consistency,
+)
 
 PICK_HEADER = "X-Registry-Pick"
 NO_STORE = {"Cache-Control": "no-store"}
@@ -37,31 +41,15 @@ NO_STORE = {"Cache-Control": "no-store"}
 MAX_TURN_S = 0.005
 
 
-@dataclass(frozen=True, slots=True)
-class RouteDependencies:
-    """What the handlers use."""
-
-    routing: Picker
-    discovery: Discovery
-    clock: Clock
-    # The advertised address of this replica, without a slash at its end; may be empty.
-    report_to: Callable[[], str]
-    request_deadline_s: float
-    body_within_s: float
-
-
-class RouteApi:
+class RouteApi(Endpoints):
     """Handlers for picks."""
 
-    def __init__(self, deps: RouteDependencies) -> None:
-        self._deps = deps
-        self._routing = deps.routing
-        self._discovery = deps.discovery
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
         # Called with each target of a plain pick, and its service.
-        self.learn: Callable[[bytes, str], None] = _ignore
+        self.learn: Callable[[bytes, str], None] = lambda *_: None
 
     def routes(self) -> list[web.RouteDef]:
-        """Return the paths of these handlers."""
         return [
             web.get("/route/{service_name}", self.route, allow_head=False),
             web.post("/route", self.route_many),
@@ -73,20 +61,19 @@ class RouteApi:
         query = request.rel_url.query
         wanted = route_options.by_query(name, query)
         consistency = _consistency(request)
-        provenance = await self._reach(consistency)
+        provenance = await self._context.reach(consistency)
         if consistency is not PLAIN:
             wanted = replace(wanted, is_fresh=True)
-        age: dict[str, str] = {}
-        add_age(provenance, age)
+        age = age_headers(provenance)
         try:
-            picked = self._routing.pick(wanted)
+            picked = self._context.picker.pick(wanted)
         except RegistryError as error:
             return problem_response(error, age)
         headers = self.headers(picked.index) | age
         if picked.lease is not None:
             headers[PICK_HEADER] = picked.lease.pick
         if query:
-            known = self._discovery.candidates(name, EVERY).instances
+            known = self._context.discovery.candidates(name, EVERY).instances
             options.doubt_filters(query, known, partial(warn, request))
         else:
             target = request.raw_path.encode("utf-8", "surrogateescape")
@@ -95,12 +82,11 @@ class RouteApi:
 
     async def route_many(self, request: web.Request) -> web.Response:
         """``POST /route``: several picks. Each succeeds or fails by itself."""
-        within_s = self._deps.body_within_s
-        body = await parse.read_body(request, within_s=within_s)
+        body = await self._context.read_body(request)
         wanted = route_options.many(body, partial(warn, request))
         picks = [_permitted(request, each) for each in wanted]
         consistency = _consistency(request)
-        provenance = await self._reach(consistency)
+        provenance = await self._context.reach(consistency)
         is_fresh = consistency is not PLAIN
         loop = asyncio.get_running_loop()
         answers, began_s = [], loop.time()
@@ -109,8 +95,7 @@ class RouteApi:
                 await asyncio.sleep(0)  # A hundred picks of large services take long.
                 began_s = loop.time()
             answers.append(self._answer(pick, is_fresh=is_fresh))
-        headers = dict(NO_STORE)
-        add_age(provenance, headers)
+        headers = NO_STORE | age_headers(provenance)
         return json_response(orjson.dumps({"picks": answers}), headers)
 
     def headers(self, index: int) -> dict[str, str]:
@@ -125,7 +110,7 @@ class RouteApi:
 
         ``index`` is that of the service's last change.
         """
-        picked = self._routing.picked_plainly(name, index, instance)
+        picked = self._context.picker.picked_plainly(name, index, instance)
         return orjson.dumps(self._document(picked))
 
     def _answer(
@@ -136,7 +121,7 @@ class RouteApi:
         if is_fresh:
             wanted = replace(wanted, is_fresh=True)
         try:
-            return self._document(self._routing.pick(wanted))
+            return self._document(self._context.picker.pick(wanted))
         except RegistryError as error:
             return {"service": wanted.name, "problem": problem_document(error)}
 
@@ -155,8 +140,9 @@ class RouteApi:
             document["lease_ms"] = round((lease.ends_s - lease.began_s) * 1000)
             if lease.is_permit:
                 document["trial"] = True
-            address = self._deps.report_to()
-            if address:
+            view = self._context.view()
+            own = (m.advertise for m in view.members if m.node_id == view.node_id)
+            if address := next(own, ""):
                 document["report_to"] = f"{address}/report"
         document["instance"] = _chosen_fields(picked)
         if picked.alternates:
@@ -166,17 +152,9 @@ class RouteApi:
             document["candidates"] = [_verdict(v) for v in picked.verdicts]
         return document
 
-    async def _reach(self, wanted: Consistency) -> Provenance:
-        deadline_s = self._deps.clock.now_s() + self._deps.request_deadline_s
-        return await self._discovery.reach(wanted, deadline_s=deadline_s)
-
 
 def _consistency(request: web.Request) -> Consistency:
     return options.service_options(request.rel_url)[1]
-
-
-def _ignore(target: bytes, name: str) -> None:
-    pass
 
 
 def _chosen_fields(picked: Picked) -> dict[str, object]:

@@ -1,12 +1,8 @@
-"""Registers, renews and deregisters instances, and lists services.
-
-A handler parses, calls one use case and renders its result. It decides nothing.
-"""
+"""Registers, renews and deregisters instances, and lists services."""
 
 import asyncio
 import zlib
-from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from collections.abc import Callable
 from functools import partial
 from typing import cast
 
@@ -14,51 +10,41 @@ from aiohttp import web
 
 from registry.errors import Overloaded
 from registry.http.access.grants import EVERY, Right
-from registry.http.access.guard import judged_service, may, permit, permit_found
+from registry.http.answers import (
+    INDEX_HEADER,
+    age_headers,
+    is_unchanged,
+    json_response,
+    pieces_response,
+    read_headers,
+)
 from registry.http.connections.connection import ApiProtocol
+from registry.http.guard import judged_service, may, permit, permit_found
 from registry.http.reading import parse
 from registry.http.warnings import warn, warnings_of
-from registry.ports import Clock
+from registry.protocols.frontend import Context
+from registry.protocols.native.endpoints import Endpoints
 from registry.protocols.native.messages import heartbeat, options, render, service_lists
-from registry.protocols.native.messages.render import INDEX_HEADER, written_response
+from registry.protocols.native.messages.render import written_response
 from registry.protocols.registrations import registration
 from registry.services.discovery import EVERY as EVERY_INSTANCE
-from registry.services.discovery import HEALTHY, PLAIN, Discovery, InstanceFilter
-from registry.services.registration import Registrar
+from registry.services.discovery import (
+    HEALTHY,
+    PLAIN,
+    InstanceFilter,
+)
 
 
-@dataclass(frozen=True, slots=True)
-class NativeDependencies:
-    """What the handlers use."""
-
-    node_id: str
-    registrar: Registrar
-    discovery: Discovery
-    clock: Clock
-    # Returns once a service, or any (None), has changed as a blocking query wants.
-    wait_for_change: Callable[
-        [web.Request, str | None, options.Blocking], Awaitable[None]
-    ]
-    request_deadline_s: float
-    body_within_s: float
-
-
-class NativeApi:
+class ServicesApi(Endpoints):
     """Handlers for registrations and lists."""
 
-    def __init__(self, deps: NativeDependencies) -> None:
-        self._registrar = deps.registrar
-        self._discovery = deps.discovery
-        self._clock = deps.clock
-        self._wait_for_change = deps.wait_for_change
-        self._body_within_s = deps.body_within_s
-        self._request_deadline_s = deps.request_deadline_s
-        self.bodies = service_lists.ServiceBodies(deps.discovery, deps.clock)
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        self.bodies = service_lists.ServiceBodies(context.discovery, context.clock)
         # Called with each target of a plain read, its service and its filter.
-        self.learn: Callable[[bytes, str, InstanceFilter], None] = _ignore
+        self.learn: Callable[[bytes, str, InstanceFilter], None] = lambda *_: None
 
     def routes(self) -> list[web.RouteDef]:
-        """Return the paths of these handlers."""
         return [
             web.post("/register", self.register),
             web.delete("/deregister/{service_id}", self.deregister),
@@ -69,35 +55,37 @@ class NativeApi:
 
     async def register(self, request: web.Request) -> web.Response:
         """``POST /register``."""
-        body = await parse.read_body(request, within_s=self._body_within_s)
+        body = await self._context.read_body(request)
         wanted = registration.parse(body, partial(warn, request), request.remote or "")
         permit(request, Right.REGISTER, wanted.name)
         permit_found(request, Right.REGISTER, *self._former(wanted.service_id))
         connection = cast(ApiProtocol, request.protocol)
-        service_id, index = await self._registrar.register(
+        service_id, index = await self._context.registrar.register(
             wanted,
-            deadline_s=self._deadline_s(),
+            deadline_s=self._context.deadline_s(),
             may_replace=may(request, Right.REGISTER, EVERY),
-            is_abandoned=partial(connection.has_given_up, self._clock.now_s()),
+            is_abandoned=partial(connection.has_given_up, self._context.clock.now_s()),
         )
         return written_response(service_id, "registered", index)
 
     async def deregister(self, request: web.Request) -> web.Response:
         """``DELETE /deregister/{service_id}``."""
         service_id = parse.service_id(request.match_info["service_id"])
-        index = await self._registrar.deregister(
-            service_id, deadline_s=self._deadline_s(), name=judged_service(request)
+        index = await self._context.registrar.deregister(
+            service_id,
+            deadline_s=self._context.deadline_s(),
+            name=judged_service(request),
         )
         return written_response(service_id, "deregistered", index)
 
     async def heartbeat(self, request: web.Request) -> web.Response:
         """``POST /heartbeat/{service_id}``, with or without a body."""
         service_id = parse.service_id(request.match_info["service_id"])
-        within_s = self._body_within_s
+        within_s = self._context.body_within_s
         report = await heartbeat.read_status_report(request, within_s=within_s)
-        index = await self._registrar.heartbeat(
+        index = await self._context.registrar.heartbeat(
             service_id,
-            deadline_s=self._deadline_s(),
+            deadline_s=self._context.deadline_s(),
             report=report,
             name=judged_service(request),
         )
@@ -110,25 +98,27 @@ class NativeApi:
         blocking = options.blocking_options(request.rel_url)
         if blocking is not None:
             await self._wait_for_change(request, name, blocking)
-        deadline_s = self._deadline_s()
-        provenance = await self._discovery.reach(consistency, deadline_s=deadline_s)
-        index = self._discovery.service_index(name)
+        deadline_s = self._context.deadline_s()
+        provenance = await self._context.discovery.reach(
+            consistency, deadline_s=deadline_s
+        )
+        index = self._context.discovery.service_index(name)
         headers = self.service_headers(wanted, index, blocking)
-        render.add_age(provenance, headers)
+        headers |= age_headers(provenance)
         if request.rel_url.raw_query_string:
-            known = self._discovery.candidates(name, EVERY_INSTANCE).instances
+            known = self._context.discovery.candidates(name, EVERY_INSTANCE).instances
             options.doubt_filters(request.rel_url.query, known, partial(warn, request))
         is_plain = consistency is PLAIN and blocking is None
         if is_plain and not warnings_of(request):
             target = request.raw_path.encode("utf-8", "surrogateescape")
             self.learn(target, name, wanted)
         condition = request.headers.get("If-None-Match")
-        if options.is_unchanged(condition, headers.get("ETag")):
+        if is_unchanged(condition, headers.get("ETag")):
             return web.Response(status=304, headers=headers)
         body = await self._service_body(name, wanted, deadline_s)
         if body.index != index:
             headers |= self.service_headers(wanted, body.index, blocking)
-        return service_lists.response(body, headers)
+        return pieces_response(body.pieces, headers)
 
     async def services(self, request: web.Request) -> web.Response:
         """``GET /services``."""
@@ -136,17 +126,38 @@ class NativeApi:
         blocking = options.blocking_options(request.rel_url)
         if blocking is not None:
             await self._wait_for_change(request, None, blocking)
-        provenance = await self._discovery.reach(
-            consistency, deadline_s=self._deadline_s()
-        )
-        answer = self._discovery.services(after=page.after, limit=page.limit)
-        headers = {INDEX_HEADER: str(answer.index)}
-        render.add_age(provenance, headers)
-        return render.json_response(render.services_body(answer), headers)
+        provenance = await self._context.reach(consistency)
+        answer = self._context.discovery.services(after=page.after, limit=page.limit)
+        headers = read_headers(answer.index, provenance)
+        return json_response(render.services_body(answer), headers)
+
+    async def _wait_for_change(
+        self, request: web.Request, name: str | None, asked: options.Blocking
+    ) -> None:
+        """Return when a blocking query must be answered; ``name`` None: all services.
+
+        Raises what ``Discovery.reach`` and ``Watch.confirm`` do, and TooManyWatchers.
+        """
+        context, watch = self._context, self._context.watch
+        until_s, deadline_s = context.clock.now_s() + asked.wait_s, context.deadline_s()
+        await context.discovery.reach(PLAIN, deadline_s=deadline_s)
+        condition = request.headers.get("If-None-Match", "*")
+        own_etag = f'"{context.discovery.cluster_id()[:8]}-'
+        # If the client's list is from another cluster, then so is its index.
+        if not asked.index or (condition != "*" and own_etag not in condition):
+            return
+        await watch.confirm(asked.index, deadline_s=deadline_s)
+        if not watch.has_changed(name, asked.index):
+            waiting = watch.wait(name, asked.index, deadline_s=until_s)
+            await context.watchers.hold(request, asyncio.ensure_future(waiting))
 
     def _former(self, service_id: str | None) -> tuple[str, ...]:
         """Return the service that holds an id: it must be permitted, too."""
-        former = None if service_id is None else self._discovery.holder_of(service_id)
+        former = (
+            None
+            if service_id is None
+            else self._context.discovery.holder_of(service_id)
+        )
         return () if former is None else (former,)
 
     def service_headers(
@@ -164,10 +175,10 @@ class NativeApi:
         """
         returned = index
         if asked is not None:
-            known = asked.index if asked.index <= self._discovery.index else 0
+            known = asked.index if asked.index <= self._context.discovery.index else 0
             returned = max(index, known, 1)
         headers = {INDEX_HEADER: str(returned)}
-        cluster_id = self._discovery.cluster_id()
+        cluster_id = self._context.discovery.cluster_id()
         if cluster_id:
             headers["ETag"] = etag(cluster_id, index, wanted)
         return headers
@@ -179,18 +190,12 @@ class NativeApi:
         if kept is not None:
             return kept
         try:
-            async with asyncio.timeout(max(0.0, deadline_s - self._clock.now_s())):
+            async with asyncio.timeout(
+                max(0.0, deadline_s - self._context.clock.now_s())
+            ):
                 return await self.bodies.build(name, wanted)
         except TimeoutError as error:
             raise Overloaded("the list could not be built in time") from error
-
-    def _deadline_s(self) -> float:
-        """Return the deadline from now on: the body has a time limit of its own."""
-        return self._clock.now_s() + self._request_deadline_s
-
-
-def _ignore(target: bytes, name: str, wanted: InstanceFilter) -> None:
-    pass
 
 
 def etag(cluster_id: str, index: int, wanted: InstanceFilter) -> str:

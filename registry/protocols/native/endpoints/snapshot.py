@@ -18,16 +18,17 @@ import structlog
 from aiohttp import web
 
 from registry.errors import Overloaded
-from registry.http.connections.connection import ApiProtocol
-from registry.http.connections.middleware import NODE_HEADER
-from registry.ports import Clock, Operated
-from registry.protocols.native.messages import options
-from registry.protocols.native.messages.render import (
+from registry.http.answers import (
     INDEX_HEADER,
-    add_age,
+    age_headers,
     json_response,
 )
-from registry.services.discovery import Discovery
+from registry.http.connections.connection import ApiProtocol
+from registry.http.connections.middleware import NODE_HEADER
+from registry.ports import Clock
+from registry.protocols.frontend import Context
+from registry.protocols.native.endpoints import Endpoints
+from registry.protocols.native.messages import options
 
 # Each keeps its state in memory until the client has read it.
 MAX_AT_ONCE = 2
@@ -42,17 +43,6 @@ COMMAND_AGENT = "registry-cli"
 CLOCK_SET_S = 10.0
 
 _log = structlog.stdlib.get_logger()
-
-
-@dataclass(frozen=True, slots=True)
-class SnapshotDependencies:
-    """What the handler uses."""
-
-    node_id: str
-    consensus: Operated
-    discovery: Discovery
-    clock: Clock
-    request_deadline_s: float
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,19 +64,13 @@ class _Moment:
         return min(by_age_s, self.wall_s) if is_set else self.wall_s
 
 
-class SnapshotApi:
+class SnapshotApi(Endpoints):
     """The handlers for snapshots."""
-
-    def __init__(self, deps: SnapshotDependencies) -> None:
-        self._deps = deps
-        self._running = 0
-        self._saved: _Moment | None = None
-        self._unconfirmed: _Moment | None = None
 
     def counters(self) -> dict[str, float]:
         """Return the numbers that a scrape shows."""
         confirmed_s, unconfirmed_s = (
-            0.0 if moment is None else moment.seen(self._deps.clock)
+            0.0 if moment is None else moment.seen(self._context.clock)
             for moment in (self._saved, self._unconfirmed)
         )
         return {
@@ -97,8 +81,14 @@ class SnapshotApi:
             "registry_snapshot_unconfirmed_timestamp_seconds": unconfirmed_s,
         }
 
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        self._running = 0
+        self._saved: _Moment | None = None
+        self._unconfirmed: _Moment | None = None
+        context.metrics.register_source(self.counters)
+
     def routes(self) -> list[web.RouteDef]:
-        """Return the paths of these handlers."""
         return [
             web.get("/snapshot", self.snapshot, allow_head=False),
             web.post("/snapshot/saved", self.saved),
@@ -109,7 +99,7 @@ class SnapshotApi:
 
         Perhaps that of another replica, as a load balancer may stand in between.
         """
-        self._saved = _Moment.now(self._deps.clock)
+        self._saved = _Moment.now(self._context.clock)
         return json_response(b'{"status":"saved"}')
 
     async def snapshot(self, request: web.Request) -> web.StreamResponse:
@@ -117,24 +107,22 @@ class SnapshotApi:
 
         With ``confirm`` the client promises to say when it has saved the snapshot.
         """
-        deps = self._deps
         will_confirm = options.flag(request.rel_url, "confirm")
         wanted = options.consistency(request.rel_url)
-        deadline_s = deps.clock.now_s() + deps.request_deadline_s
-        provenance = await deps.discovery.reach(wanted, deadline_s=deadline_s)
+        provenance = await self._context.reach(wanted)
         if self._running >= MAX_AT_ONCE:
             raise Overloaded(f"{MAX_AT_ONCE} snapshots are being taken here already")
         headers = {
             "Content-Type": "application/octet-stream",
             "Cache-Control": "no-store",
-            INDEX_HEADER: str(deps.discovery.index),
-            NODE_HEADER: deps.node_id,
+            INDEX_HEADER: str(self._context.discovery.index),
+            NODE_HEADER: self._context.node_id,
+            **age_headers(provenance),
         }
-        add_age(provenance, headers)
         self._running += 1
         try:
             # In the same turn of the event loop in which the index was read.
-            pieces = deps.consensus.save(deps.clock.wall_ms())
+            pieces = self._context.consensus.save(self._context.clock.wall_ms())
             response = web.StreamResponse(headers=headers)
             response.enable_chunked_encoding()
             response.force_close()  # This replica may stop before the end.
@@ -145,10 +133,9 @@ class SnapshotApi:
                 # A client that has stopped sending may have gone.
                 is_read = not cast(ApiProtocol, request.protocol).has_input_ended
                 if is_read and not will_confirm and not self._is_refused_by(request):
-                    self._unconfirmed = _Moment.now(deps.clock)
-            except (
-                Exception
-            ) as error:  # The answer has begun: it cannot become a problem document.
+                    self._unconfirmed = _Moment.now(self._context.clock)
+            except Exception as error:
+                # The answer has begun: it cannot become a problem document.
                 reason = str(error) or type(error).__name__
                 _log.warning("Snapshot broken off", reason=reason)
                 if request.transport is not None:
@@ -159,7 +146,9 @@ class SnapshotApi:
 
     def _is_refused_by(self, request: web.Request) -> bool:
         """True if the client is an older `registry`, which cannot use the snapshot."""
-        is_newer = self._deps.consensus.view().written_schema >= CONFIRMED_SINCE_SCHEMA
+        is_newer = (
+            self._context.consensus.view().written_schema >= CONFIRMED_SINCE_SCHEMA
+        )
         return is_newer and request.headers.get("User-Agent") == COMMAND_AGENT
 
 

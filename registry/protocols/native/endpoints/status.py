@@ -6,7 +6,7 @@ answers reads (I10).
 """
 
 import ipaddress
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
 import orjson
@@ -14,18 +14,17 @@ from aiohttp import web
 
 from registry.addresses import canonical_host
 from registry.http.access.grants import EVERY, Right
-from registry.http.access.guard import may
-from registry.ports import ClusterView, Vitals
-from registry.protocols.native.messages import options
-from registry.protocols.native.messages.render import (
-    activity_body,
-    cluster_body,
+from registry.http.answers import (
     json_response,
 )
+from registry.http.guard import may
+from registry.ports import ClusterView
+from registry.protocols.frontend import Context
+from registry.protocols.native.endpoints import Endpoints
+from registry.protocols.native.messages import options
+from registry.protocols.native.messages.render import activity_body, cluster_body
 from registry.replication.readiness import DISK_FAILED, degraded, unready
-from registry.services.discovery import Discovery
 from registry.telemetry import logs
-from registry.telemetry.activity import Activity
 from registry.telemetry.metrics import CONTENT_TYPE, Metrics
 
 # As in COMPLAINTS of ``registry.services.advice``.
@@ -33,30 +32,14 @@ TASK_FAILING = "task_failing"
 LOG_LINES_LOST = "log_lines_lost"
 
 
-class AdminApi:
+class StatusApi(Endpoints):
     """Handlers for the state of this replica and of the cluster."""
 
-    def __init__(
-        self,
-        *,
-        view: Callable[[], ClusterView],
-        vitals: Callable[[], Vitals],
-        discovery: Discovery,
-        metrics: Metrics,
-        activity: Activity,
-        troubles: Callable[[], tuple[str, ...]],
-    ) -> None:
-        """``troubles`` returns codes of problems outside of the cluster."""
-        self._view = view
-        self._vitals = vitals
-        self._discovery = discovery
-        self._metrics = metrics
-        self._activity = activity
-        self._troubles = troubles
-        metrics.register_families(self._complaints)
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        context.metrics.register_families(self._complaints)
 
     def routes(self) -> list[web.RouteDef]:
-        """Return the paths of these handlers."""
         return [
             web.get("/health", self.health),
             web.get("/ready", self.ready),
@@ -67,8 +50,8 @@ class AdminApi:
 
     async def health(self, request: web.Request) -> web.Response:
         """``GET /health``: the status, and the numbers of instances."""
-        view = self._view()
-        counts = self._discovery.counts()
+        view = self._context.view()
+        counts = self._context.discovery.counts()
         status, code = "healthy", 200
         if DISK_FAILED in view.degraded:
             status, code = "unhealthy", 503
@@ -90,7 +73,7 @@ class AdminApi:
 
     async def ready(self, request: web.Request) -> web.Response:
         """``GET /ready``; with ``?leader=1`` writes must be possible, too."""
-        view = self._view()
+        view = self._context.view()
         refusal = unready(view, leader_required=options.flag(request.rel_url, "leader"))
         if refusal is not None:
             raise refusal
@@ -102,7 +85,7 @@ class AdminApi:
 
     async def cluster(self, request: web.Request) -> web.Response:
         """``GET /cluster``: the members as seen from here, and this replica's state."""
-        view, vitals = self._view(), self._vitals()
+        view, vitals = self._context.view(), self._context.vitals()
         if not may(request, Right.DISCOVER, EVERY):
             vitals = replace(vitals, partly_reachable=(), ip_addresses={}, reasons={})
         client = _client_address(request)
@@ -110,20 +93,25 @@ class AdminApi:
 
     async def activity(self, request: web.Request) -> web.Response:
         """``GET /activity``: what this replica did in the last minutes."""
-        return json_response(activity_body(self._view().node_id, self._activity))
+        return json_response(
+            activity_body(self._context.view().node_id, self._context.activity)
+        )
 
     async def metrics(self, request: web.Request) -> web.Response:
         """``GET /metrics`` in the Prometheus text format."""
         return web.Response(
-            body=self._metrics.exposition(), headers={"Content-Type": CONTENT_TYPE}
+            body=self._context.metrics.exposition(),
+            headers={"Content-Type": CONTENT_TYPE},
         )
 
     def _degraded(self, view: ClusterView) -> list[str]:
-        return all_degraded(view, self._troubles(), self._metrics)
+        return all_degraded(view, self._context.troubles(), self._context.metrics)
 
     def _complaints(self) -> Mapping[str, Mapping[str, float]]:
         """Return the same codes as a metric, so that each can raise an alert."""
-        return {"registry_degraded": dict.fromkeys(self._degraded(self._view()), 1)}
+        return {
+            "registry_degraded": dict.fromkeys(self._degraded(self._context.view()), 1)
+        }
 
 
 def all_degraded(

@@ -105,10 +105,12 @@ class FastPicks:
         """Return True if the target was learned; ``answer`` may still return None."""
         return target in self._entries
 
-    def answer(self, target: bytes, now_s: float) -> bytes | None:
+    def answer(
+        self, target: bytes, condition: bytes | None, now_s: float
+    ) -> bytes | None:
         """Return the whole answer; None: the ordinary handler must pick.
 
-        ``now_s`` is the event loop's time.
+        ``now_s`` is the event loop's time. Picks ignore ``condition``.
         """
         entry = self._entries.get(target)
         if entry is None:
@@ -116,7 +118,7 @@ class FastPicks:
         periods = self._periods
         if now_s >= periods.check_at_s:  # Only these are timed.
             periods.at(now_s)
-            return self.latencies.timed(partial(self.answer, target, now_s))
+            return self.latencies.timed(partial(self.answer, target, None, now_s))
         period = periods.present
         if period is None:
             return None

@@ -13,10 +13,10 @@ from functools import partial
 from aiohttp import web
 from multidict import CIMultiDict
 
+from registry.http.answers import is_unchanged
 from registry.http.connections.middleware import NODE_HEADER
 from registry.http.fast import encoding
 from registry.http.fast.cache_period import CachePeriod, CachePeriods
-from registry.protocols.native.messages.options import is_unchanged
 from registry.protocols.native.messages.service_lists import ServiceBodies
 from registry.services.discovery import Discovery, InstanceFilter
 from registry.telemetry.counters import SampledLatencies

@@ -18,15 +18,16 @@ from typing import Any
 import msgspec
 
 from registry.http.connections.connection import remote_of
-from registry.http.connections.turn_queue import TurnQueue
+from registry.http.connections.request_queue import Priority
+from registry.http.fast.fast_path import Caller
 from registry.http.reading import parse
 from registry.model import RegistrationRequest
-from registry.ports import Clock
-from registry.protocols.native.fast.write_answers import Caller, WriteAnswers
+from registry.protocols.frontend import Context
+from registry.protocols.native.fast.write_answers import WriteAnswers
 from registry.protocols.registrations import registration
-from registry.services.registration import Prepared, Registrar
+from registry.services.registration import Prepared
 
-# Of a group. Its commands together stay below the largest one that the log takes.
+# The commands of a group together stay below the largest entry that the log takes.
 MAX_IN_GROUP = 64
 MAX_GROUP_BYTES = 32 * 1024
 # A typical body up to this size uses only a part of a start in the queue.
@@ -56,22 +57,12 @@ _Group = tuple[list[_Arrival], list[Prepared]]
 class FastRegistrations:
     """Invariant: while any have arrived, a task that takes them is about to start."""
 
-    def __init__(
-        self,
-        registrar: Registrar,
-        answers: WriteAnswers,
-        clock: Clock,
-        *,
-        request_deadline_s: float,
-        queue: TurnQueue,
-    ) -> None:
-        """``queue`` is the one in which registrations wait under overload."""
-        self._loop = asyncio.get_running_loop()
-        self._registrar = registrar
+    def __init__(self, context: Context, answers: WriteAnswers) -> None:
+        self._registrar = context.registrar
         self._answers = answers
-        self._now_s = clock.now_s
-        self._request_deadline_s = request_deadline_s
-        self._queue = queue
+        self._now_s = context.clock.now_s
+        self._request_deadline_s = context.config.request_deadline_seconds
+        self._queue = context.queues[Priority.REGISTRATION]
         self._arrived: list[_Arrival] = []
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -103,7 +94,7 @@ class FastRegistrations:
         self._arrived.append(arrival)
 
     def _start(self, work: Coroutine[Any, Any, None]) -> None:
-        task = self._loop.create_task(work)
+        task = asyncio.create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 

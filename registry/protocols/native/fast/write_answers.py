@@ -3,107 +3,46 @@
 It counts them, turns errors into problem documents, and records what was wrong.
 """
 
-import asyncio
 from collections.abc import Mapping, Sequence
 from time import perf_counter
-from typing import Any, Protocol
 
 from aiohttp import web
 
 from registry.errors import RegistryError
+from registry.http.answers import INDEX_HEADER
 from registry.http.connections.connection import remote_of
 from registry.http.connections.middleware import NODE_HEADER
 from registry.http.fast import encoding
+from registry.http.fast.fast_path import Caller
 from registry.http.problems import problem_response, unexpected
 from registry.http.warnings import add_warnings, bounded
-from registry.protocols.native.messages.render import (
-    INDEX_HEADER,
-    written_body,
-    written_response,
-)
+from registry.protocols.frontend import Context
+from registry.protocols.native.messages.render import written_body, written_response
 from registry.telemetry.counters import SampledLatencies
 
-# How often one is timed: seldom enough to cost nothing where there are thousands.
+# How often a write is timed: seldom enough to cost nothing where there are thousands.
 TIMED_EACH_S = 0.005
 
 _PLACE = "<place>"
 
 
-class Caller(Protocol):
-    """A connection with a write in progress."""
-
-    # None once it has ended.
-    transport: asyncio.Transport | None
-
-    @property
-    def peername(self) -> Any:
-        """The client's address."""
-
-    def has_given_up(self, since_s: float) -> bool:
-        """True if the client left after it had waited for a leader from ``since_s``."""
-
-    def answer_write(self, answer: bytes | None) -> None:
-        """Called once for each write. None closes the connection."""
-
-
-class Records(Protocol):
-    """Keeps what was wrong with writes.
-
-    ``subject`` has the registration's name, id and host, as far as they are known.
-    """
-
-    def record(
-        self,
-        route: str,
-        peer: str | None,
-        subject: Mapping[str, str],
-        error: RegistryError,
-    ) -> None:
-        """Record a refused write."""
-
-    def record_warnings(
-        self,
-        route: str,
-        peer: str | None,
-        subject: Mapping[str, str],
-        texts: Sequence[str],
-    ) -> None:
-        """Record what was probably wrong with a write."""
-
-
-class WritesObserver(Protocol):
-    """Counts answered requests."""
-
-    def observe_request(
-        self, method: str, route: str, status: int, count: int = 1
-    ) -> None:
-        """``route`` is the path's template."""
-
-
 class WriteAnswers:
     """The answers of one route. A client that has gone is counted all the same."""
 
-    def __init__(
-        self,
-        route: str,
-        status: str,
-        records: Records,
-        observer: WritesObserver,
-        node_id: str,
-    ) -> None:
+    def __init__(self, route: str, status: str, context: Context) -> None:
         """``status`` is the word in the body of a write that took effect."""
         self.route = route
         self._status = status
-        self._records = records
-        self._observer = observer
-        self._node_id = node_id
+        self._records = context.refusal_log
+        self._observer = context.metrics
+        self._node_id = context.node_id
         self._dates = encoding.Dates()
-        self._head = _written_head(node_id)
+        self._head = _written_head(context.node_id)
         # Ids have no characters that JSON would escape.
         self._before_id, self._after_id = written_body(_PLACE, status).split(
             _PLACE.encode()
         )
-        # Of one write in some milliseconds: the next one after ``time_at_s``.
+        # Sampled from one write every few milliseconds: the first after ``time_at_s``.
         self.latencies = SampledLatencies()
         self.time_at_s = 0.0
 

@@ -54,7 +54,6 @@ _OF_ONE_SERVICE = frozenset(
 )
 # What JavaScript makes of a variable that has no id yet.
 _NO_ID = ("null", "undefined")
-_ENCODING = re.compile(r'-(?:gzip|br)"$')
 _METADATA = "metadata."
 _STATUSES: dict[str, Status | None] = {"all": None, **{s.value: s for s in Status}}
 _CACHED = {wanted: wanted for wanted in (HEALTHY, EVERY)}
@@ -212,24 +211,6 @@ def consistency(url: URL) -> Consistency:
 def flag(url: URL, name: str) -> bool:
     """Return a boolean option. Without a value it is true."""
     return _flag(url.query, name)
-
-
-def is_unchanged(if_none_match: str | None, etag: str | None) -> bool:
-    """Return True if the client's condition contains this ETag (weak comparison)."""
-    if if_none_match is None or etag is None:
-        return False
-    opaque = etag.removeprefix("W/")
-    return any(
-        candidate == "*"
-        or candidate.removeprefix("W/") == opaque
-        or without_encoding(candidate.removeprefix("W/")) == opaque
-        for candidate in map(str.strip, if_none_match.split(","))
-    )
-
-
-def without_encoding(etag: str) -> str:
-    """Return an ETag as we sent it. Apache adds how it has compressed the answer."""
-    return _ENCODING.sub('"', etag)
 
 
 def _filter(

@@ -8,12 +8,12 @@ import msgspec
 import orjson
 from aiohttp import web
 
+from registry.http.answers import INDEX_HEADER, json_response
 from registry.model import BreakerState, CheckResult, Drain, Instance, NamedCheck
 from registry.ports import ClusterView, Condition, MemberView, Vitals
 from registry.protocols.registrations.checks import fields_of
 from registry.services.cluster_findings import cluster_findings
 from registry.services.discovery import (
-    Provenance,
     ServiceAnswer,
     ServiceCounts,
     ServicesAnswer,
@@ -23,9 +23,6 @@ from registry.telemetry.activity import EVERY_S, Activity, Sample
 # Returns the fields of one instance.
 FieldsOf = Callable[[Instance], dict[str, object]]
 
-INDEX_HEADER = "X-Registry-Index"
-AGE_HEADER = "X-Registry-Age-Ms"
-STALE_HEADER = "X-Registry-Stale"
 _CLOSED = BreakerState.CLOSED
 
 
@@ -132,19 +129,6 @@ def service_body(
 def service_head(name: str) -> bytes:
     """Return such a body up to its first instance."""
     return b'{"service_name":' + orjson.dumps(name) + b',"instances":['
-
-
-def add_age(provenance: Provenance, headers: dict[str, str]) -> None:
-    """Add headers to an answer that may be old (I10)."""
-    if provenance.age_ms is not None:
-        headers[AGE_HEADER] = str(provenance.age_ms)
-    if provenance.stale:
-        headers[STALE_HEADER] = "true"
-
-
-def json_response(body: bytes, headers: dict[str, str] | None = None) -> web.Response:
-    """Return a 200 with a rendered JSON body."""
-    return web.Response(body=body, headers=headers, content_type="application/json")
 
 
 def services_body(answer: ServicesAnswer) -> bytes:

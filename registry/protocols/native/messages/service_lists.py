@@ -26,14 +26,10 @@ from collections import OrderedDict
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from itertools import accumulate
-from typing import cast
 
 import orjson
-from aiohttp import web
-from aiohttp.abc import AbstractStreamWriter
-from aiohttp.http_writer import StreamWriter
-from aiohttp.payload import Payload
 
+from registry.http.answers import JOINED_BYTES
 from registry.model import Instance, Status
 from registry.ports import Clock
 from registry.protocols.native.messages import render
@@ -55,8 +51,6 @@ FRAGMENT_BYTES = 200
 KEPT_BYTES = 1_000
 # About, to know the place of an instance's text.
 PLACE_BYTES = 16
-# A larger body is sent in pieces, which are never copied into one.
-JOINED_BYTES = 256 * 1024
 
 _END = b"]}"
 
@@ -318,19 +312,6 @@ class ServiceBodies:
         self._bytes += kept.size
 
 
-def response(body: Body, headers: dict[str, str]) -> web.Response:
-    """Return a 200 with this body."""
-    return pieces_response(body.pieces, headers)
-
-
-def pieces_response(pieces: Sequence[bytes], headers: dict[str, str]) -> web.Response:
-    """Return a 200 with a JSON body in pieces. A large one is not joined."""
-    size = sum(map(len, pieces))
-    if size <= JOINED_BYTES:
-        return render.json_response(b"".join(pieces), headers)
-    return web.Response(body=PiecesPayload(pieces, size), headers=headers)
-
-
 def _serves(body: Body, index: int, at_s: int) -> bool:
     return body.index >= index and body.at_s >= at_s
 
@@ -350,27 +331,3 @@ def _body(index: int, at_s: int, pieces: Sequence[bytes]) -> Body:
 def _slices(instances: Sequence[Instance]) -> Iterable[Sequence[Instance]]:
     for start in range(0, len(instances), SLICE):
         yield instances[start : start + SLICE]
-
-
-class PiecesPayload(Payload):
-    """A large JSON body that is sent from its pieces. Many answers share them."""
-
-    def __init__(self, pieces: Sequence[bytes], size: int) -> None:
-        super().__init__(pieces, content_type="application/json")
-        self._size = size
-
-    def decode(self, encoding: str = "utf-8", errors: str = "strict") -> str:
-        """Return the whole text. aiohttp requires this method."""
-        return b"".join(self._value).decode(encoding, errors)
-
-    async def write(self, writer: AbstractStreamWriter) -> None:
-        """Hand over all pieces without a copy, and wait only at the end.
-
-        With a wait after each piece the number of unsent bytes would rise and fall. By
-        that number the connection judges whether its client still reads.
-        """
-        stream = cast(StreamWriter, writer)
-        *pieces, last = self._value
-        for piece in pieces:
-            await stream.write(piece, drain=False)
-        await stream.write(last)

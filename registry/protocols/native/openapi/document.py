@@ -15,8 +15,8 @@ import msgspec
 import orjson
 
 from registry.errors import NotCaughtUp
-from registry.http.access.guard import TOKEN_HEADER
-from registry.http.access.rules import BACKUP, KNOWN, METRICS, OPEN, Rule, rule_of
+from registry.http.access.rules import KNOWN, OPEN, Rule
+from registry.http.guard import TOKEN_HEADER
 from registry.protocols.native.messages import report_rules
 from registry.protocols.native.openapi import parameters, problems
 from registry.protocols.native.openapi.answers import TEMPLATE, Problem, reference
@@ -30,6 +30,7 @@ from registry.protocols.native.openapi.operations import (
 )
 from registry.protocols.native.openapi.parameters import Parameter
 from registry.protocols.native.openapi.problems import Problems
+from registry.protocols.native.rules import BACKUP, METRICS, RULES
 from registry.routing.policies import rules as policy_rules
 
 Schema = dict[str, Any]
@@ -107,7 +108,7 @@ def refused(operation: Operation, method: str, path: str) -> Problems:
 
 
 def _operation(method: str, path: str, operation: Operation) -> Schema:
-    rule = rule_of(method, path)
+    rule = RULES[f"{method} {path}"]
     in_path = [parameters.PATH[name] for name in re.findall(r"{(\w+)}", path)]
     described: Schema = {
         "operationId": "_".join(re.findall(r"\w+", f"{method.lower()}{path}")),

@@ -39,8 +39,9 @@ from registry.errors import (
     UnknownCheck,
     UnknownToken,
 )
-from registry.http.access.rules import OPEN, rule_of
-from registry.http.connections.request_queue import SHARES, priority_of
+from registry.http.access.rules import OPEN
+from registry.http.connections.request_queue import SHARES, Priority
+from registry.protocols.native.rules import PRIORITIES, RULES
 
 Problem = type[RegistryError]
 Problems = tuple[Problem, ...]
@@ -80,7 +81,7 @@ REGISTER: Problems = (
 
 def of_access(method: str, path: str) -> Problems:
     """Return the errors for clients without the needed permission."""
-    rule = rule_of(method, path)
+    rule = RULES[f"{method} {path}"]
     if rule is OPEN:
         return ()
     needed: Problems = (TokenRequired, UnknownToken, NotPermitted, TooManyRequests)
@@ -91,5 +92,5 @@ def of_access(method: str, path: str) -> Problems:
 
 def of_overload(method: str, path: str) -> Problems:
     """Return the errors when too many requests come at once."""
-    is_shed = SHARES[priority_of(method, path)].max_wait_s < inf
-    return (Overloaded,) if is_shed else ()
+    priority = PRIORITIES.get(f"{method} {path}", Priority.FIRST)
+    return (Overloaded,) if SHARES[priority].max_wait_s < inf else ()

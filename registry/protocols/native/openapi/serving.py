@@ -6,14 +6,14 @@ from functools import cache
 from aiohttp import web
 
 from registry.console.files import file_response
+from registry.protocols.native.endpoints import Endpoints
 from registry.protocols.native.openapi import document, page
 
 
-class DocsApi:
+class DocsApi(Endpoints):
     """Handlers of the API's description."""
 
     def routes(self) -> list[web.RouteDef]:
-        """Return the paths of these handlers."""
         return [web.get("/openapi.json", self.document), web.get("/docs", self.page)]
 
     async def document(self, request: web.Request) -> web.Response:

@@ -5,9 +5,8 @@ that it has seen. It gets what has changed since, or a ``reset`` and everything.
 """
 
 import asyncio
-from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
+from random import uniform
 
 from aiohttp import web
 from aiohttp.http import HttpVersion11
@@ -15,38 +14,18 @@ from aiohttp.http import HttpVersion11
 from registry.http.connections.middleware import NODE_HEADER
 from registry.http.problems import unexpected
 from registry.http.warnings import header_of, warnings_of
-from registry.http.watchers import Watchers
-from registry.ports import Clock
+from registry.protocols.frontend import Context
+from registry.protocols.native.endpoints import Endpoints
 from registry.protocols.native.messages import options
 from registry.protocols.native.stream.catch_up import Feed
 from registry.protocols.native.stream.client_stream import FAILED, LOST, Stream
 from registry.protocols.native.stream.event_text import Block, end_event, retry
-from registry.services.discovery import Discovery
-from registry.services.watch import Watch
-from registry.services.why import Sees
 
 LIFETIME_S = 600.0
-# Of the lifetime, up and down, so that clients do not all reconnect together.
+# The lifetime varies by this share, so that clients do not all reconnect together.
 SPREAD = 0.2
 # How long a client should wait before it reconnects; chosen at random for each.
 RETRY_MS = (500, 2_500)
-
-
-@dataclass(frozen=True, slots=True)
-class EventsDependencies:
-    """What the handler uses."""
-
-    node_id: str
-    watch: Watch
-    watchers: Watchers
-    discovery: Discovery
-    clock: Clock
-    # Uniform in [0, 1).
-    random: Callable[[], float]
-    request_deadline_s: float
-    # Whether every client may know of a service: all streams get the same events.
-    sees: Sees
-    lifetime_s: float = LIFETIME_S
 
 
 class HttpWire:
@@ -85,15 +64,21 @@ class HttpWire:
             self.stream.end(LOST)
 
 
-class EventsApi:
+class EventsApi(Endpoints):
     """The handler, and its place in the URL space."""
 
-    def __init__(self, deps: EventsDependencies) -> None:
-        self._deps = deps
-        self._feed = Feed(deps.watch, deps.discovery, deps.clock, deps.sees)
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        # All streams get the same events, so they name only what every client may know.
+        self._feed = Feed(
+            context.watch,
+            context.discovery,
+            context.clock,
+            lambda _name: context.gate.is_open,
+        )
+        context.metrics.register_source(self.counters)
 
     def routes(self) -> list[web.RouteDef]:
-        """Return the paths of these handlers."""
         return [web.get("/events", self.events, allow_head=False)]
 
     def stop(self) -> None:
@@ -111,24 +96,21 @@ class EventsApi:
 
     async def events(self, request: web.Request) -> web.StreamResponse:
         """``GET /events``."""
-        deps = self._deps
         names, wanted = options.watched_options(request.rel_url)
-        deadline_s = deps.clock.now_s() + deps.request_deadline_s
-        await deps.discovery.reach(wanted, deadline_s=deadline_s)
+        deadline_s = self._context.deadline_s()
+        await self._context.discovery.reach(wanted, deadline_s=deadline_s)
         last_id = options.last_event_id(request.headers, request.rel_url)
         reset, at = await self._feed.resume(last_id, deadline_s=deadline_s)
         wire = HttpWire(request)
         wire.stream = stream = Stream(wire, names, at)
-        with deps.watchers.admitted(request, wire):
+        with self._context.watchers.admitted(request, wire):
             headers = self._headers() | header_of(warnings_of(request))
             response = web.StreamResponse(headers=headers)
             response.force_close()
-            with suppress(
-                ConnectionError
-            ):  # The client has gone, and ``lost`` was called.
+            with suppress(ConnectionError):  # The client has gone; ``lost`` has run.
                 await response.prepare(request)
-            stream.write(retry(self._between(*RETRY_MS)))
-            lifetime_s = deps.lifetime_s * self._between(1 - SPREAD, 1 + SPREAD)
+            stream.write(retry(uniform(*RETRY_MS)))
+            lifetime_s = LIFETIME_S * uniform(1 - SPREAD, 1 + SPREAD)
             async with stream.lasting(lifetime_s):
                 try:
                     stream.end(await self._feed.follow(stream, reset))
@@ -143,8 +125,5 @@ class EventsApi:
             "Content-Type": "text/event-stream",
             "Cache-Control": "no-store",
             "X-Accel-Buffering": "no",  # or nginx would delay events
-            NODE_HEADER: self._deps.node_id,
+            NODE_HEADER: self._context.node_id,
         }
-
-    def _between(self, least: float, most: float) -> float:
-        return least + (most - least) * self._deps.random()

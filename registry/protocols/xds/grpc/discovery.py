@@ -1,6 +1,6 @@
 """Wires the parts of xDS over gRPC."""
 
-from registry.protocols.frontend import UseCases
+from registry.protocols.frontend import Context
 from registry.protocols.xds.grpc.pauses import Pauses
 from registry.protocols.xds.grpc.server import Server
 from registry.protocols.xds.grpc.stream import Bounds, Shared
@@ -13,18 +13,18 @@ from registry.protocols.xds.resources import Kind
 class GrpcDiscovery:
     def __init__(
         self,
-        uses: UseCases,
+        context: Context,
         cache: ResourceCache,
         rejections: Rejections,
         bounds: Bounds | None = None,
     ) -> None:
-        self._shared = Shared(uses, cache, rejections, bounds or Bounds())
+        self._shared = Shared(context, cache, rejections, bounds or Bounds())
         self.streams = Streams(self._shared)
-        self.server = Server(self.streams, uses.certificates)
+        self.server = Server(self.streams, context.certificates)
         self.pauses = Pauses(self._shared, self.streams, self.server)
         cache.on_change.append(self.streams.changed)
-        uses.metrics.register_families(self._families)
-        uses.metrics.register_source(self._counters)
+        context.metrics.register_families(self._families)
+        context.metrics.register_source(self._counters)
 
     def _families(self) -> dict[str, dict[str, int]]:
         counts = {kind.label: self._shared.responses[kind] for kind in Kind}

@@ -35,7 +35,7 @@ class Pauses:
                 await asyncio.sleep(bounds.open_s)
 
     def _is_caught_up(self) -> bool:
-        return self._shared.uses.view().caught_up
+        return self._shared.context.view().caught_up
 
     async def _until_useless(self) -> None:
         shared = self._shared

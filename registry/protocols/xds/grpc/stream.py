@@ -18,7 +18,7 @@ from registry.errors import BadRequest, BodyTimeout, NotCaughtUp, TooManyWatcher
 from registry.http.access.audit import Audit
 from registry.http.access.gate import Caller
 from registry.http.access.grants import EVERY
-from registry.protocols.frontend import UseCases
+from registry.protocols.frontend import Context
 from registry.protocols.xds import resources
 from registry.protocols.xds.endpoints import without_endpoints
 from registry.protocols.xds.grpc.access import Access
@@ -84,16 +84,16 @@ class Shared:
 
     def __init__(
         self,
-        uses: UseCases,
+        context: Context,
         cache: ResourceCache,
         rejections: Rejections,
         bounds: Bounds,
     ) -> None:
-        self.uses = uses
+        self.context = context
         self.cache = cache
         self.rejections = rejections
         self.bounds = bounds
-        self.audit = Audit(uses.clock)
+        self.audit = Audit(context.clock)
         self.pacer = cache.pacer
         self.encoder = Encoder(self.pacer)
         self.responses: Counter[Kind] = Counter()
@@ -110,7 +110,7 @@ class Shared:
 
     def is_cut_off(self) -> bool:
         """Return True if other replicas may have known better for a long time."""
-        return (self.uses.view().contact_age_s or 0.0) > self.bounds.silence_s
+        return (self.context.view().contact_age_s or 0.0) > self.bounds.silence_s
 
 
 class Stream:
@@ -122,7 +122,7 @@ class Stream:
         self._wire = wire
         self._conversation: Conversation[Encoded] = Conversation(is_delta=call.is_delta)
         self._wake = asyncio.Event()
-        self._began_s = shared.uses.clock.now_s()
+        self._began_s = shared.context.clock.now_s()
         # These come with the first request.
         self._access: Access | None = None
         self._client = Client.ENVOY
@@ -211,7 +211,7 @@ class Stream:
             return
         is_first = kind not in self._conversation.subscriptions
         # What it has may be newer. A client that has nothing gets the last known state.
-        if is_first and has_state and answer_age_ms(self._shared.uses.view()):
+        if is_first and has_state and answer_age_ms(self._shared.context.view()):
             raise NotCaughtUp(CUT_OFF)
         subscription = self._conversation.of(kind)
         is_rejection = request.HasField("error_detail")
@@ -257,10 +257,10 @@ class Stream:
         token = node.metadata.fields.get("token")
         authorization = call.authorization or (token and token.string_value) or ""
         access = Access(
-            shared.uses.gate, shared.audit, call.caller, call.method, authorization
+            shared.context.gate, shared.audit, call.caller, call.method, authorization
         )
         access.admit()
-        access.count(shared.uses.clock.now_s())
+        access.count(shared.context.clock.now_s())
         self._access = access
         self._client = Client.of(node.user_agent_name)
         self._caller = resources.Caller(zone=node.locality.zone[:_SHOWN_CHARS])
@@ -299,8 +299,8 @@ class Stream:
             if (found := self._conversation.respond()) is None:
                 return
             kind, response = found
-            version = self._versions[kind] = str(shared.uses.catalog.index)
-            self._sent_s[kind] = shared.uses.clock.now_s()
+            version = self._versions[kind] = str(shared.context.catalog.index)
+            self._sent_s[kind] = shared.context.clock.now_s()
             shared.responses[kind] += 1
             await self._wire.write(
                 response_bytes(kind, response, version, is_delta=self._call.is_delta)

@@ -38,7 +38,7 @@ class Streams:
         await shared.pacer.pause()
         if self._is_stopping:
             raise Stopping(_STOPPING)
-        if not shared.uses.view().caught_up:
+        if not shared.context.view().caught_up:
             raise NotCaughtUp("this replica has not caught up; ask another one")
         if len(self._open) >= (most := shared.bounds.streams):
             raise TooManyWatchers(f"this replica has {most} streams; ask another one")
@@ -99,7 +99,7 @@ class Streams:
             for stream in list(self._open):
                 await shared.pacer.pause()
                 try:
-                    stream.check(shared.uses.clock.now_s())
+                    stream.check(shared.context.clock.now_s())
                 except RegistryError as error:
                     self.cut_off += isinstance(error, BodyTimeout)
                     self._end(stream, error)

@@ -11,12 +11,11 @@ import grpc
 from registry.config.settings import Address, Config, XdsConfig
 from registry.http.access.certificates import Certificates
 from registry.http.access.gate import Gate
-from registry.protocols.frontend import Frontend
+from registry.protocols.frontend import Context
 from registry.protocols.host_addresses import HostAddresses, NameResolver
 from registry.protocols.xds.frontend import XdsFrontend
 from registry.protocols.xds.grpc.stream import Bounds
 from tests.support.api.harness import LOOPBACK, Harness, running
-from tests.support.api.protocols import uses_of
 from tests.support.api.use_cases import UseCases
 from tests.support.dns_bed import ScriptedResolver
 from tests.support.xds_client import OPTIONS, XdsStream
@@ -39,46 +38,39 @@ class Served:
         return f"\n{line}\n" in self.cases.metrics.exposition().decode()
 
 
-def frontend_of(
-    cases: UseCases,
-    port: int = 0,
-    gate: Gate | None = None,
-    certificates: Certificates | None = None,
-    max_connections: int = 100,
-    hosts: HostAddresses | None = None,
-    **bounds: Any,
-) -> XdsFrontend:
-    config = Config(xds=XdsConfig(Address(LOOPBACK, port)))
-    uses = replace(
-        uses_of(cases, config, hosts), gate=gate or Gate(), certificates=certificates
-    )
-    frontend = XdsFrontend(uses, Bounds(check_every_s=0.01, **bounds))
-    frontend.max_connections = max_connections
-    return frontend
+def config_of(port: int) -> Config:
+    return Config(xds=XdsConfig(Address(LOOPBACK, port)))
 
 
 @asynccontextmanager
 async def serving(
-    resolver: NameResolver | None = None, **options: Any
+    resolver: NameResolver | None = None,
+    gate: Gate | None = None,
+    certificates: Certificates | None = None,
+    max_connections: int = 100,
+    **bounds: Any,
 ) -> AsyncIterator[Served]:
-    """Takes the options of ``frontend_of``."""
-    hosts: HostAddresses
-
-    def frontends(cases: UseCases) -> list[Frontend]:
-        nonlocal hosts
+    def parts(cases: UseCases) -> dict[str, Any]:
         hosts = HostAddresses(
             cases.machine.catalog,
             lambda: resolver or ScriptedResolver(),
             refresh_s=0.01,
         )
-        return [frontend_of(cases, hosts=hosts, **options)]
+        return {"hosts": hosts, "certificates": certificates}
+
+    def xds(context: Context) -> XdsFrontend:
+        # The HTTP port stays open, so that tests can register there.
+        own = replace(context, gate=gate or Gate())
+        frontend = XdsFrontend(own, Bounds(check_every_s=0.01, **bounds))
+        frontend.max_connections = max_connections
+        return frontend
 
     async def run() -> None:
         async with asyncio.TaskGroup() as group:
-            group.create_task(hosts.run())
+            group.create_task(api.context.hosts.run())
             group.create_task(frontend.run())
 
-    async with running(frontends=frontends) as api:
+    async with running(protocols=[xds], config=config_of(0), parts=parts) as api:
         (frontend,) = api.frontends
         assert isinstance(frontend, XdsFrontend)
         await frontend.start()

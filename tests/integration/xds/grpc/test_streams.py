@@ -9,9 +9,11 @@ from envoy.config.listener.v3.listener_pb2 import Listener
 from structlog.testing import capture_logs
 
 from registry.protocols.frontend import CannotListen
+from registry.protocols.xds.frontend import XdsFrontend
 from registry.protocols.xds.resources import ALL_ROUTES, TYPE_PREFIX, Kind
-from tests.integration.xds.grpc.serving import frontend_of, serving
+from tests.integration.xds.grpc.serving import config_of, serving
 from tests.support.api.harness import LOOPBACK
+from tests.support.api.surface import context_of
 from tests.support.api.use_cases import UseCases
 from tests.support.until import until
 from tests.support.xds_client import (
@@ -240,7 +242,9 @@ async def test_client_that_does_not_read_is_cut_off() -> None:
 async def test_port_is_never_shared() -> None:
     async with serving() as xds:
         with pytest.raises(CannotListen, match=r"XDS_BIND.*another program"):
-            await frontend_of(UseCases(), xds.frontend.port).start()
+            await XdsFrontend(
+                context_of(UseCases(), config_of(xds.frontend.port))
+            ).start()
         with socket.socket() as other:
             other.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
             with pytest.raises(OSError, match="in use"):

@@ -7,7 +7,7 @@ from registry.errors import OutcomeUnknown
 from registry.http.connections.request_queue import SHARES
 from registry.protocols.xds.frontend import XdsFrontend
 from registry.telemetry.metric_table import COUNTER, KNOWN_VALUES, METRICS, labels_of
-from tests.support.api.protocols import uses_of
+from tests.support.api.protocols import protocol_context
 from tests.support.api.use_cases import UseCases
 from tests.support.pages import TOP
 
@@ -17,7 +17,7 @@ _COUNTER = re.compile(r"(?:increase|rate)\((\w+)\{")
 
 def test_the_counters_of_all_alerts_are_there_before_the_first_event() -> None:
     cases = UseCases()
-    XdsFrontend(uses_of(cases))
+    XdsFrontend(protocol_context(cases))
     exposition = cases.metrics.exposition().decode()
     used = set(_COUNTER.findall(_ALERTS))
     ours = {name for name in used if name.startswith("registry_")}

@@ -1,14 +1,15 @@
 """Which requests wait, and for how long, when a replica is overloaded."""
 
-import pytest
+from unittest.mock import AsyncMock, Mock
 
-from registry.http.access.rules import RULES
-from registry.http.connections.request_queue import (
-    PRIORITIES,
-    SHARES,
-    Priority,
-    priority_of,
-)
+import pytest
+from aiohttp import web
+from aiohttp.test_utils import make_mocked_request
+
+from registry.http.connections.request_queue import SHARES, Priority
+from registry.protocols.native.rules import PRIORITIES, RULES
+from tests.support.api.surface import Api, context_of
+from tests.support.api.use_cases import UseCases
 
 
 def test_listings_are_refused_before_registrations_and_discovery_never() -> None:
@@ -26,18 +27,26 @@ def test_only_paths_of_the_api_have_a_priority() -> None:
 @pytest.mark.parametrize(
     ("method", "path", "priority"),
     [
-        ("GET", "/services/{service_name}", Priority.FIRST),
-        ("POST", "/heartbeat/{service_id}", Priority.FIRST),
+        ("GET", "/services/shop", Priority.FIRST),
+        ("POST", "/heartbeat/shop-1", Priority.FIRST),
         ("GET", "/health", Priority.FIRST),
         ("POST", "/register", Priority.REGISTRATION),
         ("POST", "/report", Priority.BATCH),
         ("GET", "/events", Priority.WATCH),
         ("GET", "/services", Priority.COSTLY),
         ("HEAD", "/services", Priority.COSTLY),
-        ("GET", None, Priority.COSTLY),
+        ("GET", "/nowhere", Priority.COSTLY),
     ],
 )
-def test_the_priority_of_a_path(
-    method: str, path: str | None, priority: Priority
+async def test_the_priority_of_a_path(
+    method: str, path: str, priority: Priority
 ) -> None:
-    assert priority_of(method, path) is priority
+    context = context_of(UseCases())
+    context.queues.enter = Mock(return_value=None)
+    app = Api(context).app
+    request = make_mocked_request(method, path, app=app)
+    request._match_info = await app.router.resolve(request)
+
+    await app.middlewares[0](request, AsyncMock(return_value=web.Response()))
+
+    context.queues.enter.assert_called_once_with(request, priority)

@@ -1,6 +1,7 @@
 """Which requests with a token the fast path may answer."""
 
 import base64
+from unittest.mock import Mock
 
 import pytest
 from aiohttp.test_utils import make_mocked_request
@@ -11,6 +12,9 @@ from registry.http.access.grants import Grant, Right
 from registry.http.fast import tokens
 from registry.http.fast.parser import PlainRequest
 from registry.http.fast.tokens import KnownTokens
+from registry.protocols.native.fast.writes import FastWrites
+from tests.support.api.surface import context_of
+from tests.support.api.use_cases import UseCases
 
 TOKEN, DIGEST = token_file.mint()
 ENTRY = token_file.entry("shop", {Right.REGISTER: ["shop"]}, admin=False) % DIGEST
@@ -20,7 +24,9 @@ LIST = "/services/shop"
 
 def known_tokens(gate: Gate) -> KnownTokens:
     """Every id belongs to the service that it begins with."""
-    return KnownTokens(gate, lambda service_id: service_id.partition("-")[0])
+    discovery = Mock(name_of=lambda service_id: service_id.partition("-")[0])
+    writes = FastWrites(context_of(UseCases(), discovery=discovery))
+    return KnownTokens(gate, writes.is_permitted)
 
 
 def learn(known: KnownTokens, header: str, grant: Grant, path: str = LIST) -> None:

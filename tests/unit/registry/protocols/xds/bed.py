@@ -12,7 +12,7 @@ from registry.protocols.host_addresses import HostAddresses
 from registry.protocols.xds.resource_cache import MAX_CACHED_BYTES, ResourceCache
 from registry.protocols.xds.resources import Caller, Client, Document, Kind, Resource
 from registry.routing.policies.policies import parsed
-from tests.support.api.protocols import uses_of
+from tests.support.api.protocols import protocol_context
 from tests.support.api.use_cases import UseCases
 from tests.support.catalog_driver import CatalogDriver
 from tests.support.dns_bed import ScriptedResolver
@@ -25,7 +25,9 @@ class Bed:
         self.hosts = HostAddresses(
             self.driver.catalog, lambda: self.resolver, refresh_s=0.01
         )
-        uses = uses_of(UseCases(machine=self.driver.machine), config, self.hosts)
+        uses = protocol_context(
+            UseCases(machine=self.driver.machine), config, hosts=self.hosts
+        )
         self.cache = ResourceCache(uses, max_bytes)
         self.told: list[set[str] | None] = []
         self.cache.on_change.append(self.told.append)

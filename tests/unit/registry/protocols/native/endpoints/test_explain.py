@@ -10,15 +10,18 @@ from registry.errors import InvalidField, NotCaughtUp
 from registry.model import ServiceName, Status
 from registry.protocols.native.endpoints.explain import ExplainApi
 from registry.services.discovery import Discovery
+from tests.support.api.surface import context_of
+from tests.support.api.use_cases import UseCases
 from tests.support.catalog_driver import T0_MS
-from tests.support.fakes.clock import FakeClock
 from tests.unit.registry.services.explaining import Asked
 
 
 def api_of(asked: Asked) -> ExplainApi:
     discovery = Discovery(consensus=asked.consensus, machine=asked.driver.machine)
     return ExplainApi(
-        why=asked.why, discovery=discovery, clock=FakeClock(), request_deadline_s=5.0
+        context_of(
+            UseCases(machine=asked.driver.machine), why=asked.why, discovery=discovery
+        )
     )
 
 

@@ -7,7 +7,8 @@ from aiohttp.test_utils import make_mocked_request
 
 from registry.errors import InvalidPolicy, NoAvailableInstance
 from registry.http.problems import problem_document
-from registry.protocols.native.endpoints.route import RouteApi, RouteDependencies
+from registry.protocols.native.endpoints.route import RouteApi
+from tests.support.api.surface import context_of
 from tests.support.api.use_cases import UseCases
 from tests.unit.registry.routing.picks.pick_world import picker_over
 
@@ -17,16 +18,7 @@ async def test_the_fast_path_renders_the_same_pick() -> None:
     for port in (1, 2):
         await cases.register(port=port, tags=("a",), zone="z")
     routing = picker_over(cases.machine, cases.clock)
-    api = RouteApi(
-        RouteDependencies(
-            routing=routing,
-            discovery=cases.discovery,
-            clock=cases.clock,
-            report_to=str,
-            request_deadline_s=1.0,
-            body_within_s=1.0,
-        )
-    )
+    api = RouteApi(context_of(cases, picker=routing))
     plain = routing.plain("web")
     assert plain is not None
     bodies = [api.plain_body("web", plain.index, i) for i in plain.instances]

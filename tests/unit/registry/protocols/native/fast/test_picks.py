@@ -50,7 +50,7 @@ class Picker:
     def ask(self, target: bytes = TARGET) -> bytes:
         """Return the answer; empty if the ordinary handler must pick."""
         self.now_s += CHECK_EVERY_S
-        return self.picks.answer(target, self.now_s) or b""
+        return self.picks.answer(target, None, self.now_s) or b""
 
     def ports(self, count: int) -> list[int]:
         """Return the ports of picks in a row."""

@@ -10,8 +10,7 @@ from registry.http.connections.request_queue import SHARES, Priority
 from registry.http.connections.turn_queue import Share
 from registry.http.fast.parser import PlainRequest
 from registry.protocols.native.fast.registrations import MAX_IN_GROUP
-from registry.protocols.native.frontend import create_api
-from tests.support.api.surface import dependencies
+from tests.support.api.surface import Api, context_of
 from tests.support.api.use_cases import DENIED_HOST, UseCases
 from tests.support.fakes.clock import FakeClock
 
@@ -46,7 +45,7 @@ class Client:
 
 
 def _writes(cases, **how):
-    return create_api(dependencies(cases, **how)).fast_path.writes
+    return Api(context_of(cases, **how)).fast_path.writes
 
 
 async def _turns():

@@ -4,6 +4,7 @@ import pytest
 from yarl import URL
 
 from registry.errors import InvalidField
+from registry.http.answers import is_unchanged
 from registry.model import Status
 from registry.protocols.native.messages import options
 from registry.services.discovery import (
@@ -171,7 +172,7 @@ def test_an_invalid_value_is_refused_with_the_name_of_its_option(
     ],
 )
 def test_etags_are_compared_weakly(sent: str | None, *, unchanged: bool) -> None:
-    assert options.is_unchanged(sent, 'W/"7"') is unchanged
+    assert is_unchanged(sent, 'W/"7"') is unchanged
 
 
 def test_the_header_with_the_last_event_id_outranks_the_option() -> None:

@@ -7,6 +7,7 @@ import orjson
 import pytest
 
 from registry.catalog.commands import Deregister, Drain
+from registry.http.answers import JOINED_BYTES
 from registry.model import (
     Instance,
     MetadataValue,
@@ -17,7 +18,6 @@ from registry.model import (
 )
 from registry.protocols.native.messages import service_lists
 from registry.protocols.native.messages.service_lists import (
-    JOINED_BYTES,
     KEPT_BYTES,
     PLACE_BYTES,
     SLICE,

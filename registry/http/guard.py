@@ -7,11 +7,9 @@ If the service is in the body, the handler checks the permission (``permit``), b
 only it can parse the body.
 """
 
-from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from math import ceil
 from socket import AF_UNIX
-from typing import Protocol
 
 from aiohttp import web
 from aiohttp.typedefs import Handler, Middleware
@@ -23,10 +21,12 @@ from registry.http.access.audit import Audit
 from registry.http.access.certificates import names_of
 from registry.http.access.gate import Caller, Gate, demand, demand_for_found
 from registry.http.access.grants import Grant, Right
-from registry.http.access.rules import METRICS, OPEN, RULES, Rule, rule_of
+from registry.http.access.rules import Rule
+from registry.http.connections.middleware import route_template
+from registry.http.context import ServerContext
+from registry.http.mounts import Mounts
 from registry.model import PROBE_HEADER
-from registry.ports import Clock
-from registry.services.discovery import Consistency, Discovery
+from registry.services.discovery import CONSISTENT
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,75 +52,39 @@ _FORWARDED = (
     "X-Real-IP",
     PROBE_HEADER,
 )
-_CERTAIN = Consistency(consistent=True)
-
-
-class OtherProtocols(Protocol):
-    """Paths beside our own API, whose clients send tokens in other places."""
-
-    @property
-    def rules(self) -> Mapping[str, Rule]:
-        """As ``RULES``."""
-
-    def owns(self, request: web.BaseRequest) -> bool:
-        """Return True if a request is for one of them."""
-
-    def authorization(self, request: web.Request) -> str | None:
-        """Return the token of such a request, in the form of that header."""
-
-
-def _ignore(request: web.Request, grant: Grant) -> None:
-    pass
 
 
 class Guard:
     """The middleware of one replica."""
 
-    def __init__(
-        self,
-        gate: Gate,
-        discovery: Discovery,
-        clock: Clock,
-        *,
-        others: OtherProtocols,
-        request_deadline_s: float,
-        has_open_metrics: bool = False,
-        learn: Callable[[web.Request, Grant], None] = _ignore,
-    ) -> None:
-        """``learn`` is called for each read that a token permitted."""
-        self._gate = gate
-        self._others = others
-        self._rules = {**others.rules, **RULES}
-        self._learn = learn
-        self._discovery = discovery
-        self._clock = clock
-        self._audit = Audit(clock)
-        self._request_deadline_s = request_deadline_s
-        self._open = (OPEN, METRICS) if has_open_metrics else (OPEN,)
+    def __init__(self, context: ServerContext, mounts: Mounts) -> None:
+        self._context = context
+        self._mounts = mounts
+        self._audit = Audit(context.clock)
 
     def middleware(self) -> Middleware:
         """Return the middleware. It belongs inside the one that answers errors."""
-        gate, others = self._gate, self._others
+        gate, mounts = self._context.gate, self._mounts
 
         @web.middleware
         async def run(request: web.Request, handler: Handler) -> web.StreamResponse:
-            resource = request.match_info.route.resource
-            if resource is None:
+            route = mounts.route_of(request)
+            if route is None:
                 return await handler(request)
-            rule = rule_of(request.method, resource.canonical, self._rules)
+            rule = route.rule
             by_page = pages.is_by_page(request)
             is_free = gate.is_open and not rule.is_local and not by_page
-            if rule in self._open or is_free:
+            if rule.right is None or is_free:
                 return await handler(request)
-            path, client = resource.canonical, ""
+            path, client = route_template(request), ""
             is_logged = request.method not in pages.READS and not rule.is_routine
-            is_ours = not others.owns(request)
+            owner = mounts.owner(request)
             try:
                 if by_page and (
                     why := pages.foreign(request) or page_obstacle(request, gate)
                 ):
                     raise SentByPage(why)
-                grant = grant_of(request, gate, None if is_ours else others)
+                grant = grant_of(request, gate, owner.authorization(request))
                 if grant is not None:
                     client = grant.name
                     self._check_rate(grant)
@@ -132,8 +96,8 @@ class Guard:
                 raise
             if is_logged:
                 self._audit.done(request, path, client, response.status)
-            elif grant is not None and is_ours:
-                self._learn(request, grant)
+            elif grant is not None and owner.fast_path is not None:
+                owner.fast_path.learn_token(request, grant)
             return response
 
         return run
@@ -141,8 +105,9 @@ class Guard:
     def _check_rate(self, grant: Grant) -> None:
         """Raise TooManyRequests if the client has sent too many."""
         rate_limit = grant.rate_limit
-        wait_s = 0.0 if rate_limit is None else rate_limit.wait_s(self._clock.now_s())
-        if rate_limit is not None and wait_s:
+        if rate_limit is not None and (
+            wait_s := rate_limit.wait_s(self._context.clock.now_s())
+        ):
             raise TooManyRequests(
                 f"{grant.name} may send {rate_limit.per_second:g} requests per second",
                 retry_after_s=ceil(wait_s),
@@ -169,25 +134,20 @@ class Guard:
         An id may be unknown only because this replica is behind, so it first catches up
         with the log. Raises UnknownServiceId.
         """
-        name = self._discovery.name_of(service_id)
+        name = self._context.discovery.name_of(service_id)
         if name is None:
-            deadline_s = self._clock.now_s() + self._request_deadline_s
-            await self._discovery.reach(_CERTAIN, deadline_s=deadline_s)
-            name = self._discovery.name_of(service_id)
+            await self._context.reach(CONSISTENT)
+            name = self._context.discovery.name_of(service_id)
         if name is None:
             raise UnknownServiceId("no present or recent registration has this id")
         return name
 
 
 def grant_of(
-    request: web.Request, gate: Gate, owner: OtherProtocols | None = None
+    request: web.Request, gate: Gate, authorization: str | None
 ) -> Grant | None:
     """Return what the client of a request may do. Raises like ``Gate.admit``."""
-    headers = request.headers
-    sent = (
-        headers.get("Authorization") if owner is None else owner.authorization(request)
-    )
-    token = headers.get(TOKEN_HEADER) or sent
+    token = request.headers.get(TOKEN_HEADER) or authorization
     return gate.admit(caller_of(request), token)
 
 

@@ -1,10 +1,7 @@
-"""`GET /refusals`: records refused writes, and shows them. Also records warnings."""
+"""Records refused writes and warnings, for `GET /refusals` and `GET /why`."""
 
 from collections.abc import Mapping, Sequence
-from typing import Protocol
 
-import msgspec
-import orjson
 import structlog
 from aiohttp import web
 
@@ -12,8 +9,8 @@ from registry.addresses import canonical_host
 from registry.errors import Overloaded, RegistryError, Unauthenticated
 from registry.http.reading import parse
 from registry.ports import Clock
-from registry.protocols.native.messages import options, render
 from registry.services.refusals import Refusal, Refusals, Warned
+from registry.telemetry.metrics import Metrics
 
 READS = frozenset(("GET", "HEAD", "OPTIONS"))
 # Errors that come by the thousand: from clients without a valid token, and in a flood.
@@ -24,27 +21,14 @@ LOGGED_EACH_S = 1.0
 _log = structlog.stdlib.get_logger()
 
 
-class RefusalObserver(Protocol):
-    """Counts refused writes; must not block."""
+class RefusalLog:
+    """Takes them from the middleware and from the fast path."""
 
-    def observe_refusal(self, code: str) -> None:
-        """``code`` is the error's stable code."""
-
-
-class RefusalsApi:
-    """Records refused writes and warnings, and shows the refused writes."""
-
-    def __init__(
-        self, refusals: Refusals, observer: RefusalObserver, clock: Clock
-    ) -> None:
+    def __init__(self, refusals: Refusals, observer: Metrics, clock: Clock) -> None:
         self._refusals = refusals
         self._observer = observer
         self._clock = clock
         self._log_at_s = 0.0
-
-    def routes(self) -> list[web.RouteDef]:
-        """Return the paths of these handlers."""
-        return [web.get("/refusals", self.show)]
 
     def note(self, request: web.Request, error: RegistryError) -> None:
         """Record an error if the request was a write to a known path."""
@@ -105,12 +89,6 @@ class RefusalsApi:
                     warning=text,
                 )
 
-    async def show(self, request: web.Request) -> web.Response:
-        """``GET /refusals``: those of this replica, newest first."""
-        name, limit = options.refusals_options(request.rel_url)
-        shown = [_fields(refusal) for refusal in self._refusals.latest(name, limit)]
-        return render.json_response(orjson.dumps({"refusals": shown}))
-
 
 def _sent(route: str, peer: str | None, subject: Mapping[str, str]) -> dict[str, str]:
     """Return the fields of ``Sent``."""
@@ -129,9 +107,3 @@ def _subject(request: web.Request) -> dict[str, str]:
     if (name := subject.get("service_name")) is not None:  # In the path.
         subject["name"] = name
     return subject
-
-
-def _fields(refusal: Refusal) -> dict[str, object]:
-    at = render.timestamp(refusal.at_ms)
-    kept = msgspec.structs.asdict(refusal)
-    return {"at": at, **{k: v for k, v in kept.items() if v and k != "at_ms"}}

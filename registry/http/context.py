@@ -1,0 +1,80 @@
+"""The surroundings of every request, as far as the server itself needs them."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from functools import cached_property
+
+from aiohttp import web
+
+from registry.config.settings import Config
+from registry.errors import BodyTooLarge
+from registry.http.access.gate import Gate
+from registry.http.connections.request_queue import SHARES, Priority, RequestQueues
+from registry.http.connections.turn_queue import Share
+from registry.http.reading import parse
+from registry.http.refusal_log import RefusalLog
+from registry.http.watchers import Watchers
+from registry.ports import Clock
+from registry.services.discovery import PLAIN, Consistency, Discovery, Provenance
+from registry.services.refusals import Refusals
+from registry.services.registration import Registrar
+from registry.telemetry.metrics import Metrics
+
+
+@dataclass(frozen=True, kw_only=True)
+class ServerContext:
+    """The base of the ``Context`` that handlers get (`registry/protocols/`)."""
+
+    config: Config
+    clock: Clock
+    metrics: Metrics
+    discovery: Discovery
+    registrar: Registrar
+    gate: Gate
+    refusals: Refusals
+    body_within_s: float = 10.0
+    # Longer than proxies keep idle connections (usually 60 s), so that the proxy is the
+    # side that closes.
+    keep_alive_s: float = 75.0
+    shares: Mapping[Priority, Share] = field(default_factory=lambda: SHARES)
+
+    @property
+    def node_id(self) -> str:
+        """The name of this replica."""
+        return self.config.cluster.node_id
+
+    @cached_property
+    def queues(self) -> RequestQueues:
+        """Where requests wait under overload."""
+        return RequestQueues(self.shares, self.clock, self.metrics)
+
+    @cached_property
+    def watchers(self) -> Watchers:
+        """The clients that wait for changes."""
+        return Watchers(self.queues[Priority.WATCH])
+
+    @cached_property
+    def refusal_log(self) -> RefusalLog:
+        """Records refused writes and warnings."""
+        return RefusalLog(self.refusals, self.metrics, self.clock)
+
+    def deadline_s(self) -> float:
+        """Return when work that begins now must end. A body has its own time limit."""
+        return self.clock.now_s() + self.config.request_deadline_seconds
+
+    async def reach(self, wanted: Consistency = PLAIN) -> Provenance:
+        """Wait until this replica may answer a read (I10); see ``Discovery.reach``."""
+        return await self.discovery.reach(wanted, deadline_s=self.deadline_s())
+
+    async def read_body(self, request: web.Request) -> bytes:
+        """Read the whole body. Raises like ``parse.read_body``."""
+        return await parse.read_body(request, within_s=self.body_within_s)
+
+    async def read_large_body(
+        self, request: web.Request, max_bytes: int, too_large: str
+    ) -> bytes:
+        """Read a body with a limit of its own; ``too_large`` is the error's detail."""
+        try:
+            return await self.read_body(request.clone(client_max_size=max_bytes))
+        except BodyTooLarge as error:
+            raise BodyTooLarge(too_large) from error

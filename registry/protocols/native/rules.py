@@ -1,0 +1,110 @@
+"""Who may use each path of our API, and which paths wait first under overload.
+
+Only administrators may use a path that is missing here. A test fails for such a path.
+"""
+
+from collections.abc import Iterable
+
+from aiohttp import web
+
+from registry.http.access.grants import EVERY, Right
+from registry.http.access.rules import ADMIN, KNOWN, OPEN, Rule, every
+from registry.http.connections.request_queue import Priority
+from registry.http.reading import parse
+from registry.protocols.native.messages import options
+
+
+def named(request: web.Request) -> Iterable[str]:
+    """The service in the path. Raises InvalidField if there can be none."""
+    return (parse.service_name(request.match_info["service_name"]),)
+
+
+def watched(request: web.Request) -> Iterable[str]:
+    """The services in the query; without any: all."""
+    names = options.watched_services(request.rel_url)
+    return (EVERY,) if names is None else names
+
+
+def filtered(request: web.Request) -> Iterable[str]:
+    """The service in the query; without one: all."""
+    return (options.filtered_service(request.rel_url) or EVERY,)
+
+
+# Metrics contain names of services. A setting can open them to everyone.
+METRICS = Rule(Right.DISCOVER, every)
+ALL = Rule(Right.DISCOVER, every)
+BACKUP = Rule(Right.BACKUP, every)
+READ = Rule(Right.DISCOVER, named)
+READ_ID = Rule(Right.DISCOVER, is_by_id=True)
+WRITE_ID = Rule(Right.REGISTER, is_by_id=True)
+RENEW = Rule(Right.REGISTER, is_by_id=True, is_routine=True)
+DRAIN = Rule(Right.REGISTER, is_by_id=True, is_local=True)
+SET_POLICY = Rule(Right.POLICY, named, is_local=True)
+
+RULES: dict[str, Rule] = {
+    "GET /health": OPEN,
+    "GET /ready": OPEN,
+    "GET /metrics": METRICS,
+    "GET /access": KNOWN,
+    "GET /access/snapshot": ALL,
+    "GET /cluster": KNOWN,
+    "GET /activity": KNOWN,
+    "GET /upgrade": KNOWN,
+    "POST /upgrade/finalize": ADMIN,
+    "GET /snapshot": BACKUP,
+    "POST /snapshot/saved": BACKUP,
+    "PUT /cluster/members/{node_id}": ADMIN,
+    "DELETE /cluster/members/{node_id}": ADMIN,
+    # The files of the page. They hold nothing of the catalog, and the page asks for the
+    # token.
+    "GET /": OPEN,
+    "GET /page.css": OPEN,
+    "GET /page.js": OPEN,
+    "GET /stream.js": OPEN,
+    "GET /page/{file}": OPEN,
+    "GET /docs": OPEN,
+    "GET /openapi.json": KNOWN,
+    # The handlers of these three find out which services matter (``guard.permit``).
+    "POST /register": Rule(Right.REGISTER),
+    "POST /report": Rule(Right.REPORT, is_routine=True),
+    "POST /route": Rule(Right.DISCOVER, is_routine=True),
+    "POST /heartbeat/{service_id}": RENEW,
+    "DELETE /deregister/{service_id}": WRITE_ID,
+    "GET /services": ALL,
+    "GET /services/{service_name}": READ,
+    "GET /services/{service_name}/history": READ,
+    "GET /services/{service_name}/policy": READ,
+    "PUT /services/{service_name}/policy": SET_POLICY,
+    "DELETE /services/{service_name}/policy": SET_POLICY,
+    "GET /route/{service_name}": READ,
+    "GET /events": Rule(Right.DISCOVER, watched),
+    "GET /sd/prometheus": Rule(Right.DISCOVER, watched),
+    "GET /history": Rule(Right.DISCOVER, watched),
+    "GET /instances/{service_id}": READ_ID,
+    "POST /instances/{service_id}/drain": DRAIN,
+    "POST /instances/{service_id}/undrain": DRAIN,
+    "POST /hosts/{host}/drain": ADMIN,
+    "POST /hosts/{host}/undrain": ADMIN,
+    "GET /why": Rule(Right.DISCOVER),
+    "GET /refusals": ALL,
+    "GET /breakers": Rule(Right.DISCOVER, filtered),
+    "POST /breakers/{service_name}/{instance}/{action}": ADMIN,
+}
+
+# All other paths are FIRST.
+PRIORITIES: dict[str, Priority] = {
+    "POST /register": Priority.REGISTRATION,
+    "POST /route": Priority.BATCH,
+    "POST /report": Priority.BATCH,
+    "GET /events": Priority.WATCH,
+    "GET /services": Priority.COSTLY,
+    "GET /services/{service_name}/history": Priority.COSTLY,
+    "GET /history": Priority.COSTLY,
+    "GET /sd/prometheus": Priority.COSTLY,
+    "GET /snapshot": Priority.COSTLY,
+    "GET /why": Priority.COSTLY,
+    "GET /refusals": Priority.COSTLY,
+    "GET /breakers": Priority.COSTLY,
+    "GET /docs": Priority.COSTLY,
+    "GET /openapi.json": Priority.COSTLY,
+}
