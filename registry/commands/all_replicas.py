@@ -5,9 +5,10 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from http import HTTPStatus
 from ssl import SSLCertVerificationError, SSLError
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 from urllib.parse import urlsplit
 
 import msgspec
@@ -26,7 +27,7 @@ from registry.client.asking.reasons import (
 from registry.client.authorities import CA_SETTING
 from registry.client.credentials import FILE_SETTING, Authorization
 from registry.commands import own_replica
-from registry.commands.answer import LEADER_SILENT, TOKEN_CODES, Answer
+from registry.commands.answer import LEADER_SILENT, TOKEN_CODES, JsonAnswer
 from registry.commands.replicas import (
     TOKEN_WITHHELD,
     ask,
@@ -38,11 +39,15 @@ from registry.config.parsers import parse_advertise
 from registry.config.settings import Config
 from registry.services.trouble_rules import is_heard
 
-# With it, a command beside a replica has that replica's certificate.
+# With this setting, a command on a replica's machine uses that replica's certificate.
 CERTIFICATE_SETTING = "SERVICE_REGISTRY_TLS_CERT_FILE"
-# One that hangs must not hold up the others for long.
+# A replica that hangs must not hold up the command for long.
 EACH_TIMEOUT_S = 3.0
 NO_REGISTRY = "it is not a service registry"
+NO_ADDRESS = "its address is not known"
+
+A = TypeVar("A")
+T = TypeVar("T")
 
 
 # -- what is known of a replica
@@ -53,13 +58,13 @@ class Place(NamedTuple):
 
     # Empty if it is not known.
     url: str
-    # Where another member reaches it, if that may help: the name in the URL can lead to
-    # its former address for a while, as DNS answers are cached.
+    # The address at which a peer is connected to the member. It is our second try: DNS
+    # answers are cached, so the URL's name can lead to a former address for a while.
     ip_address: str = ""
 
 
-class Member(msgspec.Struct, frozen=True):
-    """One member, as another one sees it."""
+class MemberStatus(msgspec.Struct, frozen=True):
+    """One member, as the answering replica sees it."""
 
     node_id: str
     http: str = ""
@@ -68,19 +73,19 @@ class Member(msgspec.Struct, frozen=True):
     lag: int | None = None
     trouble: str = ""
     contact_age_ms: int | None = None
-    # Where the other replicas reach it.
+    # The member's Raft address.
     raft: str = ""
-    # What protects the connection to it: "certificate", "key", or nothing.
+    # What protects the connection to the member: "certificate", "key", or nothing.
     secured_by: str = ""
-    # Whether it has greeted the one that answers since that one's start.
+    # Whether the member has greeted the answering replica since that replica started.
     greeted: bool | None = None
-    # Where the one that answers is connected to it.
+    # The address at which the answering replica is connected to the member.
     ip_address: str = ""
     votes: bool = True
 
     @property
     def place(self) -> Place:
-        """Where to ask it. An address of its own machine alone is no outdated name."""
+        """Where to ask the member. A loopback URL cannot be outdated."""
         is_local = is_loopback(urlsplit(self.http).hostname or "localhost")
         return Place(self.http, "" if is_local else self.ip_address)
 
@@ -110,7 +115,7 @@ class ReplicaStatus(msgspec.Struct, frozen=True):
     term: int
     index: int
     leader: str | None
-    members: tuple[Member, ...]
+    members: tuple[MemberStatus, ...]
     cluster_id: str = ""
     caught_up: bool = True
     degraded: tuple[str, ...] = ()
@@ -125,14 +130,14 @@ class ReplicaStatus(msgspec.Struct, frozen=True):
     disk_free_inodes: int | None = None
     sync_p99_ms: float | None = None
     partly_reachable: tuple[PartlyReachable, ...] = ()
-    # What it accepts from other replicas: "certificate", "key".
+    # How other replicas may authenticate themselves: "certificate", "key".
     raft_security: tuple[str, ...] | None = None
-    # What exactly is wrong, by some of the codes in ``degraded``.
+    # Details for some of the codes in ``degraded``.
     reasons: Mapping[str, str] = {}
 
     @property
     def hears_leader(self) -> bool:
-        """False if it knows none, or has not heard it lately."""
+        """True if the replica knows a leader, and has heard from it lately."""
         return bool(self.leader) and LEADER_SILENT not in self.degraded
 
 
@@ -150,17 +155,17 @@ class Replica:
     status: ReplicaStatus | None
     # Why there is no status.
     reason: str = ""
-    # It runs, but refuses us: the setting that would help.
+    # If the replica runs but refuses us: the setting that would let us in.
     missing_setting: str = ""
-    # How far its clock is ahead of ours, and how wrong that may be.
+    # How far its clock is ahead of ours, and the error of that measurement.
     clock_ahead_s: float = 0.0
     clock_error_s: float = 0.0
-    # Where it answered, if there was no connection by the URL.
+    # The address at which the replica answered, if its URL gave no connection.
     ip_address: str = ""
 
     @property
     def place(self) -> Place:
-        """Where to ask it again."""
+        """Where to ask this replica again."""
         return Place(self.url, self.ip_address)
 
 
@@ -169,7 +174,7 @@ class ClusterState:
     """All replicas at one moment, sorted by id."""
 
     replicas: tuple[Replica, ...]
-    # Addresses that were named, but gave no answer, and are no known member's.
+    # Addresses of --url that gave no answer, and belong to no known member.
     strays: tuple[Replica, ...] = ()
 
     @property
@@ -179,22 +184,27 @@ class ClusterState:
 
     @property
     def statuses(self) -> list[ReplicaStatus]:
-        """The answers of the replicas that gave one."""
+        """The answers that we got."""
         return [one.status for one in self.replicas if one.status is not None]
 
     @property
     def leader(self) -> str | None:
-        """The leader of the newest term in which any replica hears one."""
+        """The leader of the newest term, among the leaders that some replica hears."""
         heard = [status for status in self.statuses if status.hears_leader]
         return max(heard, key=lambda status: status.term).leader if heard else None
 
     @property
-    def views(self) -> list[tuple[ReplicaStatus, Member]]:
-        """Each replica that answered, paired with each member as it sees that one."""
+    def answering(self) -> dict[str, Place]:
+        """Where to ask the replicas that answered, by node id."""
+        return {r.node_id: r.place for r in self.replicas if r.status is not None}
+
+    @property
+    def views(self) -> list[tuple[ReplicaStatus, MemberStatus]]:
+        """A pair for each answering replica and each member that it describes."""
         return [(status, one) for status in self.statuses for one in status.members]
 
     @property
-    def seen_by_leader(self) -> list[Member]:
+    def seen_by_leader(self) -> list[MemberStatus]:
         """The members as the leader sees them; empty if no leader has answered."""
         leader = self.leader
         return [member for status, member in self.views if status.node_id == leader]
@@ -213,44 +223,39 @@ def cluster_state(
     """
     token = authorization_for(urls)
 
-    def ask_one(place: Place) -> Replica:
-        return replica_at(place, token, timeout_s=timeout_s)
+    asked: dict[str, Replica] = {}
 
-    def ask_other(place: Place) -> Replica:
+    def ask_once(place: Place) -> Replica:
         before = None if place.ip_address else asked.get(place.url)
-        return before or ask_one(place)
+        return before or replica_at(place, token, timeout_s=timeout_s)
 
-    with ThreadPoolExecutor(MAX_REPLICAS) as pool:
-        asked = dict(zip(urls, pool.map(ask_one, map(Place, urls)), strict=True))
-        found = {r.node_id: r for r in asked.values() if r.status is not None}
-        peers = [] if found else _peers_of_own(urls)
-        if peers:
-            token = authorization_for([*urls, *peers])
-            asked |= zip(peers, pool.map(ask_one, map(Place, peers)), strict=True)
-            found = {r.node_id: r for r in asked.values() if r.status is not None}
-        if not found:
-            tried: list[dict[str, object]] = [
-                {"url": r.url, "detail": r.reason}
-                | ({"problem": {"code": "not_asked"}} if r.missing_setting else {})
-                for r in asked.values()
-            ]
-            raise no_answer(urls, tried)
-        # A replica that has just started may not know yet where the others are. So ask
-        # again while answers name new members or addresses.
-        while True:
-            members = _members_of(found.values())
-            others = [
-                one
-                for one in members
-                if one.node_id not in found or (one.http and not found[one.node_id].url)
-            ]
-            if not others:
-                break
-            token = authorization_for([*urls, *(one.http for one in members)])
-            answers = pool.map(lambda one: _ask_member(one, ask_other), others)
-            for member, answer in zip(others, answers, strict=True):
-                found[member.node_id] = answer
-    if peers:  # Our own replica may be none of the members.
+    asked |= _at_once(ask_once, {url: Place(url) for url in urls})
+    peers = [] if any(r.status for r in asked.values()) else _peers_of_own(urls)
+    if peers:
+        token = authorization_for([*urls, *peers])
+        asked |= _at_once(ask_once, {url: Place(url) for url in peers})
+    found = {r.node_id: r for r in asked.values() if r.status is not None}
+    if not found:
+        tried: list[dict[str, object]] = [
+            {"url": r.url, "detail": r.reason}
+            | ({"problem": {"code": "not_asked"}} if r.missing_setting else {})
+            for r in asked.values()
+        ]
+        raise no_answer(urls, tried)
+    # A replica that has just started may not know yet where the others are. So ask
+    # again while answers name new members or addresses.
+    while True:
+        members = _members_of(found.values())
+        others = {
+            one.node_id: one
+            for one in members
+            if one.node_id not in found or (one.http and not found[one.node_id].url)
+        }
+        if not others:
+            break
+        token = authorization_for([*urls, *(one.http for one in members)])
+        found |= _at_once(lambda one: _ask_member(one, ask_once), others)
+    if peers:  # Our own replica may not be a member.
         own_id = own_replica.settings().cluster.node_id
         found.setdefault(own_id, replace(asked[urls[0]], node_id=own_id))
     advertised = {_known_url(m.http) for m in _members_of(found.values())}
@@ -279,7 +284,7 @@ def _namesakes(
 def _peers_of_own(urls: list[str]) -> list[str]:
     """Return where the peers of this machine's replica probably serve HTTP.
 
-    It is the port of our own replica. Empty if another replica was named.
+    We assume that they use our own replica's port. Empty if --url names another one.
     """
     own = own_replica.settings()
     if not all(own_replica.is_own(own, url) for url in urls):
@@ -290,28 +295,27 @@ def _peers_of_own(urls: list[str]) -> list[str]:
 
 
 def peers_with_data() -> dict[str, str]:
-    """Return the clusters of the other replicas in this machine's settings, by id.
+    """Return the cluster id of each peer in this machine's settings, by node id.
 
-    Only of those that answer, and have a cluster.
+    Peers that do not answer, or have no cluster yet, are left out.
     """
     urls = _peers_of_own([DEFAULT_URL])
-    token = authorization_for(urls)
+    ask_one = partial(replica_at, token=authorization_for(urls))
+    found = _at_once(ask_one, {url: Place(url) for url in urls}).values()
+    return {
+        r.node_id: r.status.cluster_id
+        for r in found
+        if r.status and r.status.cluster_id
+    }
 
-    def ask_one(url: str) -> ReplicaStatus | None:
-        return replica_at(Place(url), token, timeout_s=EACH_TIMEOUT_S).status
 
-    with ThreadPoolExecutor(MAX_REPLICAS) as pool:
-        found = [one for one in pool.map(ask_one, urls) if one is not None]
-    return {one.node_id: one.cluster_id for one in found if one.cluster_id}
-
-
-def _members_of(replicas: Iterable[Replica]) -> list[Member]:
+def _members_of(replicas: Iterable[Replica]) -> list[MemberStatus]:
     """Return all members that these replicas name, with their addresses."""
-    known: dict[str, Member] = {}
+    known: dict[str, MemberStatus] = {}
     for replica in replicas:
         for member in replica.status.members if replica.status else ():
-            before = known.get(member.node_id) or Member(member.node_id)
-            known[member.node_id] = Member(
+            before = known.get(member.node_id) or MemberStatus(member.node_id)
+            known[member.node_id] = MemberStatus(
                 member.node_id,
                 before.http or _known_url(member.http),
                 raft=before.raft or member.raft,
@@ -323,61 +327,14 @@ def _members_of(replicas: Iterable[Replica]) -> list[Member]:
 # -- any other question to all
 
 
-def ask_members(
-    urls: list[str], path: str
-) -> tuple[dict[str, dict[str, object]], dict[str, str]]:
-    """Ask every member of the cluster; return the answers, and the reasons of others.
+def member_places(urls: list[str]) -> tuple[dict[str, Place], Authorization]:
+    """Return where to ask each member from here, by node id, and the token for them.
 
-    Both are by node id. Raises Unavailable if no replica names the members.
+    Raises Unavailable if no replica names the members.
     """
-    members = member_places(urls)
-    token = authorization_for([*urls, *(place.url for place in members.values())])
-
-    def ask_one(place: Place) -> dict[str, object] | str:
-        if not place.url:
-            return "its address is not known"
-        try:
-            status, content, _ = _get(place, path, token, EACH_TIMEOUT_S)
-        except FAILURES as error:
-            return reason(error)
-        answer = Answer.of(status, content)
-        if status == HTTPStatus.OK and isinstance(answer.body, dict):
-            return answer.body
-        return answer.problem()
-
-    with ThreadPoolExecutor(MAX_REPLICAS) as pool:
-        results = dict(zip(members, pool.map(ask_one, members.values()), strict=True))
-    answers = {n: r for n, r in results.items() if isinstance(r, dict)}
-    return answers, {n: r for n, r in results.items() if isinstance(r, str)}
-
-
-def ask_answering(
-    state: ClusterState, named: Iterable[str], path: str
-) -> dict[str, Answer]:
-    """Ask the replicas that have told their state; return the answers by node id.
-
-    Replicas that refuse or do not know this path are left out.
-    """
-    token = authorization_for([*named, *(one.url for one in state.replicas)])
-    answering = [one for one in state.replicas if one.url and one.status is not None]
-
-    def ask_one(replica: Replica) -> Answer | None:
-        try:
-            status, content, _ = _get(replica.place, path, token, EACH_TIMEOUT_S)
-        except FAILURES:
-            return None
-        return Answer.of(status, content) if status == HTTPStatus.OK else None
-
-    with ThreadPoolExecutor(MAX_REPLICAS) as pool:
-        answers = zip(answering, pool.map(ask_one, answering), strict=True)
-        return {one.node_id: answer for one, answer in answers if answer is not None}
-
-
-def member_places(urls: list[str]) -> dict[str, Place]:
-    """Return by node id where each member can be asked from here."""
     cluster = ask(urls, "GET", "/cluster", has="members")
     members = [
-        Member(
+        MemberStatus(
             str(member.get("node_id")),
             _known_url(member.get("http")),
             raft=str(member.get("raft") or ""),
@@ -387,34 +344,74 @@ def member_places(urls: list[str]) -> dict[str, Place]:
     ]
     token = authorization_for([*urls, *(one.http for one in members)])
 
-    def place_of(member: Member) -> Place:
+    def place_of(member: MemberStatus) -> Place:
         if urls == [DEFAULT_URL] and member.node_id == cluster.field("node_id"):
             # The replica on this machine, perhaps by its socket.
             return Place(DEFAULT_URL)
         if not _second_url(member):
             return member.place
-        return _ask_member(
-            member, lambda place: replica_at(place, token, timeout_s=EACH_TIMEOUT_S)
-        ).place
+        return _ask_member(member, partial(replica_at, token=token)).place
 
-    with ThreadPoolExecutor(MAX_REPLICAS) as pool:
-        found = pool.map(place_of, members)
-        return {one.node_id: place for one, place in zip(members, found, strict=True)}
+    places = _at_once(place_of, {one.node_id: one for one in members})
+    return places, authorization_for([*urls, *(at.url for at in places.values())])
+
+
+def ask_each(
+    places: Mapping[str, Place], path: str, token: Authorization
+) -> tuple[dict[str, JsonAnswer], dict[str, str]]:
+    """Get a JSON object from each replica.
+
+    Returns the answers, and the reasons why other replicas gave none, both by node id.
+    """
+
+    def read(content: bytes) -> JsonAnswer | str:
+        answer = JsonAnswer.of(HTTPStatus.OK, content)
+        return answer if isinstance(answer.body, dict) else answer.problem()
+
+    return _read_each(places, path, token, read)
 
 
 def metrics_of(
-    place: Place, names: Iterable[str], token: Authorization
-) -> dict[str, float] | str:
-    """Read these metrics of a replica, summed over labels, or say why it shows none."""
-    try:
-        status, content, _ = _get(place, "/metrics", token, EACH_TIMEOUT_S)
-    except FAILURES as error:
-        return reason(error)
-    if status != HTTPStatus.OK:
-        return Answer.of(status, content).problem()
-    if b"registry_" not in content:  # Every replica has many such metrics.
-        return NO_REGISTRY
-    return sums(content.decode("utf-8", "replace"), frozenset(names))
+    places: Mapping[str, Place], names: Iterable[str], token: Authorization
+) -> tuple[dict[str, dict[str, float]], dict[str, str]]:
+    """Like `ask_each`, for these metrics, each summed over its labels."""
+
+    def read(content: bytes) -> dict[str, float] | str:
+        if b"registry_" not in content:  # Every replica has many such metrics.
+            return NO_REGISTRY
+        return sums(content.decode("utf-8", "replace"), frozenset(names))
+
+    return _read_each(places, "/metrics", token, read)
+
+
+def _read_each(
+    places: Mapping[str, Place],
+    path: str,
+    token: Authorization,
+    read: Callable[[bytes], T | str],
+) -> tuple[dict[str, T], dict[str, str]]:
+    """``read`` parses the content of an answer, or returns why it is of no use."""
+
+    def ask_one(place: Place) -> T | str:
+        if not place.url:
+            return NO_ADDRESS
+        try:
+            status, content, _ = _get(place, path, token, EACH_TIMEOUT_S)
+        except FAILURES as error:
+            return reason(error)
+        if status != HTTPStatus.OK:
+            return JsonAnswer.of(status, content).problem()
+        return read(content)
+
+    results = _at_once(ask_one, places)
+    answers = {n: r for n, r in results.items() if not isinstance(r, str)}
+    return answers, {n: r for n, r in results.items() if isinstance(r, str)}
+
+
+def _at_once(ask_one: Callable[[A], T], asked: Mapping[str, A]) -> dict[str, T]:
+    """Call ``ask_one`` for all values at the same time; return the results by key."""
+    with ThreadPoolExecutor(MAX_REPLICAS) as pool:
+        return dict(zip(asked, pool.map(ask_one, asked.values()), strict=True))
 
 
 def sums(text: str, names: frozenset[str]) -> dict[str, float]:
@@ -430,16 +427,18 @@ def sums(text: str, names: frozenset[str]) -> dict[str, float]:
 # -- one replica
 
 
-def replica_at(place: Place, token: Authorization, *, timeout_s: float) -> Replica:
+def replica_at(
+    place: Place, token: Authorization, *, timeout_s: float = EACH_TIMEOUT_S
+) -> Replica:
     """Ask one replica for its status; its id is empty if it does not answer."""
     url = place.url
     if not url:
-        return Replica("", "", None, "its address is not known")
+        return Replica("", "", None, NO_ADDRESS)
     began_s, at_s = time.monotonic(), time.time()
     try:
         status, content, ip_address = _get(place, "/cluster", token, timeout_s)
         if status != HTTPStatus.OK:
-            return _refused(url, Answer.of(status, content), token)
+            return _refused(url, JsonAnswer.of(status, content), token)
         found = _STATUS.decode(content)
     except SSLCertVerificationError as error:
         is_ours = error.verify_code in (*UNKNOWN_AUTHORITY, NO_KEY_USAGE)
@@ -462,7 +461,7 @@ def replica_at(place: Place, token: Authorization, *, timeout_s: float) -> Repli
     )
 
 
-def _refused(url: str, answer: Answer, token: Authorization) -> Replica:
+def _refused(url: str, answer: JsonAnswer, token: Authorization) -> Replica:
     if answer.field("code") not in TOKEN_CODES:
         return Replica("", url, None, answer.problem())
     if token.is_withheld_from(url):
@@ -470,7 +469,7 @@ def _refused(url: str, answer: Answer, token: Authorization) -> Replica:
     return Replica("", url, None, answer.problem(), FILE_SETTING)
 
 
-def _ask_member(member: Member, ask_one: Callable[[Place], Replica]) -> Replica:
+def _ask_member(member: MemberStatus, ask_one: Callable[[Place], Replica]) -> Replica:
     """Ask a member at its address, or else where the other replicas reach it.
 
     A replica in a container can have the address of a port that is published to its
@@ -481,7 +480,8 @@ def _ask_member(member: Member, ask_one: Callable[[Place], Replica]) -> Replica:
     if first.status or not second_url:
         return first
     second = _as_member(member.node_id, ask_one(Place(second_url)))
-    # Only if its host is known here, its silence says more than that of our own ports.
+    # If both fail, report the second failure only if its host name resolves here, and
+    # the first address was missing or led to a closed port of our own machine.
     is_known = not second.reason.startswith(UNKNOWN_HOST)
     is_better = is_known and (not first.url or first.reason == NOT_LISTENING)
     return second if second.status or is_better else first
@@ -493,13 +493,13 @@ def _as_member(node_id: str, answer: Replica) -> Replica:
     return Replica(node_id, answer.url, None, f"{answer.node_id} answers there")
 
 
-def _second_url(member: Member) -> str:
-    """Return the URL of its host as the replicas know it.
+def _second_url(member: MemberStatus) -> str:
+    """For a member with a loopback URL, make a URL from the host of its Raft address.
 
-    Empty if its own URL is valid elsewhere, too, or if that host is this machine.
+    Empty if the member's own URL works from anywhere, or if that host is this machine.
     """
     own, url = own_replica.settings(), urlsplit(member.http)
-    # A replica that was not let in knows the others by its settings, as we do.
+    # A refused replica has not learnt the Raft address, so fall back on the settings.
     raft = split_host_port(member.raft) or own.cluster.peers.get(member.node_id)
     if not raft or is_loopback(raft[0]) or not is_loopback(url.hostname or "localhost"):
         return ""
@@ -512,7 +512,7 @@ def _url_like_own(own: Config, host: str, scheme: str = "") -> str:
 
 
 def _known_url(told: object) -> str:
-    """Return the HTTP address of a member; empty if it is none."""
+    """Return the HTTP address of a member; empty if ``told`` is no valid address."""
     try:
         return parse_advertise(told)
     except ValueError:

@@ -9,28 +9,28 @@ from registry.commands.output import plain
 from registry.errors import TokenRequired, UnknownToken
 
 NOT_A_REGISTRY = "the answer does not come from a service registry"
-# Refusals of a token: another one would help.
+# The codes of refusals that another token would avoid.
 TOKEN_CODES = (TokenRequired.code, UnknownToken.code)
 # In ``degraded`` of a replica that hears no leader.
 LEADER_SILENT = "leader_silent"
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
-    """A status, and the value of the body."""
+class JsonAnswer:
+    """The HTTP status and the parsed body. Another program may have sent them."""
 
     status: int
     # The JSON value, or the beginning of a text that is not JSON.
     body: object
     # An earlier try, at another replica, may have taken effect already.
     repeated: bool = False
-    # How long the replica has heard no leader, so how old this may be.
+    # How long the replica has heard no leader: the answer may be that old.
     age_ms: int = 0
 
     @classmethod
     def of(
         cls, status: int, content: bytes, *, repeated: bool = False, age_ms: int = 0
-    ) -> "Answer":
+    ) -> "JsonAnswer":
         """Read the content of an answer."""
         try:
             body: object = json.loads(content)
@@ -43,28 +43,27 @@ class Answer:
         return self.body.get(name) if isinstance(self.body, dict) else None
 
     def fields(self) -> dict[str, object]:
-        """Return the answer as an object. Raises CommandFailed if it is none."""
+        """Return the answer as an object. Raises Unavailable if it is no object."""
         if not isinstance(self.body, dict):
             raise Unavailable(NOT_A_REGISTRY)
         return self.body
 
     def name(self, field: str) -> str:
-        """Return a field that names something. Raises CommandFailed if it does not."""
+        """Return a field that holds a name. Raises Unavailable if it is no text."""
         value = self.field(field)
         if not isinstance(value, str):
             raise Unavailable(NOT_A_REGISTRY)
         return value
 
     def items(self, name: str) -> list[dict[str, object]]:
-        """Return a field that lists objects. Raises CommandFailed if it does not."""
-        value = self.field(name)
-        if not isinstance(value, list):
+        """Return a field that lists objects. Raises Unavailable if it is no list."""
+        if not isinstance(self.field(name), list):
             raise Unavailable(NOT_A_REGISTRY)
-        return [item for item in value if isinstance(item, dict)]
+        return objects_in(self.field(name))
 
-    def warnings(self) -> list[str]:
-        """Return what the registry finds odd in the request."""
-        found = self.field("warnings")
+    def texts(self, name: str) -> list[str]:
+        """Return an optional field that lists texts; empty if it is missing."""
+        found = self.field(name)
         return [str(text) for text in found] if isinstance(found, list) else []
 
     def document(self) -> dict[str, object]:
@@ -86,5 +85,9 @@ class Answer:
     @property
     def is_leader_silent(self) -> bool:
         """True if a replica says in its ``GET /cluster`` that it hears no leader."""
-        degraded = self.field("degraded")
-        return isinstance(degraded, list) and LEADER_SILENT in degraded
+        return LEADER_SILENT in self.texts("degraded")
+
+
+def objects_in(value: object) -> list[dict[str, object]]:
+    """Return the objects in a JSON list; none if the value is no list."""
+    return [v for v in value if isinstance(v, dict)] if isinstance(value, list) else []

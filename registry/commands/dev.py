@@ -6,9 +6,9 @@ import os
 import signal
 import threading
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from types import FrameType
 
 import click
 from rich.console import Console, Group, RenderableType
@@ -21,8 +21,7 @@ from registry.commands.dev_cluster import (
     PORT_STEP,
     DevCluster,
     DevDirectory,
-    DevDirectoryError,
-    Member,
+    DevReplica,
     MemberState,
     plan,
     taken_ports,
@@ -36,7 +35,7 @@ from registry.config.rules import state_directory
 REFRESH_S = 0.5
 DEFAULT_BASE_PORT = 8100
 LAST_BASE_PORT = 65_535 - 2 * PORT_STEP - 1
-# How the next free ports are looked for.
+# If the ports are taken, free ones are looked for in steps of this size.
 BASE_PORT_STEP = 100
 MAX_BASE_PORTS_TRIED = 20
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
@@ -86,10 +85,10 @@ def dev(fresh: bool, base_port: int, data_dir: Path | None, xds: bool) -> None:
         say(f"xDS over gRPC: {', '.join(places)}")
     try:
         path = data_dir or state_directory(os.environ) / "dev"
-        directory = DevDirectory(path.absolute(), NODE_IDS)
-        directory.open(fresh=fresh)
-    except (DevDirectoryError, ValueError) as error:
+    except ValueError as error:
         raise CommandFailed(str(error)) from None
+    directory = DevDirectory(path.absolute(), NODE_IDS)
+    directory.open(fresh=fresh)
     try:
         all_ended = run(DevCluster(members, directory), directory)
     finally:
@@ -109,34 +108,30 @@ def _other_ports(base_port: int, xds: bool) -> str:
 
 def run(cluster: DevCluster, directory: DevDirectory) -> bool:
     """Start and show the cluster until a signal (False) or until all ended (True)."""
-    with _StopSignals() as stop, cluster:
-        show(_views(cluster, directory, stop.received))
-        if stop.received.is_set():
+    with _stop_signals() as stop, cluster:
+        show(_views(cluster, directory, stop))
+        if stop.is_set():
             say("stopping …")
             return False
     return True
 
 
-class _StopSignals:
-    """Turns signals into an event; a second signal interrupts whatever is running."""
+@contextmanager
+def _stop_signals() -> Iterator[threading.Event]:
+    """Turn signals into an event; a second signal interrupts whatever is running."""
+    received = threading.Event()
 
-    def __init__(self) -> None:
-        self.received = threading.Event()
-
-    def __enter__(self) -> "_StopSignals":
-        self._former = {
-            number: signal.signal(number, self._on) for number in STOP_SIGNALS
-        }
-        return self
-
-    def __exit__(self, *_exc: object) -> None:
-        for number, handler in self._former.items():
-            signal.signal(number, handler)
-
-    def _on(self, number: int, _frame: FrameType | None) -> None:
-        if self.received.is_set():
+    def on_signal(_number: int, _frame: object) -> None:
+        if received.is_set():
             raise KeyboardInterrupt
-        self.received.set()
+        received.set()
+
+    former = {number: signal.signal(number, on_signal) for number in STOP_SIGNALS}
+    try:
+        yield received
+    finally:
+        for number, handler in former.items():
+            signal.signal(number, handler)
 
 
 def _views(
@@ -265,7 +260,7 @@ def headline(states: Sequence[MemberState]) -> Text:
     return Text(f"ready, {leader} leads", style="green")
 
 
-def example_lines(members: Sequence[Member]) -> list[str]:
+def example_lines(members: Sequence[DevReplica]) -> list[str]:
     """Return commands to copy: write through one replica, read through another."""
     write, read = (member.url.removeprefix("http://") for member in members[:2])
     body = '{"name":"web","host":"127.0.0.1","port":9000}'

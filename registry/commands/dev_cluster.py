@@ -14,11 +14,12 @@ import subprocess
 import sys
 import time
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from types import TracebackType
 
 from registry.commands.all_replicas import Place, ReplicaStatus, replica_at
+from registry.commands.failures import CommandFailed
 from registry.commands.replicas import authorization_for
 from registry.config.names import ENV_PREFIX
 from registry.config.table import BY_ENV, BY_NAME
@@ -28,17 +29,13 @@ NODE_IDS = ("a", "b", "c")
 PORT_STEP = 10
 STOP_S = 10.0
 POLL_TIMEOUT_S = 0.4
-# Of all settings of a replica, the children inherit only these from our environment.
+# The only settings that the children inherit from our environment.
 INHERITED_SETTINGS = ("log_level", "request_deadline_seconds")
 MARKER = "registry-dev"
 PACKAGES = Path(__file__).parents[2]
 # A longer log is set aside (one generation) at the next start.
 LOG_BYTES_KEPT = 4 * 1024 * 1024
 LOG_TAIL_BYTES = 64 * 1024
-
-
-class DevDirectoryError(Exception):
-    """The folder cannot be used; the message says why."""
 
 
 class DevDirectory:
@@ -63,19 +60,19 @@ class DevDirectory:
         return self.path / f"{node_id}.log"
 
     def open(self, *, fresh: bool) -> None:
-        """Make, mark and lock the folder. Raises DevDirectoryError."""
+        """Make, mark and lock the folder. Raises CommandFailed."""
         try:
             self.path.mkdir(parents=True, exist_ok=True)
             marker = self.path / MARKER
             if not marker.exists() and any(self.path.iterdir()):
-                raise DevDirectoryError(
+                raise CommandFailed(
                     f"{self.path} holds something else; choose an empty --data-dir"
                 )
             self._lock = os.open(marker, os.O_RDWR | os.O_CREAT, 0o644)
             try:
                 fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
-                raise DevDirectoryError(
+                raise CommandFailed(
                     f"another `registry dev` uses {self.path}: a second one needs a"
                     " --data-dir of its own, and other ports: make run"
                     ' ARGS="--data-dir DIR --base-port 8200"'
@@ -86,9 +83,8 @@ class DevDirectory:
                 self.data(node_id).mkdir(exist_ok=True)
                 self._set_long_log_aside(node_id)
         except OSError as error:
-            raise DevDirectoryError(
-                f"{error.filename or self.path}: {error.strerror}"
-            ) from None
+            path = error.filename or self.path
+            raise CommandFailed(f"{path}: {error.strerror}") from None
 
     def close(self) -> None:
         """Release the lock."""
@@ -124,12 +120,12 @@ class DevDirectory:
 
 
 @dataclass(frozen=True, slots=True)
-class Member:
+class DevReplica:
     """One replica of the local cluster."""
 
     node_id: str
     http_port: int
-    # None: it serves no xDS over gRPC.
+    # None if the replica serves no xDS over gRPC.
     xds_port: int | None = None
 
     @property
@@ -147,11 +143,11 @@ class Member:
 class MemberState:
     """One replica at one moment."""
 
-    member: Member
+    member: DevReplica
     pid: int
     # None while the process runs.
     exit_code: int | None
-    # None while it does not answer.
+    # None while the replica does not answer.
     status: ReplicaStatus | None
 
     @property
@@ -173,15 +169,15 @@ def _exit_text(code: int) -> str:
         return f"signal {-code}"
 
 
-def plan(base_port: int, *, xds: bool = False) -> tuple[Member, ...]:
+def plan(base_port: int, *, xds: bool = False) -> tuple[DevReplica, ...]:
     """Lay out the members: HTTP at base, +10, +20; Raft one above each, xDS two."""
     ports = {name: base_port + PORT_STEP * i for i, name in enumerate(NODE_IDS)}
     return tuple(
-        Member(n, port, port + 2 if xds else None) for n, port in ports.items()
+        DevReplica(n, port, port + 2 if xds else None) for n, port in ports.items()
     )
 
 
-def taken_ports(members: tuple[Member, ...]) -> list[str]:
+def taken_ports(members: tuple[DevReplica, ...]) -> list[str]:
     """Describe each port that is already in use."""
     taken = []
     for member in members:
@@ -239,8 +235,8 @@ def unused_settings(environ: Mapping[str, str]) -> list[str]:
 
 
 def child_environment(
-    member: Member,
-    members: tuple[Member, ...],
+    member: DevReplica,
+    members: tuple[DevReplica, ...],
     directory: DevDirectory,
     environ: Mapping[str, str],
 ) -> dict[str, str]:
@@ -274,7 +270,7 @@ class DevCluster:
 
     def __init__(
         self,
-        members: tuple[Member, ...],
+        members: tuple[DevReplica, ...],
         directory: DevDirectory,
         *,
         command: tuple[str, ...] | None = None,
@@ -297,12 +293,7 @@ class DevCluster:
             os.close(watched)
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *_exc: object) -> None:
         self.stop()
 
     def states(self) -> tuple[MemberState, ...]:
@@ -318,13 +309,10 @@ class DevCluster:
         deadline_s = time.monotonic() + patience_s
         try:
             for child in self._children.values():
-                try:
+                with suppress(subprocess.TimeoutExpired):
                     child.wait(timeout=max(0.0, deadline_s - time.monotonic()))
-                except subprocess.TimeoutExpired:
-                    child.kill()
-                    child.wait()
         finally:
-            # A second ctrl-C interrupts the waiting, but must not leave a child behind.
+            # This also runs if a second ctrl-C interrupts the waiting.
             for child in self._children.values():
                 if child.poll() is None:
                     child.kill()
@@ -333,7 +321,7 @@ class DevCluster:
                 os.close(self._lifeline)
                 self._lifeline = -1
 
-    def _spawn(self, member: Member, watched: int) -> subprocess.Popen[bytes]:
+    def _spawn(self, member: DevReplica, watched: int) -> subprocess.Popen[bytes]:
         with self._directory.log(member.node_id).open("ab") as log:
             return subprocess.Popen(
                 [*self._command, "--exit-with-parent", str(watched)],
@@ -347,13 +335,13 @@ class DevCluster:
                 start_new_session=True,
             )
 
-    def _state(self, member: Member) -> MemberState:
+    def _state(self, member: DevReplica) -> MemberState:
         child = self._children[member.node_id]
         exit_code = child.poll()
         status = _status_of(member) if exit_code is None else None
         return MemberState(member, child.pid, exit_code, status)
 
-    def _leader_last(self) -> list[Member]:
+    def _leader_last(self) -> list[DevReplica]:
         """Order the members so that leadership moves once at most as they stop."""
         running = [m for m in self.members if m.node_id in self._children]
         leaders = {
@@ -364,6 +352,6 @@ class DevCluster:
         return sorted(running, key=lambda m: m.node_id in leaders)
 
 
-def _status_of(member: Member) -> ReplicaStatus | None:
+def _status_of(member: DevReplica) -> ReplicaStatus | None:
     token = authorization_for([member.url])
     return replica_at(Place(member.url), token, timeout_s=POLL_TIMEOUT_S).status

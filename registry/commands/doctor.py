@@ -17,7 +17,7 @@ from msgspec.structs import asdict
 from registry.commands import failures
 from registry.commands.all_replicas import ClusterState, cluster_state
 from registry.commands.findings import clusters, condition, reachability, security
-from registry.commands.findings.services import Services, services_of
+from registry.commands.findings.services import ServiceNote, Services, services_of
 from registry.commands.output import plain, print_json, say
 from registry.commands.replicas import parse_urls, target_options
 from registry.services.advice import Finding
@@ -107,14 +107,12 @@ def _lines(
     if verdict == WELL and services.notes:
         verdict = CLUSTER_WELL
     lines = [f"{verdict}: {answered} of {total} replicas answer, {leader}"]
-    for finding in findings:
+    for finding in (*findings, *services.notes):
         lines.append(f"- {plain(finding.text)}")
-        lines.append(f"    try: {plain(finding.advice)}")
-    for note in services.notes:
-        lines.append(f"- {plain(note.finding.text)}")
-        lines += [f"    {line}" for line in note.lines]
-        if note.finding.advice:
-            lines.append(f"    try: {plain(note.finding.advice)}")
+        if isinstance(finding, ServiceNote):
+            lines += [f"    {line}" for line in finding.services]
+        if finding.advice:
+            lines.append(f"    try: {plain(finding.advice)}")
     return lines
 
 

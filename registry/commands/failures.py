@@ -46,7 +46,7 @@ _SILENCES = (
 
 
 def silence_of(reasons: Iterable[object]) -> Silence:
-    """Say what the replicas have in common that gave no answer for these reasons."""
+    """Summarize why replicas gave no answer; OTHER if their reasons differ."""
     found = {
         next((kind for sign, kind in _SILENCES if sign.search(str(one))), Silence.OTHER)
         for one in reasons
@@ -60,27 +60,26 @@ class CommandFailed(click.ClickException):
     exit_code = 1
 
     def __init__(
-        self, message: str, problem: Mapping[str, object] | None = None
+        self, message: str, problem: Mapping[str, object] | None = None, **more: object
     ) -> None:
+        """``more`` adds fields, such as a ``code``, to the problem document."""
         super().__init__(redact(message))
-        self._problem = {
-            name: redact_all(value)
-            for name, value in (problem or {"detail": message}).items()
-        }
+        fields = {**(problem or {"detail": message}), **more}
+        self._problem = {name: redact_all(value) for name, value in fields.items()}
         # Read now: when the error is shown, click has left the command.
         context = click.get_current_context(silent=True)
         self._as_json = context is not None and context.params.get("output") == "json"
 
     def with_hint(self, hint: str) -> Self:
         """Return the same error with a line that says what else to try."""
-        return type(self)(f"{self.message}\n  {hint}", {**self._problem, "hint": hint})
+        return type(self)(f"{self.message}\n  {hint}", self._problem, hint=hint)
 
     def format_message(self) -> str:
         """Return the lines for the terminal."""
         return "\n".join(map(visible, self.message.split("\n")))
 
     def show(self, file: IO[str] | None = None) -> None:
-        """Write it to stderr, as text or as JSON."""
+        """Write the error to stderr, as text or as JSON."""
         if self._as_json:
             click.echo(json_text(self._problem), file=file, err=True)
         elif file is None:
@@ -102,7 +101,7 @@ class Unavailable(CommandFailed):
 
 
 def all_silent(reasons: Mapping[str, str]) -> Unavailable:
-    """Make the error for a question that no member has answered, by node id."""
+    """Make the error for a question that no member answered; reasons are by node id."""
     detail = silence_of(reasons.values()).value
     members: dict[str, list[str]] = {}
     for node_id, reason in reasons.items():

@@ -13,14 +13,9 @@ import click
 
 from registry.commands.all_replicas import member_places, metrics_of
 from registry.commands.configuration import config_option, load_or_fail
-from registry.commands.failures import (
-    CommandFailed,
-    Unavailable,
-    WrongSetting,
-    all_silent,
-)
+from registry.commands.failures import Unavailable, WrongSetting, all_silent
 from registry.commands.output import print_json, print_table, say
-from registry.commands.replicas import authorization_for, parse_urls, target_options
+from registry.commands.replicas import parse_urls, target_options
 from registry.config.hana import transport_of
 from registry.config.settings import Config, HanaConfig
 from registry.telemetry.sinks.entry import LogEntry
@@ -97,27 +92,21 @@ def check(config_file: Path | None) -> None:
 @target_options
 def status(url: str, output: str) -> None:
     """Show how many log lines wait, and how many were lost."""
-    urls = parse_urls(url)
-    members = member_places(urls)
-    token = authorization_for([*urls, *(place.url for place in members.values())])
-    rows = {
-        node_id: metrics_of(place, COLUMNS, token) for node_id, place in members.items()
-    }
-    found = {node_id: row for node_id, row in rows.items() if isinstance(row, dict)}
+    members, token = member_places(parse_urls(url))
+    found, silent = metrics_of(members, COLUMNS, token)
     if not found:
-        raise all_silent({n: row for n, row in rows.items() if isinstance(row, str)})
-    for node_id, row in rows.items():
-        if isinstance(row, str):
-            say(f"registry: {node_id} did not answer: {row}", err=True)
+        raise all_silent(silent)
+    for node_id, reason in silent.items():
+        say(f"registry: {node_id} did not answer: {reason}", err=True)
     if output == "json":
-        print_json({node_id: found.get(node_id) for node_id in rows})
+        print_json({node_id: found.get(node_id) for node_id in members})
         return
     if not any(found.values()):
         click.echo("the replicas that answer do not send their logs anywhere")
         return
     table = [
         (node_id, *(_shown(found.get(node_id), name) for name in COLUMNS))
-        for node_id in rows
+        for node_id in members
     ]
     print_table(("member", *COLUMNS.values()), table)
 
@@ -147,7 +136,7 @@ def _sink(settings: HanaConfig) -> Sink:
 
 @contextmanager
 def _logging_in(config: Config, sink: Sink) -> Iterator[None]:
-    """Explain failures; after a success the replica of this machine may log in, too."""
+    """Explain failures. A success lets this machine's replica log in again, too."""
     from registry.node.log_shipping import refused_login, target_of
 
     refused = refused_login(config)
@@ -159,8 +148,10 @@ def _logging_in(config: Config, sink: Sink) -> Iterator[None]:
         yield
     except LoginRefused as error:
         raise Unavailable(f"{error}; this was one failed login: {COSTS}") from None
+    except NotSupported as error:
+        raise WrongSetting(str(error)) from None
     except SinkError as error:
-        raise _failure(error) from None
+        raise Unavailable(str(error)) from None
     finally:
         sink.close()
     try:
@@ -182,9 +173,3 @@ def _line() -> LogEntry:
         service="service-registry",
         message="Log sink checked by hand",
     )
-
-
-def _failure(error: SinkError) -> CommandFailed:
-    if isinstance(error, NotSupported):
-        return WrongSetting(str(error))
-    return Unavailable(str(error))

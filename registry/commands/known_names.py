@@ -1,7 +1,7 @@
 """Completes names of services, instances and replicas, which the registry knows.
 
-These functions are for ``shell_complete=`` of arguments and options. They raise what
-they meet, and then `completion` suggests nothing.
+These functions are for ``shell_complete=`` of arguments and options. They catch no
+errors: after an error, `completion` suggests nothing.
 """
 
 import os
@@ -14,7 +14,7 @@ import click
 import msgspec
 
 from registry.client.asking.addresses import DEFAULT_URL, URL_SETTING
-from registry.commands.replicas import authorization_for, parse_urls, request
+from registry.commands.replicas import authorization_for, parse_urls, path_of, request
 
 # More than anybody reads.
 MAX_SHOWN = 100
@@ -23,7 +23,7 @@ MAX_SHOWN = 100
 MAX_SERVICES = 100
 MAX_INSTANCES = 1_000
 ANSWER_TIMEOUT_S = 1.0
-# Behind all letters, in the order of names.
+# Sorts after every other character.
 LAST = "\U0010ffff"
 
 T = TypeVar("T")
@@ -44,12 +44,12 @@ class _Target(msgspec.Struct):
     labels: dict[str, str]
 
 
-class _Member(msgspec.Struct):
+class _NamedMember(msgspec.Struct):
     node_id: str
 
 
 class _Cluster(msgspec.Struct):
-    members: list[_Member]
+    members: list[_NamedMember]
 
 
 def service_names(
@@ -61,8 +61,8 @@ def service_names(
     found = _names_after(context, before, incomplete, limit=MAX_SHOWN)
     if len(found) < MAX_SHOWN:
         return found
-    # A shell inserts the beginning that all suggestions have in common. So there must
-    # be one that differs, if any of those that are left out does.
+    # A shell inserts the prefix that all suggestions share. So if a name that we left
+    # out lacks this prefix, the suggestions must include such a name.
     while (common := os.path.commonprefix(found)) != incomplete:  # noqa: RUF071
         other = _names_after(context, common + LAST, incomplete, limit=1)
         if not other:
@@ -120,8 +120,7 @@ def _instances(context: click.Context, incomplete: str, *, status: str) -> list[
 def _names_after(
     context: click.Context, after: str, incomplete: str, *, limit: int
 ) -> list[str]:
-    query = urlencode({"limit": limit, "after": after})
-    page = _ask(context, f"/services?{query}", _Services)
+    page = _ask(context, path_of("services", limit=limit, after=after), _Services)
     names = (one.service_name for one in page.services)
     return [name for name in names if name.startswith(incomplete)]
 

@@ -1,23 +1,22 @@
 """`registry member`: list the cluster's replicas, add one, remove one."""
 
 import time
-from urllib.parse import quote
 
 import click
 
 from registry.commands.all_replicas import connection_to
-from registry.commands.answer import Answer
-from registry.commands.durations import Seconds
+from registry.commands.answer import JsonAnswer
 from registry.commands.failures import CommandFailed, Unavailable
 from registry.commands.known_names import member_names
-from registry.commands.output import plain, print_json, print_table, say
-from registry.commands.replicas import ask, parse_urls, target_options
+from registry.commands.options import Seconds
+from registry.commands.output import plain, print_json, print_objects, print_result, say
+from registry.commands.replicas import ask, parse_urls, path_of, target_options
 from registry.services.advice import OTHER_CLUSTER
 
 COLUMNS = ("member", "votes", "connected", "lag", "raft", "http")
 LOOK_EVERY_S = 0.5
-# Waiting ends early if the replica has had the data of another cluster for so long. It
-# may just have been started again, with an empty directory.
+# Waiting ends early if the replica has had another cluster's data for this long. Until
+# then, the operator may just have restarted it with an empty directory.
 IN_VAIN_S = 3.0
 
 
@@ -42,8 +41,8 @@ def list_members(url: str, output: str) -> None:
     for one in known:
         one["connected"] = connection_to(one)
         if one["connected"] is not True:
-            one["lag"] = None  # It is old.
-    print_table(COLUMNS, [[one.get(_FIELDS[c]) for c in COLUMNS] for one in known])
+            one["lag"] = None  # The last known lag is out of date.
+    print_objects(COLUMNS, known, member="node_id")
     if answer.is_leader_silent:
         heard = "this replica hears no leader, so the list may be old"
         say(f"registry: {heard}", err=True)
@@ -57,16 +56,6 @@ def list_members(url: str, output: str) -> None:
             f"{voters} replicas vote: they survive no more failures than {voters - 1}"
             " would. Add or remove one."
         )
-
-
-_FIELDS = {
-    "member": "node_id",
-    "votes": "votes",
-    "connected": "connected",
-    "lag": "lag",
-    "raft": "raft",
-    "http": "http",
-}
 
 
 @member.command()
@@ -90,38 +79,38 @@ def add(node_id: str, wait_s: float, url: str, output: str) -> None:
     if wait_s:
         answer = _wait_until_it_votes(urls, node_id, answer, wait_s)
     trouble = str(answer.field("trouble") or "")
-    is_joining = node_id in _joining(answer)
+    is_joining = node_id in answer.texts("joining")
     if wait_s and is_joining:
         late = f"{node_id} has not caught up within {wait_s:g} s"
         detail = f"{late}; it still may"
         if trouble:
             later = (
                 "It joins once that is solved. `registry doctor` on its machine says"
+                f" more; `registry member remove {node_id}` gives it up"
             )
-            later = f"{later} more; `registry member remove {node_id}` gives it up"
             detail = trouble if _is_in_vain(answer) else f"{late}: {trouble}. {later}"
-        raise Unavailable(detail, {"detail": detail, "code": "still_joining"})
-    _print(answer, output, "is joining" if is_joining else "votes")
+        raise Unavailable(detail, code="still_joining")
+    _print(answer, output, f"{node_id} {'is joining' if is_joining else 'votes'}")
     if trouble and output != "json":
         say(plain(trouble))
 
 
 def _wait_until_it_votes(
-    urls: list[str], node_id: str, answer: Answer, wait_s: float
-) -> Answer:
-    """Return the last answer, also if time is over or waiting is in vain."""
+    urls: list[str], node_id: str, answer: JsonAnswer, wait_s: float
+) -> JsonAnswer:
+    """Ask again until the member votes, time is up, or waiting is in vain."""
     now_s = time.monotonic()
-    ends_s, hoped_s = now_s + wait_s, now_s
-    while node_id in _joining(answer) and now_s < min(ends_s, hoped_s + IN_VAIN_S):
+    ends_s, in_vain_s = now_s + wait_s, now_s + IN_VAIN_S
+    while node_id in answer.texts("joining") and now_s < min(ends_s, in_vain_s):
         time.sleep(LOOK_EVERY_S)
         answer = ask(urls, "PUT", _path(node_id), has="members")
         now_s = time.monotonic()
         if not _is_in_vain(answer):
-            hoped_s = now_s
+            in_vain_s = now_s + IN_VAIN_S
     return answer
 
 
-def _is_in_vain(answer: Answer) -> bool:
+def _is_in_vain(answer: JsonAnswer) -> bool:
     return answer.field("trouble_code") == OTHER_CLUSTER
 
 
@@ -141,21 +130,13 @@ def remove(node_id: str, url: str, output: str) -> None:
     if answer.status == 404 and output != "json":
         say(f"{plain(answer.field('detail'))}. An earlier try may have removed it")
         return
-    _print(answer, output, "is removed")
+    _print(answer, output, f"{node_id} is removed")
 
 
 def _path(node_id: str) -> str:
-    return f"/cluster/members/{quote(node_id, safe='')}"
+    return path_of("cluster", "members", node_id)
 
 
-def _joining(answer: Answer) -> list[object]:
-    joining = answer.field("joining")
-    return joining if isinstance(joining, list) else []
-
-
-def _print(answer: Answer, output: str, what: str) -> None:
-    node_id = click.get_current_context().params["node_id"]
-    if output == "json":
-        print_json(answer.body)
-    else:
-        say(f"{node_id} {what}; members: {plain(answer.field('members'))}")
+def _print(answer: JsonAnswer, output: str, what: str) -> None:
+    members = plain(answer.field("members"))
+    print_result(output, answer.body, f"{what}; members: {members}")

@@ -7,6 +7,7 @@ cannot be seen is written as escapes. Every command prints through this module.
 import json
 import logging
 import os
+import re
 import sys
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TextIO
@@ -15,6 +16,11 @@ import click
 
 from registry.addresses import host_port
 from registry.texts.visible import visible
+
+INDENT = 2
+# Without backticks, a command is taken to go on to the end of the line.
+_COMMAND = r"(?:(?:^|(?<=: ))(?:registry|pip)|make run) .*"
+_PIECE = re.compile(rf"( *)({_COMMAND}|(?:`[^`]*`|[^ ])+)")
 
 output_option = click.option(
     "--output",
@@ -32,17 +38,36 @@ def say(*lines: str, err: bool = False, wrap: bool = True) -> None:
     """
     width = _terminal_width(sys.stderr if err else sys.stdout) if wrap else 0
     for line in map(visible, lines):
-        if width:
-            # Imported here, as scripts do not need it.
-            from registry.commands.wrapping import wrapped
+        click.echo("\n".join(wrapped(line, width)) if width else line, err=err)
 
-            click.echo("\n".join(wrapped(line, width)), err=err)
+
+def wrapped(line: str, width: int) -> list[str]:
+    """Break a line between words; the lines after the first are indented.
+
+    Ids, addresses and times stay whole, so that they can be copied. So do commands:
+    with a line break inside, a pasted command would run too early. A piece that is
+    wider than the terminal gets a line of its own, which the terminal wraps.
+    """
+    from rich.cells import cell_len  # Imported here, as scripts do not need it.
+
+    text = line.lstrip(" ")
+    if cell_len(line) <= width or not text:
+        return [line]
+    indent = len(line) - len(text)
+    (_, first), *others = _PIECE.findall(text)
+    lines = [" " * indent + first]
+    for gap, piece in others:
+        if cell_len(lines[-1] + gap + piece) <= width:
+            lines[-1] += gap + piece
+        elif indent + INDENT + cell_len(piece) <= width:
+            lines.append(" " * (indent + INDENT) + piece)
         else:
-            click.echo(line, err=err)
+            lines.append(piece)
+    return lines
 
 
 def _terminal_width(stream: TextIO | None) -> int:
-    """Return 0 if it is no terminal, or one that does not tell its size."""
+    """Return 0 if the stream is no terminal, or does not tell its size."""
     try:
         return os.get_terminal_size(stream.fileno()).columns if stream else 0
     except (OSError, ValueError):
@@ -67,8 +92,16 @@ def print_json(value: object) -> None:
     click.echo(json_text(value))
 
 
+def print_result(output: str, document: object, *lines: str) -> None:
+    """Write the document for ``--output json``, and otherwise the lines."""
+    if output == "json":
+        print_json(document)
+    else:
+        say(*lines)
+
+
 def json_text(value: object, indent: int | None = 2) -> str:
-    """Return a value as JSON. Escapes, which JSON has too, keep it exactly as it is."""
+    """Return a value as JSON, with JSON's own escapes for invisible characters."""
     text = json.dumps(value, indent=indent, ensure_ascii=False)
     return "\n".join(visible(line, _json_escape) for line in text.split("\n"))
 
@@ -85,12 +118,28 @@ def print_table(
 ) -> None:
     """Write a table; a status gets its colour.
 
-    ``keep_empty``: a column says something even if it has no value in any row.
+    With ``keep_empty``, even a narrow terminal shows columns that have no value.
     """
     # Imported here, as rich takes longer than a replica's answer.
     from registry.commands import tables
 
     tables.write(columns, map(texts_of, rows), keep_empty=keep_empty)
+
+
+def print_objects(
+    columns: Sequence[str], objects: Iterable[Mapping[str, object]], **fields: str
+) -> None:
+    """Write a table with a row for each JSON object.
+
+    A column shows the field of its name, with ``_`` for a blank, unless ``fields``
+    names another field for it. The column ``address`` shows ``host`` and ``port``.
+    """
+    names = [column.replace(" ", "_") for column in columns]
+    rows = []
+    for one in objects:
+        values = {**one, "address": address_of(one) if one.get("host") else None}
+        rows.append([values.get(fields.get(name, name)) for name in names])
+    print_table(columns, rows)
 
 
 def texts_of(row: Sequence[object]) -> list[str]:

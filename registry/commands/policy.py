@@ -3,17 +3,16 @@
 import json
 from tempfile import mkstemp
 from typing import IO, TYPE_CHECKING
-from urllib.parse import quote
 
 import click
 
 from registry.catalog.policy import DEFAULT
-from registry.commands.answer import Answer
+from registry.commands.answer import JsonAnswer
 from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.known_names import service_names
-from registry.commands.output import print_json, print_table, say
+from registry.commands.output import print_json, print_result, print_table, say
 from registry.commands.registrations import NOTHING_REGISTERED, is_known
-from registry.commands.replicas import ask, parse_urls, target_options
+from registry.commands.replicas import ask, parse_urls, path_of, target_options
 from registry.routing.policies.document import Document, difference, full
 from registry.texts.text_files import decode, parse_json
 
@@ -71,7 +70,7 @@ def policy(context: click.Context, name: str) -> None:
 def show(url: str, output: str) -> None:
     """Show the whole policy; defaults are marked."""
     urls = parse_urls(url)
-    answer = ask(urls, "GET", _path(), has="service_name")
+    answer = _ask(urls, "GET")
     if output == "json":
         print_json(answer.body)
         return
@@ -95,7 +94,7 @@ def set_(file: IO[bytes], url: str, output: str) -> None:
         name = getattr(file, "name", "<stdin>")
         raise WrongSetting(f"{name}: {error}") from None
     urls = parse_urls(url)
-    answer = ask(urls, "PUT", _path(), document, absent=400, has="service_name")
+    answer = _ask(urls, "PUT", document)
     if answer.status == 400:
         detail = "\n  ".join(["the policy is not valid", *mistakes_of(answer)])
         raise CommandFailed(detail, answer.document())
@@ -107,11 +106,7 @@ def set_(file: IO[bytes], url: str, output: str) -> None:
 @target_options
 def reset(url: str, output: str) -> None:
     """Remove the service's own policy: all defaults apply."""
-    _done(
-        ask(parse_urls(url), "DELETE", _path(), has="service_name"),
-        output,
-        "all defaults",
-    )
+    _done(_ask(parse_urls(url), "DELETE"), output, "all defaults")
 
 
 @policy.command()
@@ -119,7 +114,7 @@ def reset(url: str, output: str) -> None:
 def edit(url: str, output: str) -> None:
     """Open the policy in $EDITOR, again if it has mistakes then."""
     urls = parse_urls(url)
-    answer = ask(urls, "GET", _path(), has="service_name")
+    answer = _ask(urls, "GET")
     position, text = answer.field("position"), text_of(policy_of(answer))
     comments = [HEAD]
     while True:
@@ -135,15 +130,14 @@ def edit(url: str, output: str) -> None:
             comments = [str(error)]
             continue
         try:
-            body = wanted | {"position": position}
-            answer = ask(urls, "PUT", _path(), body, absent=400, has="service_name")
+            answer = _ask(urls, "PUT", wanted | {"position": position})
         except CommandFailed as error:
             if "(policy_changed)" not in error.message:
                 _keep(text)
                 raise
-            answer = ask(urls, "GET", _path(), has="service_name")
+            answer = _ask(urls, "GET")
             position, theirs = answer.field("position"), policy_of(answer)
-            # If it is the same, an earlier try of ours worked, and its answer was lost.
+            # If the policy is ours, an earlier try worked, and its answer was lost.
             if differing(theirs) == differing(wanted):
                 return _done(answer, output, "policy set")
             comments = [CHANGED, *text_of(differing(theirs)).splitlines()]
@@ -158,21 +152,19 @@ def edit(url: str, output: str) -> None:
 
 
 def rows(document: Document) -> list[tuple[object, ...]]:
-    """Return a row per field: its path, its value, and if that is the default."""
+    """Return a row per field: its path, its value, and whether that is the default."""
     return _rows(document, full(DEFAULT), "")
 
 
-def policy_of(answer: Answer) -> Document:
+def policy_of(answer: JsonAnswer) -> Document:
     """Return the policy of an answer. Raises CommandFailed."""
     return {key: v for key, v in answer.fields().items() if key not in ANSWER_FIELDS}
 
 
-def mistakes_of(answer: Answer) -> list[str]:
+def mistakes_of(answer: JsonAnswer) -> list[str]:
     """Return the mistakes for which a policy was refused."""
-    listed = answer.field("mistakes")
-    if isinstance(listed, list):
-        return [str(mistake) for mistake in listed]
-    return str(answer.field("detail") or "refused").split("; ")
+    detail = str(answer.field("detail") or "refused")
+    return answer.texts("mistakes") or detail.split("; ")
 
 
 def differing(document: Document) -> Document:
@@ -201,7 +193,7 @@ def commented(lines: list[str]) -> str:
 
 
 def uncommented(text: str) -> str:
-    """Return the text without comments; no line of JSON begins like one."""
+    """Return the text without comments; no line of JSON begins with ``//``."""
     lines = text.splitlines(keepends=True)
     mark = COMMENT.strip()
     return "".join(line for line in lines if not line.lstrip().startswith(mark))
@@ -234,11 +226,8 @@ def _keep(text: str) -> None:
     say(f"your text is kept in {path}", err=True)
 
 
-def _done(answer: Answer, output: str, what: str) -> None:
-    if output == "json":
-        print_json(answer.body)
-    else:
-        say(f"{_name()}: {what}")
+def _done(answer: JsonAnswer, output: str, what: str) -> None:
+    print_result(output, answer.body, f"{_name()}: {what}")
 
 
 def _warn_if_unknown(urls: list[str]) -> None:
@@ -250,5 +239,7 @@ def _name() -> str:
     return click.get_current_context().find_object(str) or ""
 
 
-def _path() -> str:
-    return f"/services/{quote(_name(), safe='')}/policy"
+def _ask(urls: list[str], method: str, body: Document | None = None) -> JsonAnswer:
+    """Read or write the policy. A PUT with mistakes returns their answer, with 400."""
+    path, absent = path_of("services", _name(), "policy"), 400 if method == "PUT" else 0
+    return ask(urls, method, path, body, absent=absent, has="service_name")

@@ -1,40 +1,27 @@
 """Commands on the catalog: list services, add, drain and end registrations."""
 
 import shlex
-from collections.abc import Callable
 from functools import partial
-from typing import NamedTuple
-from urllib.parse import quote, urlencode
 from uuid import uuid4
 
 import click
 from click.core import ParameterSource
 
 from registry.addresses import split_host_port
-from registry.commands.answer import Answer
-from registry.commands.durations import Seconds, WholeSeconds
+from registry.commands import options, targets
+from registry.commands.answer import JsonAnswer
 from registry.commands.failures import CommandFailed, WrongSetting
-from registry.commands.known_names import (
-    drained_names,
-    instance_names,
-    service_names,
-)
-from registry.commands.last_instance import Left, left_of, left_on_host
-from registry.commands.output import address_of, plain, print_json, print_table, say
+from registry.commands.known_names import drained_names, instance_names, service_names
+from registry.commands.output import plain, print_json, print_objects, print_result, say
 from registry.commands.replicas import (
     ask,
     ask_pages,
     parse_urls,
+    path_of,
     target_options,
 )
-from registry.commands.targets import (
-    Target,
-    act,
-    drained_at,
-    every_option,
-    instances_at,
-    registrations_at,
-)
+from registry.commands.service_state import Left, left_of, left_on_host
+from registry.commands.targets import Target, act, every_option
 
 SERVICE_COLUMNS = ("service", "instances", "healthy")
 INSTANCE_COLUMNS = (
@@ -54,50 +41,31 @@ def services(name: str | None, every: bool, url: str, output: str) -> None:
     """List the services, or the instances of one."""
     urls = parse_urls(url)
     if name is None:
-        listed = ask_pages(urls, "/services", "services")
+        listed = ask_pages(urls, "services")
         if output == "json":
             print_json({"services": listed})
         else:
-            rows = [
-                (one.get("service_name"), one.get("instances"), one.get("healthy"))
-                for one in listed
-            ]
-            print_table(SERVICE_COLUMNS, rows)
-            if not rows:
+            print_objects(SERVICE_COLUMNS, listed, service="service_name")
+            if not listed:
                 say("nothing is registered", err=True)
         return
-    query = "?status=all" if every else ""
-    answer = ask(
-        urls, "GET", f"/services/{quote(name, safe='')}{query}", has="instances"
-    )
+    path = path_of("services", name, status="all" if every else None)
+    answer = ask(urls, "GET", path, has="instances")
     if output == "json":
         print_json(answer.body)
         return
-    instance_rows = [
-        (
-            i.get("service_id"),
-            address_of(i),
-            i.get("status"),
-            i.get("zone"),
-            i.get("weight"),
-            i.get("version"),
-            i.get("tags"),
-            i.get("last_heartbeat"),
-        )
-        for i in answer.items("instances")
-    ]
-    if instance_rows:
-        print_table(INSTANCE_COLUMNS, instance_rows)
-    if not instance_rows or not every:
-        _explain_missing(urls, name, listed=len(instance_rows), every=every)
+    if instances := answer.items("instances"):
+        print_objects(INSTANCE_COLUMNS, instances)
+    if not instances or not every:
+        _explain_missing(urls, name, listed=len(instances), every=every)
 
 
 def _explain_missing(urls: list[str], name: str, *, listed: int, every: bool) -> None:
     """Say if the service is unknown, or has instances that get no calls.
 
-    Those are unhealthy, drained, or cut off by their breakers.
+    Such instances are unhealthy, drained, or cut off by their breakers.
     """
-    path = f"/services/{quote(name, safe='')}?status=all"
+    path = path_of("services", name, status="all")
     found = [] if every else ask(urls, "GET", path).items("instances")
     shown = plain(name)
     if not found and not listed:
@@ -113,8 +81,8 @@ def _explain_missing(urls: list[str], name: str, *, listed: int, every: bool) ->
 
 
 def is_known(urls: list[str], service: str) -> bool:
-    """True if it has instances, or if we may not ask for them."""
-    path = f"/services/{quote(service, safe='')}?status=all"
+    """True if the service has instances, or if we may not ask for them."""
+    path = path_of("services", service, status="all")
     try:
         return bool(ask(urls, "GET", path, has="instances").items("instances"))
     except CommandFailed:
@@ -124,11 +92,10 @@ def is_known(urls: list[str], service: str) -> bool:
 def _similar(urls: list[str], name: str) -> str:
     """Return known names like this one; empty if there are none that we may know of."""
     try:
-        answer = ask(urls, "GET", f"/why?{urlencode({'q': name, 'stale': '1'})}")
+        answer = ask(urls, "GET", path_of("why", q=name, stale=1))
     except CommandFailed:
         return ""
-    nearest = answer.field("nearest")
-    return ", ".join(map(plain, nearest)) if isinstance(nearest, list) else ""
+    return ", ".join(map(plain, answer.texts("nearest")))
 
 
 def _refuse_option(
@@ -143,64 +110,29 @@ def _refuse_option(
 @click.argument("name", shell_complete=service_names)
 @click.argument("host")
 @click.argument("port", type=click.IntRange(1, 65535))
-@click.option(  # As `registry run` has them.
+@click.option(  # `registry run` has these options, so people try them here.
     "--name", "--host", "--port",
     "_", hidden=True, expose_value=False, is_eager=True, callback=_refuse_option,
 )  # fmt: skip
 @click.option("--id", "service_id", default="", help="Default: a new one.")
-@click.option("--health-endpoint", default="", help="Path to check, such as /health.")
-@click.option("--tag", "tags", multiple=True, help="May be given several times.")
-@click.option("--metadata", multiple=True, metavar="KEY=VALUE", help="Also several.")
+@options.instance_options
+@click.option("--weight", type=click.IntRange(min=0), help="Its share of the calls.")
 @click.option(
-    "--zone", default="", help="Where it runs; clients can prefer their zone."
-)
-@click.option("--version", default="", help="Its version, shown to clients.")
-@click.option(
-    "--weight", type=click.IntRange(min=0), help="Its share among the instances."
-)
-@click.option(
-    "--ttl", "ttl_seconds", type=Seconds(min=0), help="Seconds; 0: permanent."
+    "--ttl", "ttl_seconds", type=options.Seconds(min=0), help="Seconds; 0: permanent."
 )
 @target_options
 def register(
-    name: str, host: str, port: int, service_id: str, health_endpoint: str,
-    tags: tuple[str, ...], metadata: tuple[str, ...], zone: str, version: str,
-    weight: int | None, ttl_seconds: float | None, url: str, output: str,
-) -> None:  # fmt: skip
+    service_id: str, metadata: tuple[str, ...], url: str, output: str, **fields: object
+) -> None:
     """Register an instance and print its service id."""
-    optional: dict[str, object] = {
-        "health_endpoint": health_endpoint,
-        "tags": list(tags),
-        "metadata": parse_metadata(metadata),
-        "zone": zone,
-        "version": version,
-    }
-    body: dict[str, object] = {"name": name, "host": host, "port": port}
     # With an id of our own, the same request may be sent to the next replica.
-    body["service_id"] = service_id or str(uuid4())
-    body |= {key: value for key, value in optional.items() if value}
-    if weight is not None:
-        body["weight"] = weight
-    if ttl_seconds is not None:
-        body["ttl_seconds"] = ttl_seconds
+    fields["service_id"] = service_id or str(uuid4())
+    fields["metadata"] = options.parse_metadata(metadata)
+    body = {name: v for name, v in fields.items() if v not in (None, "", (), {})}
     answer = ask(parse_urls(url), "POST", "/register", body, has="service_id")
     made = answer.name("service_id")
     _say_warnings(answer)
-    if output == "json":
-        print_json(answer.body)
-    else:
-        say(made)
-
-
-def parse_metadata(pairs: tuple[str, ...]) -> dict[str, str]:
-    """Split KEY=VALUE pairs. Raises WrongSetting."""
-    parsed: dict[str, str] = {}
-    for pair in pairs:
-        key, equals, value = pair.partition("=")
-        if not equals or not key:
-            raise WrongSetting(f"--metadata {pair!r} must be KEY=VALUE")
-        parsed[key] = value
-    return parsed
+    print_result(output, answer.body, made)
 
 
 @click.command()
@@ -214,22 +146,22 @@ def deregister(service_id: str, url: str, output: str, *, every: bool) -> None:
     """
     urls = parse_urls(url)
 
-    def end(wanted: str) -> Answer:
-        path = f"/deregister/{quote(wanted, safe='')}"
+    def end(wanted: str) -> JsonAnswer:
+        path = path_of("deregister", wanted)
         answer = ask(urls, "DELETE", path, absent=404, has="service_id")
         if answer.status == 404 and answer.repeated and _has_ended(urls, wanted):
-            return Answer(200, {"service_id": wanted, "status": "deregistered"})
+            return JsonAnswer(200, {"service_id": wanted, "status": "deregistered"})
         return answer
 
-    done = act(service_id, end, partial(registrations_at, urls), every=every)
+    done = act(service_id, end, partial(targets.registrations_at, urls), every=every)
     left = left_of(urls, (target for target, _ in done))
     _show_done(done, "deregistered", left, as_list=every, output=output)
     left.warn(_register_again(left.lost[0]) if left.lost else "")
 
 
 def _has_ended(urls: list[str], service_id: str) -> bool:
-    """True if there was such a registration: the first try ended it, unanswered."""
-    path = f"/instances/{quote(service_id, safe='')}?consistent=true"
+    """True if the registration existed, so an earlier, unanswered try has ended it."""
+    path = path_of("instances", service_id, consistent="true")
     return ask(urls, "GET", path, absent=404, has="status").status != 404
 
 
@@ -243,7 +175,7 @@ def _register_again(ended: Target) -> str:
 
 
 def _to_copy(*words: str) -> str:
-    """Return a command for the same registry as the one that runs."""
+    """Return a command to copy, with the --url that the user has typed."""
     context = click.get_current_context()
     if context.get_parameter_source("url") is ParameterSource.COMMANDLINE:
         words += ("--url", context.params["url"])
@@ -254,28 +186,19 @@ def _to_copy(*words: str) -> str:
 @click.argument("service_id", required=False, shell_complete=instance_names)
 @click.option("--host", help=HOST_HELP)
 @every_option
-@click.option("--reason", default="", help="Shown by `registry why`.")
-@click.option(
-    "--for",
-    "--seconds",
-    "seconds",
-    type=WholeSeconds(min=1),
-    help="In seconds. Default: until undrained.",
-)
+@options.reason_option()
+@options.for_option("undrained")
 @target_options
 def drain(
-    service_id: str | None, host: str | None, reason: str, seconds: int | None,
+    service_id: str | None, host: str | None, reason: str | None, seconds: int | None,
     url: str, output: str, *, every: bool,
 ) -> None:  # fmt: skip
     """Take an instance, or all instances on a host, out of the list.
 
     SERVICE_ID is the id of the instance or its HOST:PORT.
     """
-    body: dict[str, object] = {"reason": reason} if reason else {}
-    if seconds is not None:
-        body["seconds"] = seconds
-    wanted = _Wanted(parse_urls(url), service_id or "", host or "", every, output)
-    left = _drain_or_undrain(wanted, "drain", body, instances_at)
+    body = {name: v for name, v in (("reason", reason), ("seconds", seconds)) if v}
+    left = _order("drain", body, service_id, host, url, output, every=every)
     named = ["--host", host] if host else [service_id, *["--all"] * every]
     left.warn(f"{_to_copy('undrain', *map(str, named))} ends the drain")
 
@@ -292,55 +215,43 @@ def undrain(
 
     SERVICE_ID is the id of the instance or its HOST:PORT.
     """
-    wanted = _Wanted(parse_urls(url), service_id or "", host or "", every, output)
-    left = _drain_or_undrain(wanted, "undrain", {}, drained_at)
+    left = _order("undrain", {}, service_id, host, url, output, every=every)
     left.warn(f"{_to_copy('why', left.lost[0].service)} says why" if left.lost else "")
 
 
-class _Wanted(NamedTuple):
-    """What the user has named to drain or undrain."""
-
-    urls: list[str]
-    # An id or an address. Empty if a host is named.
-    instance: str
-    host: str
-    every: bool
-    output: str
-
-
-def _drain_or_undrain(
-    wanted: _Wanted,
+def _order(
     verb: str,
-    body: dict[str, object],
-    find: Callable[[list[str], str], list[Target]],
+    body: object,
+    instance: str | None,
+    host: str | None,
+    url: str,
+    output: str,
+    *,
+    every: bool,
 ) -> Left:
-    urls, instance, host, every, output = wanted
+    """Drain or undrain an instance, named by its id or address, or a whole host."""
+    urls = parse_urls(url)
     if bool(instance) == bool(host):
         raise WrongSetting("name either a SERVICE_ID, a HOST:PORT, or --host HOST")
     if host:
         if every:
             raise WrongSetting("--host already means every instance on the host")
-        path = f"/hosts/{quote(host, safe='')}/{verb}"
-        answer = ask(urls, "POST", path, body, has=f"{verb}ed")
-        left = left_on_host(host, answer)
+        answer = ask(urls, "POST", path_of("hosts", host, verb), body, has=f"{verb}ed")
+        left, count = left_on_host(host, answer), answer.field(f"{verb}ed")
         _say_warnings(answer)
-        if output == "json":
-            print_json(answer.fields() | {"none_healthy": left.names})
-        else:
-            count = answer.field(f"{verb}ed")
-            say(f"{host}: {count} instance{'s' * (count != 1)} {verb}ed")
+        text = f"{host}: {count} instance{'s' * (count != 1)} {verb}ed"
+        print_result(output, answer.fields() | {"none_healthy": left.names}, text)
         return left
 
-    def order(service_id: str) -> Answer:
-        path = f"/instances/{quote(service_id, safe='')}/{verb}"
+    def order(service_id: str) -> JsonAnswer:
+        path = path_of("instances", service_id, verb)
         return ask(urls, "POST", path, body, absent=404, has="status")
 
+    find = partial(
+        targets.instances_at if verb == "drain" else targets.drained_at, urls
+    )
     done = act(
-        instance,
-        order,
-        partial(find, urls),
-        every=every,
-        hint="; for a host, use --host",
+        instance or "", order, find, every=every, hint="; for a host, use --host"
     )
     left = left_of(urls, (target for target, _ in done))
     _show_done(done, f"{verb}ed", left, as_list=every, output=output)
@@ -348,21 +259,19 @@ def _drain_or_undrain(
 
 
 def _show_done(
-    done: list[tuple[Target, Answer]], what: str, left: Left,
+    done: list[tuple[Target, JsonAnswer]], what: str, left: Left,
     *, as_list: bool, output: str,
 ) -> None:  # fmt: skip
     for _, answer in done:
         _say_warnings(answer)
-    if output != "json":
-        say(*(f"{target} {what}" for target, _ in done))
-        return
     bodies = [answer.fields() for _, answer in done]
     fields = {"registrations": bodies} if as_list else bodies[0]
-    print_json(fields | {"none_healthy": left.names})
+    lines = (f"{target} {what}" for target, _ in done)
+    print_result(output, fields | {"none_healthy": left.names}, *lines)
 
 
-def _say_warnings(answer: Answer) -> None:
-    for text in answer.warnings():
+def _say_warnings(answer: JsonAnswer) -> None:
+    for text in answer.texts("warnings"):
         say(f"registry: {text}", err=True)
 
 
@@ -371,28 +280,11 @@ def _say_warnings(answer: Answer) -> None:
 @target_options
 def history(name: str, url: str, output: str) -> None:
     """Show the last 50 changes of a service's instances."""
-    answer = ask(
-        parse_urls(url),
-        "GET",
-        f"/services/{quote(name, safe='')}/history",
-        has="history",
-    )
+    path = path_of("services", name, "history")
+    answer = ask(parse_urls(url), "GET", path, has="history")
     if output == "json":
         print_json(answer.body)
-        return
-    rows = [
-        (
-            line.get("at"),
-            line.get("service_id"),
-            # A change of the whole service, such as a new policy, has no address.
-            address_of(line) if line.get("host") else "",
-            line.get("from"),
-            line.get("to"),
-            line.get("cause"),
-        )
-        for line in answer.items("history")
-    ]
-    if rows:
-        print_table(HISTORY_COLUMNS, rows)
+    elif changes := answer.items("history"):
+        print_objects(HISTORY_COLUMNS, changes)
     else:
         say(f"{name!r} has no history; see `registry why`")

@@ -6,12 +6,12 @@ request. `all_replicas` asks every one.
 """
 
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable
 from functools import wraps
 from http import HTTPStatus
 from http.client import HTTPResponse
-from typing import TypeVar, cast
-from urllib.parse import urlencode
+from typing import cast
+from urllib.parse import quote, urlencode
 
 import click
 
@@ -26,13 +26,14 @@ from registry.client.asking.plain_http import (
 from registry.client.asking.reasons import reason
 from registry.client.credentials import Authorization
 from registry.commands import own_replica
-from registry.commands.answer import NOT_A_REGISTRY, Answer
+from registry.commands.answer import NOT_A_REGISTRY, JsonAnswer
 from registry.commands.failures import (
     CommandFailed,
     Unavailable,
     WrongSetting,
     silence_of,
 )
+from registry.commands.options import F
 from registry.commands.output import output_option, say
 from registry.config.env_values import plain_value
 from registry.config.parsers import NO_LOGIN, items, parse_advertise
@@ -52,12 +53,10 @@ MAX_PAUSES = 3
 # If a replica has heard no leader for so long, another one is asked, too.
 OLD_MS = 3_000
 AGE_HEADER = "X-Registry-Age-Ms"
-# How long that one may take.
+# How long that second replica may take.
 BETTER_ANSWER_S = 3.0
 PAGE = 1000
 MAX_PAGES = 1000
-
-F = TypeVar("F", bound=Callable[..., object])
 
 
 # -- options
@@ -116,8 +115,8 @@ def parse_urls(text: str, name: str = "--url") -> list[str]:
 def authorization_for(urls: Iterable[str]) -> Authorization:
     """Read the token for these replicas. Raises WrongSetting if it cannot be used.
 
-    Members that they name belong here, too: if one of all has https, the token is never
-    sent by http. An empty address is one that is not known.
+    Pass the addresses of the members that they name, too: if any address has https, the
+    token is never sent by http. An empty address stands for an unknown one.
     """
     try:
         return Authorization([url for url in urls if url])
@@ -126,6 +125,16 @@ def authorization_for(urls: Iterable[str]) -> Authorization:
 
 
 # -- one request
+
+
+def path_of(*segments: str, **query: object) -> str:
+    """Make the path of a request, with every segment and option quoted.
+
+    Options that are None are left out.
+    """
+    path = "".join(f"/{quote(segment, safe='')}" for segment in segments)
+    options = urlencode({name: v for name, v in query.items() if v is not None})
+    return f"{path}?{options}" if options else path
 
 
 def ask(
@@ -138,10 +147,10 @@ def ask(
     has: str = "",
     read: Reading = plain_http.read_answer,
     timeout_s: float = ANSWER_TIMEOUT_S,
-) -> Answer:
+) -> JsonAnswer:
     """Send one request to the first replica that can answer it.
 
-    ``has``: a field that this answer of a registry always has. Without it, another
+    ``has`` is a field that a registry always sends here. If it is missing, another
     program has answered, and the next address is tried. ``read`` reads each answer,
     whatever its status, and returns the JSON to parse. Returns an answer with status
     2xx, or with the one status ``absent``. Raises CommandFailed for any other refusal,
@@ -151,7 +160,7 @@ def ask(
     if they know no better, the user is told.
     """
     tried: list[dict[str, object]] = []
-    old: list[Answer] = []
+    old: list[JsonAnswer] = []
     repeated, age_ms, token = False, 0, authorization_for(urls)
 
     def read_with_age(response: HTTPResponse) -> bytes:
@@ -179,7 +188,7 @@ def ask(
             tried.append({"url": url, "detail": reason(error, url)})
             repeated = repeated or not isinstance(error, ConnectionRefusedError)
             continue
-        answer = Answer.of(status, content, repeated=repeated, age_ms=age_ms)
+        answer = JsonAnswer.of(status, content, repeated=repeated, age_ms=age_ms)
         if status == HTTPStatus.UNAUTHORIZED and token.is_withheld_from(url):
             problem = answer.document()
             tried.append({"url": url, "detail": TOKEN_WITHHELD, "problem": problem})
@@ -190,7 +199,7 @@ def ask(
         elif status < 300 and isinstance(answer.body, dict):
             if has and has not in answer.body:
                 tried.append({"url": url, "detail": NOT_A_REGISTRY})
-            # A read of one's own, such as a snapshot, says itself how it treats age.
+            # A caller with its own ``read``, such as `snapshot save`, judges the age.
             elif age_ms < OLD_MS or read is not plain_http.read_answer:
                 return answer
             else:
@@ -218,15 +227,13 @@ def _tell_age(age_ms: int) -> None:
         say(f"registry: {text}; `registry doctor` says why", err=True)
 
 
-def ask_pages(
-    urls: list[str], path: str, name: str, query: Mapping[str, str] | None = None
-) -> list[dict[str, object]]:
-    """Read a list that comes in pages; ``name`` is the field that holds it."""
+def ask_pages(urls: list[str], name: str, **query: object) -> list[dict[str, object]]:
+    """Read all pages of the list at ``/name``, whose field is ``name``, too."""
     listed: list[dict[str, object]] = []
     after = ""
     for _ in range(MAX_PAGES):
-        options = {**(query or {}), "limit": PAGE} | ({"after": after} if after else {})
-        answer = ask(urls, "GET", f"{path}?{urlencode(options)}", has=name)
+        path = path_of(name, **query, limit=PAGE, after=after or None)
+        answer = ask(urls, "GET", path, has=name)
         listed += answer.items(name)
         following = answer.field("next")
         if not isinstance(following, str) or following == after:
@@ -241,16 +248,13 @@ def no_answer(urls: list[str], tried: list[dict[str, object]]) -> Unavailable:
         t["detail"] for t in tried if _code(t) == NoAvailableInstance.code
     ]
     if nothing_to_pick:  # The registry did answer: the service cannot take a call now.
-        detail = str(nothing_to_pick[0])
-        return Unavailable(detail, {"detail": detail, "tried": tried})
+        return Unavailable(str(nothing_to_pick[0]), tried=tried)
     detail = silence_of(each["detail"] for each in tried).value
-    problem: dict[str, object] = {"detail": detail, "tried": tried}
     lines = [detail, *(f"{each['url']}: {each['detail']}" for each in tried)]
+    error = Unavailable("\n  ".join(lines), {"detail": detail, "tried": tried})
     # The user named no address, so perhaps the replicas are elsewhere.
-    if urls == parse_urls(DEFAULT_URL) and "problem" not in tried[0]:
-        problem["hint"] = ELSEWHERE
-        lines.append(ELSEWHERE)
-    return Unavailable("\n  ".join(lines), problem)
+    is_default = urls == parse_urls(DEFAULT_URL) and "problem" not in tried[0]
+    return error.with_hint(ELSEWHERE) if is_default else error
 
 
 def _code(tried: dict[str, object]) -> object:

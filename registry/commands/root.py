@@ -1,12 +1,14 @@
 """The table of commands."""
 
+from collections.abc import Iterator, MutableMapping
+from importlib import import_module
 from typing import TYPE_CHECKING
 
 import click
 
-from registry.commands.lazy import LazyCommands
 from registry.texts.redaction import redact
 
+# The name of each command, and its ``module:variable`` in this package.
 COMMANDS = {
     "breakers": "breakers:breakers",
     "completion": "completion:completion",
@@ -21,7 +23,7 @@ COMMANDS = {
     "keygen": "keygen:keygen",
     "member": "member:member",
     "policy": "policy:policy",
-    "recover": "new_cluster:recover",
+    "recover": "snapshot:recover",
     "register": "registrations:register",
     "route": "route:route",
     "run": "run:run",
@@ -40,6 +42,34 @@ if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
 _WORDS = "registry.commands.root.words"
+
+
+class _LazyCommands(MutableMapping[str, click.Command]):
+    """The commands by name. Each is imported on first use, so that each starts fast."""
+
+    def __init__(self) -> None:
+        self._known: dict[str, str | click.Command] = dict(COMMANDS)
+
+    def __getitem__(self, name: str) -> click.Command:
+        found = self._known[name]
+        if isinstance(found, str):
+            module, _, variable = found.partition(":")
+            found = getattr(import_module(f"registry.commands.{module}"), variable)
+            assert isinstance(found, click.Command)
+            self._known[name] = found
+        return found
+
+    def __setitem__(self, name: str, command: click.Command) -> None:
+        self._known[name] = command
+
+    def __delitem__(self, name: str) -> None:
+        del self._known[name]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._known)
+
+    def __len__(self) -> int:
+        return len(self._known)
 
 
 class _Commands(click.Group):
@@ -108,7 +138,7 @@ def _show_version(
 
 @click.group(
     cls=_Commands,
-    commands=LazyCommands(COMMANDS),
+    commands=_LazyCommands(),
     context_settings={"help_option_names": ["-h", "--help"]},
 )
 @click.option(

@@ -1,20 +1,18 @@
 """`registry route`: the instance that a call would go to, and why no other."""
 
-from urllib.parse import quote, urlencode
-
 import click
 
+from registry.commands.answer import objects_in
 from registry.commands.failures import WrongSetting
 from registry.commands.known_names import service_names
-from registry.commands.output import address_of, plain, print_json, print_table, say
-from registry.commands.replicas import ask, parse_urls, target_options
+from registry.commands.options import key_and_value
+from registry.commands.output import plain, print_json, print_objects, say
+from registry.commands.replicas import ask, parse_urls, path_of, target_options
 
 PICK_COLUMNS = (
     "service_id", "address", "zone", "version", "weight", "breaker", "policy",
 )  # fmt: skip
 CANDIDATE_COLUMNS = ("service_id", "address", "kept", "weight", "why not")
-
-Fields = dict[str, object]
 
 
 @click.command()
@@ -40,54 +38,42 @@ def route(
     explain: bool, url: str, output: str,
 ) -> None:  # fmt: skip
     """Show which instance a call would go to now."""
-    # Always explained, as an explanation uses up no trial call of a breaker.
+    # Always ask for the explanation: such a request uses up no trial call of a breaker.
     wanted = {"key": key, "zone": zone, "policy": policy, "explain": "1"}
     query = {option: value for option, value in wanted.items() if value}
     query |= parse_attributes(attributes)
-    path = f"/route/{quote(name, safe='')}"
-    answer = ask(parse_urls(url), "GET", f"{path}?{urlencode(query)}", has="instance")
-    picked = answer.fields()
+    path = path_of("route", name, **query)
+    picked = ask(parse_urls(url), "GET", path, has="instance").fields()
     if output == "json":
         if not explain:
             picked.pop("candidates", None)
         print_json(picked)
         return
-    print_table(PICK_COLUMNS, [pick_row(picked)])
+    chosen = [
+        i | {"policy": picked.get("policy")} for i in objects_in([picked["instance"]])
+    ]
+    print_objects(PICK_COLUMNS, chosen, weight="effective_weight")
     say(*notes(picked))
     if explain:
         say("")
-        print_table(CANDIDATE_COLUMNS, candidate_rows(picked))
+        others = objects_in(picked.get("candidates"))
+        print_objects(
+            CANDIDATE_COLUMNS, others, weight="effective_weight", why_not="reason"
+        )
 
 
 def parse_attributes(pairs: tuple[str, ...]) -> dict[str, str]:
     """Turn KEY=VALUE pairs into options of the request. Raises WrongSetting."""
     parsed: dict[str, str] = {}
     for pair in pairs:
-        key, equals, value = pair.partition("=")
-        if not equals or not key:
-            raise WrongSetting(f"--attr {pair!r} must be KEY=VALUE")
+        key, value = key_and_value("--attr", pair)
         if f"attr.{key}" in parsed:
             raise WrongSetting(f"--attr {key!r} may be given once only")
         parsed[f"attr.{key}"] = value
     return parsed
 
 
-def pick_row(picked: Fields) -> tuple[object, ...]:
-    """Return the table row of the picked instance."""
-    found = picked.get("instance")
-    instance = found if isinstance(found, dict) else {}
-    return (
-        instance.get("service_id"),
-        address_of(instance),
-        instance.get("zone"),
-        instance.get("version"),
-        instance.get("effective_weight"),
-        instance.get("breaker"),
-        picked.get("policy"),
-    )
-
-
-def notes(picked: Fields) -> list[str]:
+def notes(picked: dict[str, object]) -> list[str]:
     """Explain what is unusual about a pick."""
     said = []
     if picked.get("failover_from"):
@@ -100,19 +86,3 @@ def notes(picked: Fields) -> list[str]:
     if picked.get("trial") is True:
         said.append("a trial call: its breaker is half open")
     return said
-
-
-def candidate_rows(picked: Fields) -> list[tuple[object, ...]]:
-    """Return a table row for each instance of the service."""
-    found = picked.get("candidates")
-    return [
-        (
-            candidate.get("service_id"),
-            address_of(candidate),
-            candidate.get("kept"),
-            candidate.get("effective_weight"),
-            candidate.get("reason"),
-        )
-        for candidate in (found if isinstance(found, list) else [])
-        if isinstance(candidate, dict)
-    ]

@@ -2,8 +2,8 @@
 
     start it -> its port takes connections -> registered -> it ends -> deregistered
 
-SIGTERM first takes the instance off the list (``registry.client`` does that). Then it
-comes here like all other signals, and is passed on to the program.
+On SIGTERM, ``registry.client`` first takes the instance off the list. Then the signal
+arrives here like any other, and is passed on to the program.
 """
 
 import asyncio
@@ -13,16 +13,15 @@ import signal
 from asyncio.subprocess import Process
 from collections.abc import Sequence
 from types import FrameType
-from typing import TYPE_CHECKING, Unpack
+from typing import TYPE_CHECKING, Any, Unpack
 
 import click
 
 from registry.addresses import is_wildcard
-from registry.commands.durations import Seconds
 from registry.commands.failures import CommandFailed
+from registry.commands.options import Seconds, instance_options, parse_metadata
 from registry.commands.output import say, show_warnings
 from registry.commands.own_replica import named_authorities
-from registry.commands.registrations import parse_metadata
 from registry.commands.replicas import authorization_for, parse_urls, target_options
 
 if TYPE_CHECKING:
@@ -41,19 +40,13 @@ WARN_AFTER_S = 10.0
 NOT_FOUND, NOT_EXECUTABLE, KILLED = 127, 126, 128
 
 
-@click.command(context_settings={"ignore_unknown_options": False})
+@click.command()
 @click.option("--name", required=True, help="The service's name.")
 @click.option("--port", type=click.IntRange(1, 65535), required=True, help="Its port.")
 @click.option(
     "--host", default="", help="Default: this machine, as the registry sees it."
 )
-@click.option("--health-endpoint", default="", help="Path to check, such as /health.")
-@click.option("--tag", "tags", multiple=True, help="May be given several times.")
-@click.option("--metadata", multiple=True, metavar="KEY=VALUE", help="Also several.")
-@click.option(
-    "--zone", default="", help="Where it runs; clients can prefer their zone."
-)
-@click.option("--version", default="", help="Its version, shown to clients.")
+@instance_options
 @click.option(
     "--weight", type=click.IntRange(min=0), default=1, help="Its share of the calls."
 )
@@ -67,37 +60,19 @@ NOT_FOUND, NOT_EXECUTABLE, KILLED = 127, 126, 128
 )
 @click.argument("command", nargs=-1, required=True, metavar="-- COMMAND...")
 @target_options
-def run(
-    name: str, port: int, host: str, health_endpoint: str, tags: tuple[str, ...],
-    metadata: tuple[str, ...], zone: str, version: str, weight: int, drain_s: float,
-    command: tuple[str, ...], url: str, output: str,
-) -> None:  # fmt: skip
+def run(command: tuple[str, ...], url: str, output: str, **fields: Any) -> None:
     """Run a program, and keep it registered while it runs.
 
     It is listed as soon as its port takes connections, and leaves the list before it
     gets SIGTERM. Signals and its exit code are passed through.
     """
-    urls, fields = parse_urls(url), parse_metadata(metadata)
+    urls = parse_urls(url)
+    fields["metadata"] = parse_metadata(fields["metadata"])
     # A bad token or authority must be noticed before the program is started.
     authorization_for(urls)
     named_authorities(urls)
     show_warnings()
-    code = asyncio.run(
-        _supervise(
-            command,
-            urls,
-            name=name,
-            host=host,
-            port=port,
-            drain_s=drain_s,
-            health_endpoint=health_endpoint,
-            tags=tags,
-            metadata=fields,
-            zone=zone,
-            version=version,
-            weight=weight,
-        )
-    )
+    code = asyncio.run(_supervise(command, urls, **fields))
     raise SystemExit(code if code >= 0 else KILLED - code)
 
 
@@ -142,7 +117,7 @@ async def _supervise(
 
 
 def _not_started(program: str, error: OSError) -> int:
-    """Say why; return the exit code that shells have for it."""
+    """Say why the program did not start; return the exit code that a shell would."""
     is_missing = isinstance(error, FileNotFoundError)
     reason = "not found" if is_missing else f"cannot be run: {error.strerror}"
     say(f"registry: {program}: {reason}", err=True)

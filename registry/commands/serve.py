@@ -7,19 +7,14 @@ import threading
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 import structlog
 
 from registry.commands.configuration import config_option, load_or_fail
 from registry.config.load import load
-from registry.config.settings import Loaded
 from registry.http.connections.open_files import raise_limit
 from registry.telemetry import logs
-
-if TYPE_CHECKING:
-    from registry.node.signals import Signals
 
 STOP_GRACE_S = 15.0
 FLUSH_LOGS_WITHIN_S = 2.0
@@ -48,33 +43,23 @@ def serve(config_file: Path | None, exit_with_parent: int | None) -> None:
         stream=sys.stdout or os.fdopen(1, "w", closefd=False),
     )
     try:
-        code = _run(loaded, config_file, signals, exit_with_parent)
+        log = structlog.get_logger()
+        for warning in loaded.warnings:
+            log.warning("A setting is probably not what was meant", warning=warning)
+        if refusal := raise_limit():
+            log.warning("Limit of open files cannot be raised", reason=refusal)
+        if exit_with_parent is not None:
+            watch_parent(exit_with_parent, _end_this_process)
+        from registry.node import node
+
+        code = node.serve(
+            config, signals, lambda: load(os.environ, config_file=config_file).config
+        )
     finally:
         logs.flush(FLUSH_LOGS_WITHIN_S)
     # Everything is closed. SAP's driver aborts the process if the interpreter ends
     # while one of our threads still waits in the driver for HANA.
     os._exit(code)
-
-
-def _run(
-    loaded: Loaded,
-    config_file: Path | None,
-    signals: "Signals",
-    exit_with_parent: int | None,
-) -> int:
-    log = structlog.get_logger()
-    for warning in loaded.warnings:
-        log.warning("A setting is probably not what was meant", warning=warning)
-    refusal = raise_limit()
-    if refusal:
-        log.warning("Limit of open files cannot be raised", reason=refusal)
-    if exit_with_parent is not None:
-        watch_parent(exit_with_parent, _end_this_process)
-    from registry.node import node
-
-    return node.serve(
-        loaded.config, signals, lambda: load(os.environ, config_file=config_file).config
-    )
 
 
 def hold_standard_streams() -> None:

@@ -1,14 +1,24 @@
-"""Whether a service has an instance that can be called, for the command line."""
+"""Whether a service has an instance that can be called, for the command line.
 
+The doctor asks this, and so do the commands that take instances off the list. Those ask
+after they have taken effect. If that question gets no answer, the command has still
+succeeded, so the user is only told that the state is unknown.
+"""
+
+from collections.abc import Iterable
 from dataclasses import dataclass
-from urllib.parse import urlencode
 
-from registry.commands.answer import Answer
-from registry.commands.replicas import ask
+from registry.commands.answer import JsonAnswer
+from registry.commands.failures import CommandFailed
+from registry.commands.output import plain, say
+from registry.commands.replicas import ask, path_of
+from registry.commands.targets import Target, look_up_id
 from registry.model import CUT_OFF, BreakerState
+from registry.texts.enumerations import in_words
 
 # These reads only add to what a command says, so they must not hold it up for long.
 READ_TIMEOUT_S = 3.0
+MAX_NAMED = 5
 
 
 @dataclass(frozen=True, slots=True)
@@ -16,45 +26,101 @@ class ServiceState:
     """The instances of a service at one moment."""
 
     name: str
-    instances: int
-    healthy: int
-    # Of the healthy ones, by their breakers.
-    cut_off: int
-    # Of those, by an operator. Only these are never listed.
-    forced_open: int
+    instances: int = 0
+    healthy: int = 0
+    # How many healthy instances are cut off by their breakers.
+    cut_off: int = 0
+    # How many of those an operator has cut off. The others are listed in a panic.
+    forced_open: int = 0
     # The instance whose status changed last, if none is healthy.
-    latest: dict[str, object] | None
+    latest: dict[str, object] | None = None
 
     @property
     def can_be_called(self) -> bool:
         """True if calls find an instance."""
         return self.healthy > self.forced_open
 
-    @classmethod
-    def of(cls, name: str, answer: Answer) -> "ServiceState":
-        """Read the answer to ``GET /why``. Raises CommandFailed if it is another."""
-        counts = answer.field("counts")
-        if answer.name("matched") != "service" or not isinstance(counts, dict):
-            return cls(name, 0, 0, 0, 0, None)
-        # At most 50, but those that are not well come first.
-        listed = answer.items("instances")
-        breakers = [i.get("breaker") for i in listed if i.get("status") == "healthy"]
-        healthy = int(counts.get("healthy", 0))
-        return cls(
-            name,
-            int(counts.get("instances", 0)),
-            healthy,
-            cut_off=sum(state in CUT_OFF for state in breakers),
-            forced_open=breakers.count(BreakerState.FORCED_OPEN),
-            latest=None
-            if healthy
-            else max(listed, key=lambda i: str(i.get("since") or ""), default=None),
-        )
-
 
 def service_state(urls: list[str], name: str, *, consistent: bool) -> ServiceState:
     """Ask for a service. Raises CommandFailed if the answer cannot be had."""
-    options = {"q": name} | ({"consistent": "true"} if consistent else {})
-    path = f"/why?{urlencode(options)}"
+    path = path_of("why", q=name, consistent="true" if consistent else None)
     answer = ask(urls, "GET", path, has="matched", timeout_s=READ_TIMEOUT_S)
-    return ServiceState.of(name, answer)
+    counts = answer.field("counts")
+    if answer.name("matched") != "service" or not isinstance(counts, dict):
+        return ServiceState(name)
+    # The answer lists at most 50 instances, but those with problems come first.
+    listed = answer.items("instances")
+    breakers = [i.get("breaker") for i in listed if i.get("status") == "healthy"]
+    healthy = int(counts.get("healthy", 0))
+    latest = max(listed, key=lambda i: str(i.get("since") or ""), default=None)
+    return ServiceState(
+        name,
+        int(counts.get("instances", 0)),
+        healthy,
+        cut_off=sum(state in CUT_OFF for state in breakers),
+        forced_open=breakers.count(BreakerState.FORCED_OPEN),
+        latest=None if healthy else latest,
+    )
+
+
+# -- the warning after a command that leaves a service without a healthy instance
+
+
+@dataclass(frozen=True, slots=True)
+class Left:
+    """What is left of the services that a command has changed."""
+
+    # One registration of each service that cannot be called now.
+    lost: tuple[Target, ...] = ()
+    # How many such services there are, if they are not all in ``lost``.
+    count: int = 0
+    # What is not known, and why.
+    unknown: str = ""
+
+    @property
+    def names(self) -> list[str] | None:
+        """The services that cannot be called, for programs; None if it is unknown."""
+        return None if self.unknown else [target.service for target in self.lost]
+
+    def warn(self, remedy: str) -> None:
+        """Tell the user on stderr; ``remedy`` says what to do about a lost service."""
+        count = max(self.count, len(self.lost))
+        if count:
+            names = [plain(target.service) for target in self.lost[:MAX_NAMED]]
+            if count > len(names):
+                names.append(f"{count - len(names)} more")
+            have, them = ("has", "it") if count == 1 else ("have", "them")
+            text = f"{have} no healthy instance now: calls to {them} fail"
+            say(f"registry: {in_words(names)} {text}. {remedy}", err=True)
+        if self.unknown:
+            say(f"registry: {self.unknown}", err=True)
+
+
+def left_of(urls: list[str], targets: Iterable[Target]) -> Left:
+    """Look at the services of these registrations, which may have ended."""
+    lost: list[Target] = []
+    seen = set()
+    for target in targets:
+        service = plain(target.service or f"the service of {target.service_id}")
+        try:
+            if not target.service:
+                target = look_up_id(urls, target.service_id, READ_TIMEOUT_S)
+            if target.service in seen:
+                continue
+            seen.add(target.service)
+            if not service_state(urls, target.service, consistent=True).can_be_called:
+                lost.append(target)
+        except CommandFailed as error:
+            reason = error.message.partition("\n")[0]
+            text = f"it is unknown if {service} has a healthy instance now: {reason}"
+            return Left(tuple(lost), unknown=text)
+    return Left(tuple(lost))
+
+
+def left_on_host(host: str, answer: JsonAnswer) -> Left:
+    """Read what the answer for a host says of its services."""
+    names, count = answer.field("none_healthy"), answer.field("none_healthy_count")
+    if not isinstance(names, list) or not isinstance(count, int):
+        text = f"it is unknown if the services on {host} have healthy instances now"
+        return Left(unknown=f"{text}: the replica did not say")
+    return Left(tuple(Target("", str(name)) for name in names), count)

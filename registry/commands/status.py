@@ -3,7 +3,6 @@
 import json
 import time
 from collections.abc import Iterable, Iterator, Mapping
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 
 import click
@@ -16,7 +15,7 @@ from registry.commands.all_replicas import (
     connection_to,
     metrics_of,
 )
-from registry.commands.answer import LEADER_SILENT, NOT_A_REGISTRY
+from registry.commands.answer import LEADER_SILENT, NOT_A_REGISTRY, objects_in
 from registry.commands.doctor import NOTES, findings_of
 from registry.commands.failures import CommandFailed, Unavailable
 from registry.commands.live_view import Frame, show, whole_table
@@ -37,7 +36,7 @@ WRITES = "registry_raft_commands_total"
 REFRESH_S = 1.0
 GIB = 2**30
 AGE_UNITS = ((86_400, "d"), (3_600, "h"), (60, "min"))
-# 90 s says more than 1 min.
+# A unit is used from this many of it on: "90 s" says more than "1 min".
 AGE_UNITS_FROM = 2
 
 
@@ -63,15 +62,13 @@ def status(url: str, output: str, *, watch: bool) -> None:
         say(*summary_lines(answer.body))
         print_table(COLUMNS, member_rows(answer.body))
     if not answer.field("leader"):
-        detail = "there is no leader now"
-        raise CommandFailed(detail, {"detail": detail, "code": "no_leader"})
+        raise CommandFailed("there is no leader now", code="no_leader")
     if answer.is_leader_silent:
         heard = age(answer.field("contact_age_ms")) or "long ago"
         detail = f"this replica last heard the leader {heard}, so there may be none"
-        raise CommandFailed(detail, {"detail": detail, "code": LEADER_SILENT})
+        raise CommandFailed(detail, code=LEADER_SILENT)
     if answer.field("caught_up") is False:
-        detail = "this replica has not caught up yet"
-        raise CommandFailed(detail, {"detail": detail, "code": "not_caught_up"})
+        raise CommandFailed("this replica has not caught up yet", code="not_caught_up")
 
 
 # -- once
@@ -95,27 +92,24 @@ def summary_lines(body: object) -> list[str]:
 
 def member_rows(body: object) -> list[tuple[object, ...]]:
     """Make one row per member, without values that are out of date."""
-    members = body.get("members") if isinstance(body, dict) else None
-    if not isinstance(body, dict) or not isinstance(members, list):
+    if not isinstance(body, dict):
         return []
-    rows: list[tuple[object, ...]] = []
-    for member in members:
-        if not isinstance(member, dict):
-            continue
-        connected = connection_to(member)
-        rows.append(
-            (
-                member.get("node_id"),
-                _role(member, body) if connected != "silent" else None,
-                member.get("http"),
-                connected,
-                member.get("index"),
-                # If it is not heard, its index is old, and so is the lag.
-                member.get("lag") if connected is True else None,
-                age(member.get("contact_age_ms")),
-            )
-        )
-    return rows
+    return [_member_row(member, body) for member in objects_in(body.get("members"))]
+
+
+def _member_row(
+    member: dict[str, object], body: dict[str, object]
+) -> tuple[object, ...]:
+    node_id, connected = member.get("node_id"), connection_to(member)
+    role: object = None
+    if node_id == body.get("node_id"):
+        role = body.get("role")
+    elif connected is True:
+        role = "leader" if node_id == body.get("leader") else "follower"
+    # The index of a member that is not heard is old, and so is its lag.
+    lag = member.get("lag") if connected is True else None
+    heard = age(member.get("contact_age_ms"))
+    return node_id, role, member.get("http"), connected, member.get("index"), lag, heard
 
 
 def age(age_ms: object) -> str | None:
@@ -131,25 +125,16 @@ def age(age_ms: object) -> str | None:
     return f"{seconds} s ago"
 
 
-def _role(member: dict[str, object], body: dict[str, object]) -> object:
-    node_id = member.get("node_id")
-    if node_id == body.get("node_id"):
-        return body.get("role")
-    if member.get("connected") is not True:
-        return None
-    return "leader" if node_id == body.get("leader") else "follower"
-
-
 # -- live
 
 
 @dataclass(frozen=True, slots=True)
 class Moment:
-    """All replicas at one moment, with the one before it, for rates."""
+    """All replicas at one moment. Rates are computed against the moment ``before``."""
 
     at_s: float
     state: ClusterState
-    # Metrics by replica, of those that answered.
+    # The metrics of the replicas that answered, by node id.
     metrics: Mapping[str, Mapping[str, float]] = field(default_factory=dict)
     before: "Moment | None" = None
     as_json: bool = False
@@ -226,22 +211,19 @@ class Moment:
 
 
 def _words(row: dict[str, object]) -> list[str]:
-    member, role, *others = row.items()
-    return [
-        plain(member[1]),
-        plain(role[1]).replace(" ", "_"),
-        *(
-            f"{name.replace(' ', '_')}={plain(value).replace(' ', '')}"
-            for name, value in others
-            if value is not None
-        ),
-    ]
+    (_, member), (_, role), *others = row.items()
+    pairs = (
+        f"{name.replace(' ', '_')}={plain(value).replace(' ', '')}"
+        for name, value in others
+        if value is not None
+    )
+    return [plain(member), plain(role).replace(" ", "_"), *pairs]
 
 
 def _moments(urls: list[str], *, as_json: bool) -> Iterator[Frame]:
     """Look at the cluster every second. Raises Unavailable if the first look fails."""
     now = _moment(urls)
-    # From now on ask all members: the one that was named may be the one that stops.
+    # From now on ask all members, as the replica that --url names may stop.
     urls = [replica.url for replica in now.state.replicas if replica.url]
     while True:
         yield replace(now, as_json=as_json)
@@ -260,15 +242,7 @@ def _moments(urls: list[str], *, as_json: bool) -> Iterator[Frame]:
 def _moment(urls: list[str]) -> Moment:
     # A replica that hangs must not hold up the view of the others.
     state = cluster_state(urls, timeout_s=REFRESH_S)
-    answering = {r.node_id: r.place for r in state.replicas if r.status is not None}
-    token = authorization_for(urls)
-    with ThreadPoolExecutor(len(answering)) as pool:
-        found = pool.map(
-            lambda at: metrics_of(at, (REQUESTS, WRITES), token), answering.values()
-        )
-        by_id = {
-            node_id: metrics
-            for node_id, metrics in zip(answering, found, strict=True)
-            if isinstance(metrics, dict)
-        }
-    return Moment(time.monotonic(), state, by_id)
+    metrics, _ = metrics_of(
+        state.answering, (REQUESTS, WRITES), authorization_for(urls)
+    )
+    return Moment(time.monotonic(), state, metrics)

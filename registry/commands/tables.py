@@ -79,8 +79,8 @@ def table_lines(
     widths = [max(column) for column in _lengths(table)]
     if width is None or _total(widths) <= width:
         for row in table:
-            for cell, most in zip(row, widths, strict=True):
-                cell.pad_right(most - cell_len(cell.plain))
+            for cell, column_width in zip(row, widths, strict=True):
+                cell.pad_right(column_width - cell_len(cell.plain))
         return [Text(" " * GAP).join(row) for row in table]
     if not keep_empty:
         table = _without_empty_columns(table)

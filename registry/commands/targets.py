@@ -9,15 +9,14 @@ import ipaddress
 from collections.abc import Callable
 from dataclasses import dataclass
 from http import HTTPStatus
-from urllib.parse import quote, urlencode
 
 import click
 
 from registry.addresses import host_port, split_host_port
-from registry.commands.answer import Answer
+from registry.commands.answer import JsonAnswer
 from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.output import address_of, plain
-from registry.commands.replicas import ask
+from registry.commands.replicas import ask, path_of
 from registry.errors import NotDrained
 from registry.model import Status
 
@@ -35,7 +34,7 @@ class Target:
     status: str = ""
 
     def __str__(self) -> str:
-        """Name it for people."""
+        """Name the registration for people."""
         where = f" ({plain(self.service)} at {self.address})" if self.address else ""
         return plain(self.service_id) + where
 
@@ -47,12 +46,12 @@ every_option = click.option(
 
 def act(
     wanted: str,
-    send: Callable[[str], Answer],
+    send: Callable[[str], JsonAnswer],
     find: Callable[[str], list[Target]],
     *,
     every: bool,
     hint: str = "",
-) -> list[tuple[Target, Answer]]:
+) -> list[tuple[Target, JsonAnswer]]:
     """Act on one registration, or with ``every`` on all at an address.
 
     ``send`` acts on an id; its answer is 404 if there is none. ``find`` returns what is
@@ -74,7 +73,7 @@ def act(
         raise CommandFailed(text, answer.document() if answer else None)
     if len(targets) > 1 and not every:
         raise _several(wanted, targets)
-    done: list[tuple[Target, Answer]] = []
+    done: list[tuple[Target, JsonAnswer]] = []
     for target in targets:
         try:
             done.append((target, send(target.service_id)))
@@ -135,15 +134,14 @@ def registrations_at(urls: list[str], address: str) -> list[Target]:
 def instances_at(urls: list[str], address: str) -> list[Target]:
     """Return one registration of each instance at an address.
 
-    If none is left, return one of each that was there lately, as their drains remain.
+    If no instance is left, use the instances that were there lately: drains remain.
     Raises CommandFailed.
     """
     answer = _look_up(urls, address)
     present = [_target(one, one.get("service_id")) for one in answer.items("instances")]
     if present:
         return present
-    names = answer.field("names")
-    missing = set(names) if isinstance(names, list) else set()
+    missing = set(answer.texts("names"))
     former = []
     for line in answer.items("gone"):
         if not missing:
@@ -158,31 +156,27 @@ def instances_at(urls: list[str], address: str) -> list[Target]:
 def drained_at(urls: list[str], address: str) -> list[Target]:
     """Return one registration of each instance at an address that may be drained."""
     found = instances_at(urls, address)
-    # Of former ones it is not known.
+    # An instance that is gone may have left a drain behind.
     drained = [one for one in found if one.status in (Status.DRAINING, "gone")]
     if found and not drained:
         detail = f"no instance at {address} is drained"
-        problem = {"status": NotDrained.status, "code": NotDrained.code}
-        raise CommandFailed(detail, {"detail": detail, **problem})
+        raise CommandFailed(detail, status=NotDrained.status, code=NotDrained.code)
     return drained
 
 
 def look_up_id(urls: list[str], service_id: str, timeout_s: float = 8.0) -> Target:
     """Return a registration, also after its end. Raises CommandFailed."""
-    path = f"/instances/{quote(service_id, safe='')}?consistent=true"
+    path = path_of("instances", service_id, consistent="true")
     answer = ask(urls, "GET", path, has="service_name", timeout_s=timeout_s)
     return _target(answer.fields(), service_id)
 
 
-def _look_up(urls: list[str], address: str) -> Answer:
-    path = f"/why?{urlencode({'q': address, 'consistent': 'true'})}"
+def _look_up(urls: list[str], address: str) -> JsonAnswer:
+    path = path_of("why", q=address, consistent="true")
     answer = ask(urls, "GET", path, absent=HTTPStatus.FORBIDDEN, has="matched")
     if answer.status == HTTPStatus.FORBIDDEN:
-        raise CommandFailed(
-            f"nothing is registered at {address} that you may look up:"
-            f" {answer.problem()}",
-            answer.document(),
-        )
+        text = f"nothing is registered at {address} that you may look up"
+        raise CommandFailed(f"{text}: {answer.problem()}", answer.document())
     matched = answer.name("matched")
     if matched in ("service", "registration"):
         kind = "name of a service" if matched == "service" else "id of a registration"

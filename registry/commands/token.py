@@ -12,6 +12,7 @@ from registry.config.parsers import items
 from registry.http.access import token_file
 from registry.http.access.grants import EVERY, PER_SERVICE, Grant, Right
 from registry.http.access.token_file import Tokens, read_tokens
+from registry.texts.enumerations import listed
 
 TOKENS = click.argument("tokens_file", type=click.Path(path_type=Path, dir_okay=False))
 MAX_NAMED = 10
@@ -64,7 +65,7 @@ def create(
     The token goes to stdout and is not stored; the file holds only its digest. Give the
     same file to every replica: they read it again when it changes.
     """
-    # A shell replaces * by the names of the files here.
+    # A shell replaces an unquoted * by the names of the files in the current folder.
     given = {word for words in rights.values() for word in words}
     if strange := click.get_current_context().args or given & {tokens_file.name}:
         raise WrongSetting(
@@ -109,9 +110,7 @@ def create(
 def _snapshot_readers(tokens: Tokens) -> str:
     """Name the clients that get snapshots and are no administrators."""
     grants = (g for g in tokens.grants if g.services[Right.BACKUP] and not g.is_admin)
-    names = list(dict.fromkeys(grant.name for grant in grants))
-    more = f" and {len(names) - MAX_NAMED} more" if len(names) > MAX_NAMED else ""
-    return ", ".join(names[:MAX_NAMED]) + more
+    return listed(list(dict.fromkeys(grant.name for grant in grants)), MAX_NAMED)
 
 
 def _add(tokens_file: Path, name: str, entry: str) -> Tokens:
@@ -134,7 +133,7 @@ def _add(tokens_file: Path, name: str, entry: str) -> Tokens:
 
 @token.command("list")
 @TOKENS
-def listed(tokens_file: Path) -> None:
+def list_tokens(tokens_file: Path) -> None:
     """Show the tokens in TOKENS_FILE, and their rights."""
     try:
         found = read_tokens(tokens_file)
@@ -142,26 +141,17 @@ def listed(tokens_file: Path) -> None:
         raise CommandFailed(str(error)) from None
     known = [(g, "token") for g in found.by_digest.values()]
     known += [(g, name) for name, g in found.by_certificate.items()]
-    print_table(
-        ["name", "known by", *PER_SERVICE, "admin", "per second", "backup"],
-        [
-            (
-                g.name,
-                by,
-                *(" ".join(g.services[word]) for word in PER_SERVICE),
-                g.is_admin,
-                g.rate_limit and g.rate_limit.per_second,
-                _backup_cell(g, found),
-            )
-            for g, by in known
-        ],
-    )
+    columns = ["name", "known by", *PER_SERVICE, "admin", "per second", "backup"]
+    print_table(columns, [_row(grant, by, found) for grant, by in known])
 
 
-def _backup_cell(grant: Grant, tokens: Tokens) -> bool | str:
+def _row(grant: Grant, known_by: str, tokens: Tokens) -> tuple[object, ...]:
+    services = (" ".join(grant.services[right]) for right in PER_SERVICE)
+    per_second = grant.rate_limit and grant.rate_limit.per_second
+    backup: object = grant.allows(Right.BACKUP, EVERY)
     if grant.services[Right.BACKUP] and not (tokens.has_backup_entry or grant.is_admin):
-        return "by discover"
-    return grant.allows(Right.BACKUP, EVERY)
+        backup = "by discover"
+    return grant.name, known_by, *services, grant.is_admin, per_second, backup
 
 
 @token.command()

@@ -2,7 +2,7 @@
 
 import click
 
-from registry.commands.answer import Answer
+from registry.commands.answer import JsonAnswer
 from registry.commands.output import plain, print_json, print_table, say
 from registry.commands.replicas import ask, parse_urls, target_options
 
@@ -16,7 +16,7 @@ def upgrade() -> None:
 @target_options
 def status(url: str, output: str) -> None:
     """Show the schemas in use, and the next step."""
-    _print(ask(parse_urls(url), "GET", "/upgrade", has="written"), output=output)
+    _print(ask(parse_urls(url), "GET", "/upgrade", has="written"), output)
 
 
 @upgrade.command()
@@ -27,12 +27,10 @@ def finalize(url: str, output: str) -> None:
     Do it once all replicas run the new version. Before, you can go back to the former
     version; afterwards the cluster refuses it.
     """
-    _print(
-        ask(parse_urls(url), "POST", "/upgrade/finalize", has="written"), output=output
-    )
+    _print(ask(parse_urls(url), "POST", "/upgrade/finalize", has="written"), output)
 
 
-def _print(answer: Answer, *, output: str) -> None:
+def _print(answer: JsonAnswer, output: str) -> None:
     if output == "json":
         print_json(answer.body)
         return
@@ -40,25 +38,20 @@ def _print(answer: Answer, *, output: str) -> None:
     if isinstance(understood, dict):
         print_table(("member", "understands schema"), list(understood.items()))
     say(f"schema {plain(answer.field('written'))} is written")
+    brings, missing = answer.texts("brings"), answer.field("waits_for")
     if answer.field("agreed") is False:
-        _print_new_cluster(answer)
-        return
-    if not answer.field("pending"):
+        say(
+            "no upgrade is pending: this cluster is new, and has yet to reach all"
+            " members"
+        )
+        say(*(f"not possible until then: {plain(each)}" for each in brings))
+        if missing:
+            say(f"start these: {plain(missing)}. The rest happens by itself")
+    elif not answer.field("pending"):
         say("no upgrade is pending")
-        return
-    brings = answer.field("brings")
-    for each in brings if isinstance(brings, list) else ():
-        say(f"the upgrade brings {plain(each)}")
-    if answer.field("waits_for"):
-        say(f"upgrade, or start, these first: {plain(answer.field('waits_for'))}")
     else:
-        say("all members are upgraded: `registry upgrade finalize` ends it")
-
-
-def _print_new_cluster(answer: Answer) -> None:
-    say("no upgrade is pending: this cluster is new, and has yet to reach all members")
-    brings = answer.field("brings")
-    for each in brings if isinstance(brings, list) else ():
-        say(f"not possible until then: {plain(each)}")
-    if missing := answer.field("waits_for"):
-        say(f"start these: {plain(missing)}. The rest happens by itself")
+        say(*(f"the upgrade brings {plain(each)}" for each in brings))
+        if missing:
+            say(f"upgrade, or start, these first: {plain(missing)}")
+        else:
+            say("all members are upgraded: `registry upgrade finalize` ends it")

@@ -1,19 +1,17 @@
 """`registry why`: asks every replica, and says once what they agree on."""
 
-from urllib.parse import urlencode
-
 import click
 
-from registry.commands.all_replicas import ask_members
+from registry.commands.all_replicas import ask_each, member_places
+from registry.commands.answer import objects_in
 from registry.commands.failures import Silence, WrongSetting, all_silent, silence_of
 from registry.commands.known_names import anything_known
-from registry.commands.output import address_of, plain, print_json, say
-from registry.commands.replicas import parse_urls, target_options
+from registry.commands.output import address_of, plain, print_result
+from registry.commands.replicas import parse_urls, path_of, target_options
+from registry.model import CUT_OFF
 
 MAX_LINES = 60
 MAX_QUERY_CHARS = 512
-# States of a breaker in which its instance is not listed.
-CUT_OFF = ("open", "half_open", "forced_open")
 
 
 @click.command()
@@ -26,15 +24,16 @@ def why(query: str, url: str, output: str) -> None:
     """
     if not 1 <= len(query) <= MAX_QUERY_CHARS:
         raise WrongSetting(f"QUERY must have 1 to {MAX_QUERY_CHARS} characters")
-    path = f"/why?{urlencode({'q': query, 'stale': '1'})}"
-    answers, silent = ask_members(parse_urls(url), path)
-    if not answers:
+    members, token = member_places(parse_urls(url))
+    found, silent = ask_each(members, path_of("why", q=query, stale=1), token)
+    if not found:
         raise all_silent(silent)
-    if output == "json":
-        print_json({"query": query, "answers": answers, "silent": silent})
-        return
-    for text in merged_lines(answers, silent):
-        say(*text.split("\n"))
+    answers = {node_id: answer.fields() for node_id, answer in found.items()}
+    document = {"query": query, "answers": answers, "silent": silent}
+    lines = (
+        line for text in merged_lines(answers, silent) for line in text.split("\n")
+    )
+    print_result(output, document, *lines)
 
 
 def merged_lines(
@@ -54,37 +53,30 @@ def merged_lines(
     lines = [*agreed[:MAX_LINES], *differing[:MAX_LINES]]
     if len(sources) > len(lines):
         lines.append(f"and {len(sources) - len(lines)} more lines: --output json")
-    return [
-        *lines,
-        *(
-            f"{plain(node_id)} {_verb(reason)}: {plain(reason)}"
-            for node_id, reason in silent.items()
-        ),
-    ]
-
-
-def _verb(reason: str) -> str:
-    return "refused" if silence_of([reason]) is Silence.REFUSED else "did not answer"
+    for node_id, reason in silent.items():
+        verb = (
+            "refused" if silence_of([reason]) is Silence.REFUSED else "did not answer"
+        )
+        lines.append(f"{plain(node_id)} {verb}: {plain(reason)}")
+    return lines
 
 
 def answer_lines(answer: dict[str, object]) -> list[str]:
     """Render the answer of one replica."""
     counts = answer.get("counts")
+    well = [
+        i for i in objects_in(answer.get("instances")) if i.get("status") == "healthy"
+    ]
     lines = []
     if answer.get("matched") != "nothing" and isinstance(counts, dict):
         healthy, total = plain(counts.get("healthy")), plain(counts.get("instances"))
         of = "" if answer.get("matched") == "service" else plain(answer.get("names"))
         what = f"{plain(answer.get('query'))}{of and f' ({of})'}"
-        out = sum(_is_cut_off(i) for i in _objects(answer.get("instances")))
+        out = sum(str(one.get("breaker")) in CUT_OFF for one in well)
         cut = f", {out} of them cut off by their breakers" if out else ""
         lines.append(f"{what}: {healthy} of {total} healthy{cut}")
-    lines += [
-        f"- {address_of(i)} is healthy{_since(i)}: "
-        f"{plain(i.get('cause'))} ({plain(i.get('service_id'))}{_breaker(i)})"
-        for i in _objects(answer.get("instances"))
-        if i.get("status") == "healthy"
-    ]
-    for finding in _objects(answer.get("findings")):
+    lines += map(_healthy_line, well)
+    for finding in objects_in(answer.get("findings")):
         if lines and finding.get("code") == "none_healthy":
             continue  # The first line has the same counts.
         # One string, so that merging keeps the advice with its finding.
@@ -94,20 +86,8 @@ def answer_lines(answer: dict[str, object]) -> list[str]:
     return lines
 
 
-def _is_cut_off(instance: dict[str, object]) -> bool:
-    is_healthy = instance.get("status") == "healthy"
-    return is_healthy and instance.get("breaker") in CUT_OFF
-
-
-def _breaker(instance: dict[str, object]) -> str:
-    state = instance.get("breaker")
-    return f", breaker {plain(state)}" if state else ""
-
-
-def _since(instance: dict[str, object]) -> str:
-    since = instance.get("since")
-    return f" since {plain(since)}" if since else ""
-
-
-def _objects(value: object) -> list[dict[str, object]]:
-    return [v for v in value if isinstance(v, dict)] if isinstance(value, list) else []
+def _healthy_line(one: dict[str, object]) -> str:
+    since = f" since {plain(one['since'])}" if one.get("since") else ""
+    breaker = f", breaker {plain(one['breaker'])}" if one.get("breaker") else ""
+    details = f"{plain(one.get('cause'))} ({plain(one.get('service_id'))}{breaker})"
+    return f"- {address_of(one)} is healthy{since}: {details}"

@@ -15,11 +15,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from registry.config.doubts import find_doubts
-from registry.config.env_values import (
-    plain_value,
-    refuse_placeholder,
-)
+from registry.config.env_values import plain_value, refuse_placeholder
 from registry.config.files import read_object, read_password
 from registry.config.names import (
     is_comment,
@@ -29,7 +25,7 @@ from registry.config.names import (
     unknown_names,
 )
 from registry.config.parsers import NO_LOGIN, in_home, parse_path, parse_text
-from registry.config.rules import complete, find_mistakes
+from registry.config.rules import complete, find_doubts, find_mistakes
 from registry.config.settings import Config, ConfigMistakes, Loaded
 from registry.config.table import BY_ENV, SECTIONS, SETTINGS, Setting, default_of
 from registry.texts.redaction import HIDDEN, is_secret_name, redact_address, redact_path
@@ -39,14 +35,14 @@ DEFAULT_FILE = Path("config/service_registry.json")
 MAX_SHOWN_CHARS = 80
 
 _DATA_DIR = "cluster.data_dir"
-# Version 0.1.0 started with any text here, and a replica must start after an upgrade.
+# A replica must start after an upgrade. Version 0.1.0 took any text for these settings.
 _ANY_TEXT = frozenset((_DATA_DIR, "hana.username"))
-# Here it started with any URL that has one of these schemes and a host.
+# For these settings, 0.1.0 took any URL with a host and one of these schemes.
 _ANY_URL = {
     "cluster.advertise": ("http", "https"),
     "hana.odata_url": ("http", "https", "hdbsql", "hana", "file"),
 }
-# It did not know these sections, so it started whatever they held.
+# Version 0.1.0 did not know these sections, so it started whatever they held.
 _LATER_SECTIONS = frozenset(("dns", "xds"))
 # Where people write a user and a password in front of the host.
 _ADDRESSES = frozenset(
@@ -58,8 +54,8 @@ _ADDRESSES = frozenset(
         "hana.odata_url",
     )
 )
-# Commands read the settings in several threads at once. msgspec crashes if those begin
-# with a type together, so it learns this one and all in it here.
+# Commands read the settings in several threads at once, and msgspec crashes if two
+# threads use a type for the first time together. So use Config once, now.
 msgspec.convert({}, Config)
 
 
@@ -115,8 +111,8 @@ class _Reading:
 def _was_accepted(setting: Setting, text: str) -> bool:
     """Return True if version 0.1.0 took this text as it is.
 
-    It may have started, as not every file is opened. What looks like the content of a
-    secret file is never taken for a name, which messages would repeat.
+    That version did not open every file, so it may have started with a wrong path. A
+    text that looks like a key or token is never accepted: messages would repeat it.
     """
     if setting.name in _ANY_TEXT:
         return True
@@ -129,7 +125,7 @@ def _was_accepted(setting: Setting, text: str) -> bool:
 
 
 def _is_url(text: str, schemes: tuple[str, ...]) -> bool:
-    """Raises ValueError. A login is never taken, as messages would repeat it."""
+    """Raises ValueError. A URL with a login is refused: messages would repeat it."""
     url = urlsplit(text)
     has_place = bool(url.hostname) != (url.scheme == "file")
     return url.scheme in schemes and has_place and url.port != 0 and "@" not in text
@@ -147,12 +143,8 @@ def load(
     where it exists. Relative paths count from ``directory`` (default: the working
     directory). Raises ConfigMistakes with all mistakes.
     """
-    reading = _Reading(environ.get("HOME", ""))
-    base = directory or Path()
-    _read_file(reading, base, config_file)
-    _read_environment(reading, base, environ)
-    config = _build(reading)
-    config = _with_password(reading, config)
+    reading = _read(environ, directory or Path(), config_file)
+    config = _with_password(reading, _build(reading))
     reading.mistakes += find_mistakes(config, environ, reading.origins, reading.failed)
     if not reading.mistakes:
         try:
@@ -172,10 +164,14 @@ def read_unchecked(environ: Mapping[str, str]) -> Config:
     Nothing is checked or completed: what is missing or wrong has its default. This is
     for commands that want to reach that replica.
     """
+    return _build(_read(environ, Path(), None))
+
+
+def _read(environ: Mapping[str, str], base: Path, config_file: Path | None) -> _Reading:
     reading = _Reading(environ.get("HOME", ""))
-    _read_file(reading, Path(), None)
-    _read_environment(reading, Path(), environ)
-    return _build(reading)
+    _read_file(reading, base, config_file)
+    _read_environment(reading, base, environ)
+    return reading
 
 
 def _read_file(reading: _Reading, base: Path, config_file: Path | None) -> None:
@@ -235,7 +231,7 @@ def _take_respelled(
 ) -> None:
     """Take a key in another spelling, or warn.
 
-    Version 0.1.0 ignored those, so a wrong value must not keep a replica from starting.
+    Version 0.1.0 ignored such keys, so a wrong value must not prevent the start.
     """
     place = f"{shown}: {name}"
     if setting.name in reading.origins or setting.name in reading.failed:
@@ -253,8 +249,8 @@ def _keep_folder(
 ) -> None:
     """Keep the data folder that version 0.1.0 has made.
 
-    It took the name as it was written, with quotes, ``~`` and variables. Another folder
-    would be empty, as if the catalog were lost.
+    That version took the name literally, with quotes, ``~`` and variables. Another
+    folder would be empty, as if the catalog were lost.
     """
     if setting.name != _DATA_DIR or not isinstance(written, str):
         return
@@ -324,7 +320,7 @@ def _with_password(reading: _Reading, config: Config) -> Config:
         text = read_password(hana.password_file)
     except (OSError, ValueError) as error:
         reason = error.strerror if isinstance(error, OSError) else error
-        # It may be the password itself.
+        # The operator may have given the password in place of the file's name.
         name = redact_path(hana.password_file)
         reading.mistakes.append(f"hana.password_file ({origin}): {name}: {reason}")
         return config

@@ -29,7 +29,7 @@ _BETWEEN_ITEMS = re.compile(r"[,;\s]+")
 # As other servers write it: 8100, :8100 and *:8100.
 _ONLY_PORT = re.compile(r"(?:\*?:)?([0-9]+)")
 _BROKEN_SCHEME = re.compile(r"https?(:?/|:$)", re.IGNORECASE)
-# Of files with keys, certificates or tokens.
+# How the content of a file with keys, certificates or tokens begins.
 _CONTENT = re.compile(r"-----BEGIN |srk1:|srt_[\w-]{20}")
 _WINDOWS_PATH = re.compile(r"[A-Za-z]:[\\/]")
 NO_LOGIN = "must not contain a user or password"
@@ -38,7 +38,7 @@ MAX_TEXT_CHARS = 4096
 MAX_PEERS = 64
 # Each connection of a health check is compared with all of them.
 MAX_NETWORKS = 256
-# Half of a name of DNS: the rest is for the service and its tag.
+# Half the length of a DNS name: the rest is for the service and its tag.
 MAX_ZONE_CHARS = 127
 
 
@@ -79,7 +79,7 @@ def in_home(path: str, home: str) -> str:
 def parse_secret(value: object) -> str:
     """Parse a text without stripping it: a password may begin with a space.
 
-    The end of a line is no part of it: ``echo`` adds one in front of ``base64``.
+    A final line break is removed: ``echo PASSWORD | base64`` adds one.
     """
     if not isinstance(value, str):
         raise ValueError("must be text")
@@ -111,11 +111,11 @@ def one_of(*choices: str, also: Mapping[str, str] | None = None) -> Parser:
     return parse
 
 
-def seconds(*, least: float, most: float, zero: str = "") -> Parser:
+def seconds(*, min_s: float, max_s: float, zero: str = "") -> Parser:
     """Build a parser of durations; ``zero`` is the meaning of 0, if that is allowed."""
     or_zero = f", or 0 ({zero})" if zero else ""
     wanted = (
-        f"must be {least:.10g} to {most:.10g} seconds{or_zero}, such as 30, 1.5, 500ms"
+        f"must be {min_s:.10g} to {max_s:.10g} seconds{or_zero}, such as 30, 1.5, 500ms"
         " or 5m"
     )
 
@@ -123,20 +123,20 @@ def seconds(*, least: float, most: float, zero: str = "") -> Parser:
         number = scalars.seconds(value)
         if number is None:
             raise ValueError(_with_comma(value) or wanted)
-        if not (least <= number <= most or (zero and number == 0)):
+        if not (min_s <= number <= max_s or (zero and number == 0)):
             raise ValueError(wanted)
         return number
 
     return parse
 
 
-def whole_seconds(*, most: int) -> Parser:
+def whole_seconds(*, max_s: int) -> Parser:
     """Build a parser of durations that have no fraction of a second."""
-    wanted = f"must be 0 to {most} whole seconds, such as 0, 30 or 5m"
+    wanted = f"must be 0 to {max_s} whole seconds, such as 0, 30 or 5m"
 
     def parse(value: object) -> int:
         number = scalars.seconds(value)
-        if number is None or not 0 <= number <= most or number != int(number):
+        if number is None or not 0 <= number <= max_s or number != int(number):
             raise ValueError(wanted)
         return int(number)
 
@@ -150,15 +150,15 @@ def _with_comma(value: object) -> str:
     return "has a comma: write 1.5 for one and a half, and 1000 for a thousand"
 
 
-def count(*, least: int, most: int) -> Parser:
+def count(*, min_count: int, max_count: int) -> Parser:
     """Build a parser of whole numbers within bounds."""
-    wanted = f"must be a whole number from {least} to {most}"
+    wanted = f"must be a whole number from {min_count} to {max_count}"
 
     def parse(value: object) -> int:
         number = scalars.whole_number(value)
         if number is None:
             raise ValueError(_with_comma(value) or wanted)
-        if not least <= number <= most:
+        if not min_count <= number <= max_count:
             raise ValueError(wanted)
         return number
 
@@ -202,10 +202,10 @@ def _is_host(host: str) -> bool:
     return True
 
 
-def address(*, least_port: int = 1, is_own: bool = False) -> Parser:
-    """Build a parser of host:port; ``least_port`` 0 lets the system choose the port.
+def address(*, min_port: int = 1, is_own: bool = False) -> Parser:
+    """Build a parser of host:port; ``min_port`` 0 lets the system choose the port.
 
-    ``is_own``: it is where this replica listens. Without a host, that means everywhere.
+    With ``is_own``, this replica listens there, and a bare port means all interfaces.
     """
 
     def parse(value: object) -> Address:
@@ -223,8 +223,8 @@ def address(*, least_port: int = 1, is_own: bool = False) -> Parser:
             raise ValueError(f"{host!r} is not a host name or address")
         if not re.fullmatch(r"[0-9]{1,5}", port):
             raise ValueError(f"{port!r} is not a port number")
-        if not least_port <= int(port) <= 65535:
-            raise ValueError(f"the port must be {least_port} to 65535")
+        if not min_port <= int(port) <= 65535:
+            raise ValueError(f"the port must be {min_port} to 65535")
         return Address(host, int(port))
 
     return parse

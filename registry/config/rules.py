@@ -2,19 +2,22 @@
 
 Messages use the names that the operator used or could use. The rules refuse clusters
 that would seem to work, but lose or leak data: an even number of voters, an open Raft
-port, or three independent replicas behind one name.
+port, or three independent replicas behind one name. `find_doubts` only warns.
 """
 
 from collections.abc import Mapping
 from collections.abc import Set as AbstractSet
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import msgspec
 
 from registry.addresses import canonical_host, is_loopback, is_wildcard
 from registry.config import hana
+from registry.config.env_values import is_quoted
 from registry.config.settings import Address, ClusterSettings, Config, TlsConfig
-from registry.config.table import BY_NAME
+from registry.config.table import BY_NAME, default_of, value_of
+from registry.texts.placeholders import placeholder_in
 
 LONE_NODE_ID = "registry"
 MEMBER_COUNTS = (1, 3, 5)
@@ -29,7 +32,7 @@ def find_mistakes(
 ) -> list[str]:
     """Describe every mistake in the combination of several settings.
 
-    ``failed`` holds settings with invalid values, which are reported already. No rule
+    ``failed`` names settings with invalid values, which are reported already. No rule
     may judge their defaults.
     """
     mistakes: list[str] = []
@@ -43,35 +46,27 @@ def find_mistakes(
     if not any(name.startswith("hana.") for name in failed):
         mistakes += hana.mistakes(config.hana)
     if not failed & {"bind_address", "cluster.raft_bind"}:
-        mistakes += _dns_mistakes(config, origins)
-        mistakes += _xds_mistakes(config, origins)
+        mistakes += _shared_port_mistakes(config, origins)
     return mistakes
 
 
-def _dns_mistakes(config: Config, origins: Mapping[str, str]) -> list[str]:
-    dns = config.dns.bind_address
-    others = {"HTTP": config.bind_address, "Raft": _raft_bind(config.cluster)}
-    return [
-        f"{_named('dns.bind_address', origins)} = '{dns}' and {name} ({other}) cannot"
-        f" share port {dns.port}: DNS uses TCP, too"
-        for name, other in others.items()
-        if dns is not None and other is not None and _overlap(dns, other)
-    ]
-
-
-def _xds_mistakes(config: Config, origins: Mapping[str, str]) -> list[str]:
-    xds = config.xds.bind_address
-    others = {
-        "HTTP": config.bind_address,
-        "Raft": _raft_bind(config.cluster),
-        "DNS": config.dns.bind_address,
-    }
-    return [
-        f"{_named('xds.bind_address', origins)} = '{xds}' and {name} ({other}) cannot"
-        f" share port {xds.port}: gRPC needs one of its own, such as 18000"
-        for name, other in others.items()
-        if xds is not None and other is not None and _overlap(xds, other)
-    ]
+def _shared_port_mistakes(config: Config, origins: Mapping[str, str]) -> list[str]:
+    """Compare the addresses of DNS and xDS with those of the listeners before them."""
+    mistakes: list[str] = []
+    taken = {"HTTP": config.bind_address, "Raft": _raft_bind(config.cluster)}
+    for protocol, own, why in (
+        ("DNS", config.dns.bind_address, "DNS uses TCP, too"),
+        ("xDS", config.xds.bind_address, "gRPC needs one of its own, such as 18000"),
+    ):
+        setting = _named(f"{protocol.lower()}.bind_address", origins)
+        mistakes += [
+            f"{setting} = '{own}' and {name} ({other}) cannot share port {own.port}:"
+            f" {why}"
+            for name, other in taken.items()
+            if own is not None and other is not None and _overlap(own, other)
+        ]
+        taken[protocol] = own
+    return mistakes
 
 
 def _overlap(one: Address, other: Address) -> bool:
@@ -224,6 +219,48 @@ def _tls_mistakes(tls: TlsConfig) -> list[str]:
         "TLS of the HTTP port needs both SERVICE_REGISTRY_TLS_CERT_FILE and"
         " SERVICE_REGISTRY_TLS_KEY_FILE"
     ]
+
+
+def find_doubts(config: Config, origins: Mapping[str, str]) -> list[str]:
+    """Describe settings that are allowed, but probably not meant.
+
+    ``origins`` holds the settings that were given.
+    """
+    doubts: list[str] = []
+
+    def doubt(name: str, text: str) -> None:
+        doubts.append(f"{_named(name, origins)} {text}")
+
+    check, timeout = config.health_check, "health_check.timeout_seconds"
+    # No warning if the timeout is the default: only the interval was chosen then.
+    if timeout in origins and check.timeout_seconds > check.interval_seconds:
+        doubt(
+            timeout,
+            f"= {check.timeout_seconds:g} is longer than health_check.interval_seconds"
+            f" = {check.interval_seconds:g}: a check ends when the next one is due",
+        )
+    if check.tls_ca_file and not check.tls_verify:
+        text = "has no effect while health_check.tls_verify is false"
+        doubt("health_check.tls_ca_file", text)
+    where = config.cluster.advertise
+    if where and is_wildcard(urlsplit(where).hostname or ""):
+        text = "nobody can call that address; name the host of this replica"
+        doubt("cluster.advertise", f"= {where}: {text}")
+    for name in ("dns.zone", "dns.ttl_seconds"):
+        is_changed = name in origins and value_of(config, name) != default_of(name)
+        if is_changed and config.dns.bind_address is None:
+            doubt(name, "has no effect without SERVICE_REGISTRY_DNS_BIND")
+    password = config.hana.password
+    # Other texts that begin with $, such as $ecret, may be real passwords.
+    if password.startswith(("$(", "${")) and placeholder_in(password) == password:
+        text = "is the name of a variable, which should have been replaced by the"
+        doubt("hana.password", f"{text} password")
+    if "\n" in password:
+        doubt("hana.password", "has more than one line, and all of them count")
+    if is_quoted(password):
+        text = "is in quotes, and they count as part of it: docker and Kubernetes keep"
+        doubt("hana.password", f"{text} those of env files")
+    return doubts
 
 
 def complete(

@@ -48,7 +48,7 @@ SETTINGS: tuple[Setting, ...] = (
     Setting(
         "bind_address",
         "SERVICE_REGISTRY_BIND",
-        address(least_port=0, is_own=True),
+        address(min_port=0, is_own=True),
         "where HTTP is served, `[::]` for IPv4 and IPv6; port 0 lets the system choose",
     ),
     Setting(
@@ -66,43 +66,43 @@ SETTINGS: tuple[Setting, ...] = (
     Setting(
         "request_deadline_seconds",
         "SERVICE_REGISTRY_REQUEST_DEADLINE",
-        seconds(least=0.1, most=300),
+        seconds(min_s=0.1, max_s=300),
         "how long a request may wait for the cluster, elections included",
     ),
     Setting(
         "connection_drain_seconds",
         "SERVICE_REGISTRY_CONNECTION_DRAIN",
-        seconds(least=0, most=300),
+        seconds(min_s=0, max_s=300),
         "at a stop, how long open connections may wait for a last request; 0: not",
     ),
     Setting(
         "service_ttl_seconds",
         "SERVICE_TTL",
-        seconds(least=MIN_TTL_SECONDS, most=MAX_TTL_SECONDS, zero="never"),
+        seconds(min_s=MIN_TTL_SECONDS, max_s=MAX_TTL_SECONDS, zero="never"),
         "how long a registration lives without a proof of life",
     ),
     Setting(
         "health_check.interval_seconds",
         "HEALTH_CHECK_INTERVAL",
-        seconds(least=0.1, most=86_400),
+        seconds(min_s=0.1, max_s=86_400),
         "time between two checks of an instance",
     ),
     Setting(
         "health_check.timeout_seconds",
         "HEALTH_CHECK_TIMEOUT",
-        seconds(least=0.05, most=300),
+        seconds(min_s=0.05, max_s=300),
         "how long a check may take",
     ),
     Setting(
         "health_check.failure_threshold",
         "HEALTH_CHECK_FAILURES",
-        count(least=1, most=1000),
+        count(min_count=1, max_count=1000),
         "failures in a row before an instance is unhealthy",
     ),
     Setting(
         "health_check.success_threshold",
         "HEALTH_CHECK_SUCCESSES",
-        count(least=1, most=1000),
+        count(min_count=1, max_count=1000),
         "successes in a row before an unhealthy instance is healthy again",
     ),
     Setting(
@@ -114,7 +114,7 @@ SETTINGS: tuple[Setting, ...] = (
     Setting(
         "health_check.deregister_after_seconds",
         "",
-        seconds(least=1, most=31_536_000, zero="never"),
+        seconds(min_s=1, max_s=31_536_000, zero="never"),
         "how long an instance with a check stays known after its lease; 0: forever",
     ),
     Setting(
@@ -180,7 +180,7 @@ SETTINGS: tuple[Setting, ...] = (
     Setting(
         "dns.ttl_seconds",
         "SERVICE_REGISTRY_DNS_TTL",
-        whole_seconds(most=86_400),
+        whole_seconds(max_s=86_400),
         "how long resolvers may keep an answer, also an empty one",
     ),
     Setting(

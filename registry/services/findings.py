@@ -24,8 +24,15 @@ from registry.model import (
 )
 from registry.ports import ClusterView, Target
 from registry.replication.readiness import EVICTIONS_HELD, is_leader_silent
-from registry.services.advice import ADVICE, COMPLAINTS, CORRECT_THE_REQUEST, Finding
+from registry.services.advice import (
+    ADVICE,
+    COMPLAINTS,
+    CORRECT_THE_REQUEST,
+    Finding,
+    finding,
+)
 from registry.services.refusals import Refusal, Warned
+from registry.texts.enumerations import listed
 
 # Which advice fits an unhealthy instance, by a phrase of its cause. The first match
 # counts. A service's own report comes first, as it ends in the service's free text.
@@ -45,7 +52,7 @@ CAUSES = (
     ("name", "check_unknown_host"),
     ("check_failed", "check_failed"),
 )
-# The same by the output of a named check that is probed.
+# The same for a named check that is probed, by a phrase of its output.
 OUTPUTS = (("certificate", "check_tls"), ("TLS", "check_tls"), *CAUSES)
 _FAILED_TOO_LONG = "deregistered: failing for"
 
@@ -60,7 +67,7 @@ BREAKERS = {
 
 MAX_GONE = 10
 # How many of the services at one address are named.
-SHARED_NAMED = 8
+MAX_SHARING = 8
 
 
 class Explanation(msgspec.Struct, frozen=True):
@@ -88,7 +95,7 @@ class Explanation(msgspec.Struct, frozen=True):
     view: ClusterView
     # Services that list instances that are cut off, because no others are left.
     panicking: tuple[str, ...] = ()
-    # With the time when each was last seen, newest first.
+    # Each warning with the time when it was last seen, newest first.
     warnings: tuple[tuple[Warned, int], ...] = ()
     # Instances that are draining only because of their maintenance.
     in_maintenance: frozenset[ServiceId] = frozenset()
@@ -96,36 +103,35 @@ class Explanation(msgspec.Struct, frozen=True):
     unresolved: tuple[tuple[str, str], ...] = ()
 
 
-def findings_of(of: Explanation, settings: CheckSettings) -> Iterator[Finding]:
+def findings_of(known: Explanation, settings: CheckSettings) -> Iterator[Finding]:
     """Yield the findings, those that concern the whole answer first."""
-    yield from _of_replica(of.view)
-    if of.matched == "nothing":
-        meant = f"did you mean {', '.join(of.nearest)}?" if of.nearest else ""
-        text = f"nothing is known as {of.query}"
+    yield from _of_replica(known.view)
+    if known.matched == "nothing":
+        meant = f"did you mean {', '.join(known.nearest)}?" if known.nearest else ""
+        text = f"nothing is known as {known.query}"
         yield Finding("unknown", text, meant or ADVICE["unknown"])
-    elif not of.total:
-        text = f"{of.query}: no instance is registered now"
-        yield Finding("none_left", text, ADVICE["none_left"])
-    elif not of.healthy:
-        yield Finding("none_healthy", f"{of.healthy} of {of.total} healthy")
-    for name in of.panicking:
+    elif not known.total:
+        yield finding("none_left", f"{known.query}: no instance is registered now")
+    elif not known.healthy:
+        yield Finding("none_healthy", f"{known.healthy} of {known.total} healthy")
+    for name in known.panicking:
         text = f"{name}: all healthy instances are cut off, so they are listed anyway"
-        yield Finding("panic", text, ADVICE["panic"])
-    for instance in filter(_is_unwell, of.instances):
-        yield from _of_instance(instance, of, settings)
-    yield from (f for i in of.instances for f in _of_breaker(i))
-    for host, reason in of.unresolved:
+        yield finding("panic", text)
+    for instance in filter(_is_unwell, known.instances):
+        yield from _of_instance(instance, known, settings)
+    yield from (f for i in known.instances for f in _of_breaker(i))
+    for host, reason in known.unresolved:
         text = f"{host} has no address ({reason}), so DNS and xDS leave it out"
-        yield Finding("unresolved", text, ADVICE["unresolved"])
-    yield from map(_gone, of.gone[:MAX_GONE])
-    for address, names in of.shared:
-        listed = ", ".join(names[:SHARED_NAMED])
-        more = f" and {len(names) - SHARED_NAMED} more" * (len(names) > SHARED_NAMED)
-        text = f"{address} is used by {len(names)} services: {listed}{more}"
-        yield Finding("shared_address", text, ADVICE["shared_address"])
-    if of.refusals:
-        yield _refused(of.refusals)
-    for warned, at_ms in of.warnings:
+        yield finding("unresolved", text)
+    yield from map(_gone, known.gone[:MAX_GONE])
+    for address, names in known.shared:
+        text = (
+            f"{address} is used by {len(names)} services: {listed(names, MAX_SHARING)}"
+        )
+        yield finding("shared_address", text)
+    if known.refusals:
+        yield _refused(known.refusals)
+    for warned, at_ms in known.warnings:
         source = f"{warned.request} from {warned.peer} at {_time(at_ms)}"
         # The text itself says what to do.
         yield Finding("warned", f"{source}: {warned.text}", "")
@@ -134,14 +140,12 @@ def findings_of(of: Explanation, settings: CheckSettings) -> Iterator[Finding]:
 def _of_replica(view: ClusterView) -> Iterator[Finding]:
     if not view.caught_up:
         text = "this replica has not caught up, so its answer may be old"
-        yield Finding("not_caught_up", text, ADVICE["not_caught_up"])
+        yield finding("not_caught_up", text)
     if is_leader_silent(view):
         text = "this replica hears no leader, so its answer may be old"
-        yield Finding("leader_silent", text, ADVICE["leader_silent"])
+        yield finding("leader_silent", text)
     if EVICTIONS_HELD in view.degraded:
-        yield Finding(
-            EVICTIONS_HELD, COMPLAINTS[EVICTIONS_HELD], ADVICE[EVICTIONS_HELD]
-        )
+        yield finding(EVICTIONS_HELD, COMPLAINTS[EVICTIONS_HELD])
 
 
 def _gone(end: Transition) -> Finding:
@@ -164,12 +168,12 @@ def _refused(refusals: tuple[Refusal, ...]) -> Finding:
 
 
 def _of_instance(
-    instance: Instance, of: Explanation, settings: CheckSettings
+    instance: Instance, known: Explanation, settings: CheckSettings
 ) -> Iterator[Finding]:
-    """Yield a finding about its status, then one for each other check in trouble."""
+    """Yield a finding about the status, then one for each other check in trouble."""
     r, status = instance.registration, instance.status
     address = host_port(r.host, r.port)
-    # 0: written by an older version, which did not record the time.
+    # ``since_ms`` is 0 if an older version wrote the status without a time.
     since = f" since {_time(instance.since_ms)}" if instance.since_ms else ""
     text = f"{address} is {status.value}{since}: {instance.cause}"
     troubled = _troubled_checks(instance)
@@ -179,7 +183,7 @@ def _of_instance(
         if f": {blamed[0].id}" not in instance.cause:
             text += f"; the check is {blamed[0].id}"
         advice = _advice_on_check(r, *blamed, settings)
-    elif r.service_id in of.in_maintenance:
+    elif r.service_id in known.in_maintenance:
         advice = ADVICE["maintenance"].format(id=r.service_id)
     elif status in (Status.DRAINING, Status.STARTING):
         advice = ADVICE[status.value].format(id=r.service_id)
@@ -208,7 +212,7 @@ def _is_cause(instance: Instance, check: NamedCheck, result: CheckResult) -> boo
     beginning = instance.cause.partition(":")[0]
     if check.is_reported or result.state is CheckState.WARNING:
         return instance.cause == cause_texts.of_check(beginning, result)
-    # The monitor has worded it, and names the check only if it probes several.
+    # The monitor wrote this cause, and names the check only if it probes several.
     plan = plan_of(instance.registration, CheckSettings())
     if beginning != cause_texts.CHECK_FAILED or plan is None:
         return False
@@ -240,7 +244,7 @@ def _of_breaker(instance: Instance) -> Iterator[Finding]:
         since = f"since {_time(breaker.since_ms)}: {breaker.cause}"
         code = f"breaker_{breaker.state.value}"
         text = f"{host_port(r.host, r.port)} {BREAKERS[breaker.state]} {since}"
-        yield Finding(code, text, ADVICE[code])
+        yield finding(code, text)
 
 
 def _advice_on_cause(instance: Instance, settings: CheckSettings) -> str:
@@ -285,7 +289,7 @@ def _filled(
 def _path(target: Target, address: str) -> str:
     if target.check is None or target.kind != "http":
         return target.path
-    # Without the user and the query of its URL, which may hold secrets.
+    # Leave out the URL's user and query, which may hold secrets.
     return address + urlsplit(target.path).path
 
 

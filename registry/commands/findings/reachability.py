@@ -12,7 +12,7 @@ from registry.client.credentials import FILE_SETTING
 from registry.commands.all_replicas import (
     CERTIFICATE_SETTING,
     ClusterState,
-    Member,
+    MemberStatus,
     Replica,
     ReplicaStatus,
 )
@@ -211,7 +211,7 @@ def is_locked_out(status: ReplicaStatus, leader: str | None) -> bool:
     )
 
 
-def _is_unauthenticated(member: Member) -> bool:
+def _is_unauthenticated(member: MemberStatus) -> bool:
     if certificate_refusal(member) is not None:
         return True
     reason = member.trouble.partition(": ")[2]  # The address may be hockey:8101.

@@ -3,7 +3,8 @@
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from registry.commands.all_replicas import ClusterState, Member, ask_answering
+from registry.commands.all_replicas import ClusterState, MemberStatus, ask_each
+from registry.commands.replicas import authorization_for
 from registry.services.advice import Finding, finding
 from registry.texts.enumerations import listed
 
@@ -24,7 +25,7 @@ class Refusal(NamedTuple):
     reason: str
 
 
-def certificate_refusal(member: Member) -> Refusal | None:
+def certificate_refusal(member: MemberStatus) -> Refusal | None:
     """Return whose certificate keeps a replica and this member apart, if one does."""
     for phrase in (THEIRS_REFUSED, OURS_REFUSED):
         _, found, rest = member.trouble.partition(phrase)
@@ -121,12 +122,12 @@ def exposed_secrets(state: ClusterState, named: Sequence[str]) -> Iterator[Findi
     Unlike the other checks, this one asks the replicas: each has its own tokens file.
     ``named`` are the user's addresses.
     """
-    answers = ask_answering(state, named, "/access/snapshot")
+    token = authorization_for([*named, *(one.url for one in state.replicas)])
+    answers, _ = ask_each(state.answering, "/access/snapshot", token)
     exposing = {n: answer for n, answer in answers.items() if answer.field("exposed")}
     if exposing:
         first = next(iter(exposing.values()))
-        services = first.field("exposed")
-        names = listed([str(s) for s in services]) if isinstance(services, list) else ""
+        names = listed(first.texts("exposed"))
         who = 'every token with discover = ["*"]'
         code = "secrets_in_snapshots"
         if first.field("readers") == "anyone":

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from msgspec.structs import asdict
 
 from registry.commands.all_replicas import ClusterState
-from registry.commands.answer import Answer
+from registry.commands.answer import JsonAnswer
 from registry.commands.failures import CommandFailed
 from registry.commands.output import address_of, plain
 from registry.commands.replicas import ask, ask_pages
@@ -23,7 +23,7 @@ from registry.commands.service_state import (
     service_state,
 )
 from registry.model import CUT_OFF, Status
-from registry.services.advice import Finding, finding
+from registry.services.advice import ADVICE, Finding
 from registry.texts.enumerations import listed
 
 # How many services are looked at one by one, and how many of those are described.
@@ -39,12 +39,10 @@ OLD_LISTS = "no replica that answers hears a leader, so their lists may be old"
 URGENCY: tuple[object, ...] = (Status.UNHEALTHY, Status.STARTING, Status.DRAINING)
 
 
-@dataclass(frozen=True, slots=True)
-class ServiceNote:
+class ServiceNote(Finding, frozen=True, gc=False):
     """A finding about services, with a line for each of some of them."""
 
-    finding: Finding
-    lines: tuple[str, ...] = ()
+    services: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,10 +61,7 @@ class Services:
             "count": self.count,
             "none_healthy": list(self.none_healthy[:MAX_LISTED]) if is_known else None,
             "none_healthy_count": len(self.none_healthy) if is_known else None,
-            "notes": [
-                asdict(note.finding) | {"services": list(note.lines)}
-                for note in self.notes
-            ],
+            "notes": [asdict(note) for note in self.notes],
         }
 
 
@@ -83,7 +78,7 @@ def services_of(state: ClusterState, named: Sequence[str]) -> Services:
     # Our own replica may know us by its socket, and need no token.
     urls = sorted(current, key=lambda url: url not in named)
     try:
-        found = ask_pages(urls, "/services", "services")
+        found = ask_pages(urls, "services")
         path = f"/breakers?limit={MAX_BREAKERS}"
         breakers = ask(urls, "GET", path, has="breakers", timeout_s=READ_TIMEOUT_S)
     except CommandFailed as error:
@@ -99,7 +94,7 @@ def services_of(state: ClusterState, named: Sequence[str]) -> Services:
 
 def _unknown(reason: str) -> Services:
     text = f"it is unknown if each service has a healthy instance: {reason}"
-    return Services(notes=(ServiceNote(Finding("services_unknown", text)),))
+    return Services(notes=(ServiceNote("services_unknown", text),))
 
 
 def _without_healthy(
@@ -120,11 +115,12 @@ def _without_healthy(
     have = "has" if len(names) == 1 else "have"
     text = f"{len(names)} of {total} services {have} no healthy instance"
     first = described[0].name if described else names[0]
-    yield ServiceNote(finding("none_healthy", text, service=first), tuple(lines))
+    advice = ADVICE["none_healthy"].format(service=first)
+    yield ServiceNote("none_healthy", text, advice, tuple(lines))
 
 
 def _all_cut_off(
-    urls: list[str], healthy: dict[str, object], breakers: Answer
+    urls: list[str], healthy: dict[str, object], breakers: JsonAnswer
 ) -> Iterator[ServiceNote]:
     """Services whose healthy instances are all cut off by their breakers."""
     cut_off = Counter(
@@ -142,10 +138,10 @@ def _all_cut_off(
     if found:
         text = "breakers cut off all healthy instances of"
         names = listed([plain(name) for name in found], MAX_NAMED)
-        yield ServiceNote(finding("panic", f"{text} {names}"))
+        yield ServiceNote("panic", f"{text} {names}", ADVICE["panic"])
     if len(suspects) > MAX_EXAMINED or breakers.field("next"):
         text = "so many breakers are open that not all of their services were checked"
-        yield ServiceNote(Finding("services_unknown", text, "`registry breakers`"))
+        yield ServiceNote("services_unknown", text, "`registry breakers`")
 
 
 def _examined(urls: list[str], names: Sequence[str]) -> Iterator[ServiceState]:

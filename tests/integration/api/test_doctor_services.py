@@ -56,9 +56,9 @@ async def test_services_without_healthy_instances_are_described_by_urgency() -> 
 
     (note,) = found.notes
     assert found.none_healthy == ("billing", "shop")
-    assert note.finding.text == "2 of 3 services have no healthy instance"
-    assert note.finding.advice.startswith("`registry why shop`")
-    shop, billing = note.lines
+    assert note.text == "2 of 3 services have no healthy instance"
+    assert note.advice.startswith("`registry why shop`")
+    shop, billing = note.services
     assert shop.startswith("shop: 10.0.0.1:8")
     assert ", the last of 2, is unhealthy since 20" in shop
     assert shop.endswith("reported unhealthy by heartbeat")
@@ -75,11 +75,11 @@ async def test_of_very_many_services_only_some_are_named() -> None:
         found = await seen(harness)
 
     (note,) = found.notes
-    assert note.finding.text == f"{total} of {total} services have no healthy instance"
-    assert len(note.lines) == services.MAX_DESCRIBED + 1
+    assert note.text == f"{total} of {total} services have no healthy instance"
+    assert len(note.services) == services.MAX_DESCRIBED + 1
     left_out = total - services.MAX_DESCRIBED - services.MAX_NAMED
-    assert note.lines[-1].startswith("also s")
-    assert note.lines[-1].endswith(f" and {left_out} more")
+    assert note.services[-1].startswith("also s")
+    assert note.services[-1].endswith(f" and {left_out} more")
 
 
 async def test_service_whose_breakers_cut_off_all_instances_is_named() -> None:
@@ -95,7 +95,7 @@ async def test_service_whose_breakers_cut_off_all_instances_is_named() -> None:
         found = await seen(harness)
 
     (note,) = found.notes
-    assert note.finding.text == "breakers cut off all healthy instances of shop"
+    assert note.text == "breakers cut off all healthy instances of shop"
 
 
 async def test_what_could_not_be_seen_is_unknown() -> None:
@@ -108,7 +108,7 @@ async def test_what_could_not_be_seen_is_unknown() -> None:
 
     for found in (refused, old):
         (note,) = found.notes
-        assert note.finding.code == "services_unknown"
+        assert note.code == "services_unknown"
         assert found.fields()["count"] is None
         assert found.fields()["none_healthy"] is None
-    assert old.notes[0].finding.text.endswith(OLD_LISTS)
+    assert old.notes[0].text.endswith(OLD_LISTS)

@@ -6,13 +6,15 @@ import msgspec
 
 from registry.commands.all_replicas import (
     ClusterState,
-    Member,
+    MemberStatus,
     Replica,
     ReplicaStatus,
 )
 
 IDS = ("a", "b", "c")
-ALL = tuple(Member(node_id, f"http://{node_id}:8100", True, 9, 0) for node_id in IDS)
+ALL = tuple(
+    MemberStatus(node_id, f"http://{node_id}:8100", True, 9, 0) for node_id in IDS
+)
 
 
 def status(node_id: str, **changes: object) -> ReplicaStatus:

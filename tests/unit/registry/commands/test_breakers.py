@@ -1,6 +1,6 @@
 """The table of `registry breakers`."""
 
-from registry.commands.breakers import COLUMNS, STATES, row
+from registry.commands.breakers import STATES, time_limit
 from registry.model import BreakerState
 
 OPEN = {
@@ -10,12 +10,9 @@ OPEN = {
 }  # fmt: skip
 
 
-def test_row_of_a_breaker_shows_its_time_limit() -> None:
-    shown = dict(zip(COLUMNS, row(OPEN), strict=True))
-    limited = dict(zip(COLUMNS, row(OPEN | {"limit_ms": 1_500}), strict=True))
-
-    assert (shown["address"], shown["state"], shown["limit"]) == ("h:80", "open", None)
-    assert limited["limit"] == "1.5 s"
+def test_a_time_limit_is_shown_in_seconds() -> None:
+    assert time_limit(OPEN) is None
+    assert time_limit(OPEN | {"limit_ms": 1_500}) == "1.5 s"
 
 
 def test_every_state_can_be_asked_for() -> None:

@@ -27,13 +27,13 @@ from registry.commands.dev_cluster import (
     LOG_BYTES_KEPT,
     NODE_IDS,
     DevDirectory,
-    DevDirectoryError,
-    Member,
+    DevReplica,
     MemberState,
     child_environment,
     plan,
     serve_command,
 )
+from registry.commands.failures import CommandFailed
 from registry.config.load import load
 from tests.support.dev.ports import free_base
 
@@ -115,7 +115,7 @@ def test_folder_with_other_files_is_refused(tmp_path: Path) -> None:
     (tmp_path / "a").mkdir()
     (tmp_path / "a" / "precious").write_text("x")
 
-    with pytest.raises(DevDirectoryError, match="holds something else"):
+    with pytest.raises(CommandFailed, match="holds something else"):
         DevDirectory(tmp_path, NODE_IDS).open(fresh=True)
 
     assert (tmp_path / "a" / "precious").exists()
@@ -125,7 +125,7 @@ def test_second_dev_cannot_use_the_same_folder(tmp_path: Path) -> None:
     first, second = (DevDirectory(tmp_path, NODE_IDS) for _ in range(2))
     first.open(fresh=False)
 
-    with pytest.raises(DevDirectoryError, match="second one needs a --data-dir"):
+    with pytest.raises(CommandFailed, match="second one needs a --data-dir"):
         second.open(fresh=True)
 
     first.close()
@@ -135,7 +135,7 @@ def test_second_dev_cannot_use_the_same_folder(tmp_path: Path) -> None:
 def test_unusable_folder_gives_a_short_message(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("x")
 
-    with pytest.raises(DevDirectoryError, match=r"file.*(File exists|Not a directory)"):
+    with pytest.raises(CommandFailed, match=r"file.*(File exists|Not a directory)"):
         DevDirectory(tmp_path / "file", NODE_IDS).open(fresh=False)
 
 
@@ -165,7 +165,7 @@ def test_long_log_is_set_aside_at_the_start(tmp_path: Path) -> None:
 
 
 def state(
-    member: Member, role: str = "", *, term: int = 1, exit_code: int | None = None
+    member: DevReplica, role: str = "", *, term: int = 1, exit_code: int | None = None
 ) -> MemberState:
     """Return the state of one member; without a role it does not answer yet."""
     status = ReplicaStatus(member.node_id, role, term, index=7, leader=None, members=())

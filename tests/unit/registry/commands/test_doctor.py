@@ -12,7 +12,7 @@ from registry.client.asking.reasons import NOT_LISTENING, UNKNOWN_HOST
 from registry.client.credentials import FILE_SETTING
 from registry.commands.all_replicas import (
     ClusterState,
-    Member,
+    MemberStatus,
     PartlyReachable,
     Replica,
 )
@@ -549,7 +549,7 @@ def test_restored_replica_is_not_given_up_for_a_cluster_that_began_empty() -> No
 def test_pods_are_emptied_by_their_claims() -> None:
     pods = ["service-registry-0", "service-registry-1"]
     trouble = "h:1: hello_refused: other_cluster"
-    both = tuple(Member(one, trouble=trouble) for one in pods)
+    both = tuple(MemberStatus(one, trouble=trouble) for one in pods)
     change = {**FORMER, "term": 0, "members": both}
     replicas = [
         Replica(

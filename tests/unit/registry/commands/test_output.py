@@ -6,9 +6,16 @@ import sys
 
 import pytest
 
+from registry.commands.answer import objects_in
 from registry.commands.failures import WrongSetting
-from registry.commands.output import address_of, json_text, plain
-from registry.commands.registrations import parse_metadata
+from registry.commands.options import parse_metadata
+from registry.commands.output import (
+    address_of,
+    json_text,
+    plain,
+    print_objects,
+    print_result,
+)
 from registry.commands.tables import styled
 
 
@@ -47,3 +54,29 @@ def test_metadata_is_given_as_key_and_value() -> None:
     assert parse_metadata(("a=1=2", "b=")) == {"a": "1=2", "b": ""}
     with pytest.raises(WrongSetting, match="KEY=VALUE"):
         parse_metadata(("a",))
+
+
+def test_objects_fill_the_columns_of_their_fields(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    columns = ("service", "address", "last heartbeat")
+    shop = {"name": "shop", "host": "::1", "port": 80, "last_heartbeat": "now"}
+
+    print_objects(columns, [shop, {}], service="name")
+
+    _, *rows = (line.split() for line in capsys.readouterr().out.splitlines())
+    assert rows == [["shop", "[::1]:80", "now"], ["-", "-", "-"]]
+
+
+def test_a_result_is_for_programs_or_for_people(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    print_result("json", [], "done")
+    print_result("table", [], "done")
+
+    assert capsys.readouterr().out == "[]\ndone\n"
+
+
+def test_only_the_objects_of_a_list_are_used() -> None:
+    assert objects_in(["x", {"kept": True}]) == [{"kept": True}]
+    assert objects_in(None) == objects_in({"kept": True}) == []

@@ -6,7 +6,7 @@ import pytest
 from click.testing import CliRunner
 
 from registry.catalog.policy import DEFAULT
-from registry.commands.answer import Answer
+from registry.commands.answer import JsonAnswer
 from registry.commands.failures import CommandFailed
 from registry.commands.policy import (
     MAX_CHARS,
@@ -53,10 +53,12 @@ def test_differing_fields_are_those_without_default() -> None:
 def test_fields_that_answers_add_are_removed() -> None:
     body = {"service_name": "web", "default": False, "position": 7, "updated_at": "x"}
 
-    assert policy_of(Answer(200, body | {"retry": {}}, repeated=False)) == {"retry": {}}
+    assert policy_of(JsonAnswer(200, body | {"retry": {}}, repeated=False)) == {
+        "retry": {}
+    }
     assert parsed(text_of(body | {"retry": {}})) == {"retry": {}}
     with pytest.raises(CommandFailed):
-        policy_of(Answer(200, [], repeated=False))
+        policy_of(JsonAnswer(200, [], repeated=False))
 
 
 @pytest.mark.parametrize(
@@ -95,9 +97,9 @@ def test_comments_are_removed_at_any_indentation() -> None:
 
 
 def test_mistakes_are_listed_one_by_one() -> None:
-    listed = Answer(400, {"mistakes": ["a", "b"], "detail": "a; b"}, repeated=False)
-    told = Answer(400, {"detail": "a; b"}, repeated=False)
-    other = Answer(400, "no", repeated=False)
+    listed = JsonAnswer(400, {"mistakes": ["a", "b"], "detail": "a; b"}, repeated=False)
+    told = JsonAnswer(400, {"detail": "a; b"}, repeated=False)
+    other = JsonAnswer(400, "no", repeated=False)
 
     assert mistakes_of(listed) == mistakes_of(told) == ["a", "b"]
     assert mistakes_of(other) == ["refused"]

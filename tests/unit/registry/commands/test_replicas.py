@@ -11,7 +11,7 @@ from registry.client.asking.addresses import DEFAULT_URL
 from registry.client.asking.reasons import OPENSSL_SETTING, UNKNOWN_AUTHORITY, reason
 from registry.client.credentials import FILE_SETTING
 from registry.commands.failures import WrongSetting
-from registry.commands.replicas import no_answer, parse_urls
+from registry.commands.replicas import no_answer, parse_urls, path_of
 from registry.commands.root import root
 
 HINT = "name others with --url or SERVICE_REGISTRY_URL"
@@ -143,3 +143,8 @@ def test_bad_token_is_noticed_before_the_program_is_started(tmp_path: Path) -> N
     assert result.exit_code == 2
     assert f"{token} is empty" in result.output
     assert not started.exists()
+
+
+def test_a_path_quotes_its_segments_and_leaves_out_missing_options() -> None:
+    assert path_of("services", "a/b c", status=None) == "/services/a%2Fb%20c"
+    assert path_of("why", q="a&b", after="", stale=1) == "/why?q=a%26b&after=&stale=1"

@@ -3,7 +3,7 @@
 import pytest
 
 from registry.commands.failures import WrongSetting
-from registry.commands.route import candidate_rows, notes, parse_attributes, pick_row
+from registry.commands.route import notes, parse_attributes
 
 
 def test_attributes_become_options_of_the_request() -> None:
@@ -27,11 +27,3 @@ def test_failover_panic_and_trial_calls_are_explained() -> None:
 
     assert said[0] == "of dr: web\\x1b has no instance left to pick"
     assert [line.partition(":")[0] for line in said[1:]] == ["panic", "a trial call"]
-
-
-def test_missing_fields_of_an_answer_are_left_out() -> None:
-    assert pick_row({"instance": None, "policy": "p2c"})[-1] == "p2c"
-    assert candidate_rows({"candidates": ["x", {"kept": True}]}) == [
-        (None, "-:-", True, None, None)
-    ]
-    assert candidate_rows({}) == []

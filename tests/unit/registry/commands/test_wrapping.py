@@ -2,7 +2,7 @@
 
 import pytest
 
-from registry.commands.wrapping import wrapped
+from registry.commands.output import wrapped
 
 ID = "0b8f1b52-6c0d-4f6e-9d5c-0c5b0f1f2a11"
 

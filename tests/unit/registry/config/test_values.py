@@ -24,7 +24,7 @@ from registry.config.parsers import (
 from registry.config.settings import Address
 from registry.config.table import SETTINGS
 
-DURATION = seconds(least=0.1, most=600)
+DURATION = seconds(min_s=0.1, max_s=600)
 
 
 @pytest.mark.parametrize(
@@ -57,7 +57,7 @@ def test_message_for_a_wrong_duration_has_the_range(wrong: object) -> None:
 
 
 def test_commas_in_numbers_have_their_own_message() -> None:
-    for parse in (DURATION, count(least=1, most=5000)):
+    for parse in (DURATION, count(min_count=1, max_count=5000)):
         for text in ("1,5", "1,000"):
             with pytest.raises(ValueError, match=r"comma: write 1\.5 for"):
                 parse(text)
@@ -69,7 +69,7 @@ def test_long_duration_is_refused_quickly() -> None:
 
 
 def test_zero_is_allowed_if_it_has_a_meaning() -> None:
-    assert seconds(least=1, most=9, zero="never")("0") == 0.0
+    assert seconds(min_s=1, max_s=9, zero="never")("0") == 0.0
 
 
 @pytest.mark.parametrize(
@@ -171,7 +171,7 @@ def test_choices_have_several_spellings() -> None:
 
 def test_whole_numbers_have_several_spellings() -> None:
     for number in (1000, 1000.0, "1000", "1_000", " 1000 ", "1000.0"):
-        assert count(least=1, most=5000)(number) == 1000
+        assert count(min_count=1, max_count=5000)(number) == 1000
 
 
 def test_paths_begin_at_home_like_in_a_shell() -> None:
@@ -196,7 +196,7 @@ def test_other_parsers_refuse_invalid_values() -> None:
     with pytest.raises(ValueError, match="a, b"):
         one_of("a", "b")("c")
     with pytest.raises(ValueError, match="whole number from 1 to 5"):
-        count(least=1, most=5)("2.5")
+        count(min_count=1, max_count=5)("2.5")
     with pytest.raises(ValueError, match="63 letters"):
         parse_node_id("x" * 64)
     with pytest.raises(ValueError, match="control"):
