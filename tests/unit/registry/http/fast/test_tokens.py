@@ -42,7 +42,7 @@ def permits(
     return known.permit([PlainRequest(method.encode(), path.encode(), None, b"", sent)])
 
 
-def test_a_token_may_repeat_a_permitted_request() -> None:
+async def test_a_token_may_repeat_a_permitted_request() -> None:
     gate = Gate(token_file.read(ENTRY))
     known = known_tokens(gate)
     grant = gate.tokens and gate.tokens.of_token(TOKEN)
@@ -59,7 +59,7 @@ def test_a_token_may_repeat_a_permitted_request() -> None:
 @pytest.mark.parametrize(
     "header", [BEARER, "Bearer anything", ""], ids=["a token", "anything", "none"]
 )
-def test_a_header_is_not_learned_if_something_else_permitted_the_request(
+async def test_a_header_is_not_learned_if_something_else_permitted_the_request(
     header: str,
 ) -> None:
     """With the admin socket or a certificate, a client may send any header."""
@@ -71,7 +71,7 @@ def test_a_header_is_not_learned_if_something_else_permitted_the_request(
     assert not permits(known, header, "/heartbeat/billing-1", "POST")
 
 
-def test_a_token_that_was_removed_meanwhile_is_not_learned() -> None:
+async def test_a_token_that_was_removed_meanwhile_is_not_learned() -> None:
     gate = Gate(token_file.read(ENTRY))
     known = known_tokens(gate)
     grant = gate.tokens and gate.tokens.of_token(TOKEN)
@@ -82,7 +82,7 @@ def test_a_token_that_was_removed_meanwhile_is_not_learned() -> None:
     assert not permits(known, BEARER, "/heartbeat/shop-1", "POST")
 
 
-def test_a_token_with_a_rate_limit_always_goes_to_the_guard() -> None:
+async def test_a_token_with_a_rate_limit_always_goes_to_the_guard() -> None:
     gate = Gate(token_file.read(ENTRY + "per_second = 5"))
     known = known_tokens(gate)
     grant = gate.tokens and gate.tokens.of_token(TOKEN)
@@ -92,7 +92,7 @@ def test_a_token_with_a_rate_limit_always_goes_to_the_guard() -> None:
     assert not permits(known, BEARER)
 
 
-def test_known_requests_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_known_requests_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tokens, "MAX_BYTES", 2_000)
     gate = Gate(token_file.read(ENTRY))
     known = known_tokens(gate)
