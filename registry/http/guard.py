@@ -42,8 +42,8 @@ _JUDGED = web.RequestKey("judged", Judged)
 _DENIED = frozenset((401, 403, 429))
 # For clients behind a proxy that wants a login of its own in Authorization.
 TOKEN_HEADER = "X-Registry-Token"
-# A proxy or a health check adds these. It may run on this machine while its clients do
-# not.
+# A proxy or a health check adds these headers. A proxy may run on this machine while
+# its clients do not.
 _FORWARDED = (
     "Forwarded",
     "Via",
@@ -152,8 +152,9 @@ def grant_of(
 
 
 def page_obstacle(request: web.Request, gate: Gate) -> str:
-    """Return why our own page may not write if it was opened at the address that this
-    request was sent to; empty: it may, within the rights of its client.
+    """Return why the console may not write under this request's address.
+
+    Empty: the console may write, within the rights of its client.
     """
     is_known_by_token = not gate.is_open and not caller_of(request).is_by_socket
     return "" if is_known_by_token else pages.unsafe_address(request)

@@ -27,7 +27,7 @@ from registry.errors import (
 )
 
 PROBLEM_JSON = "application/problem+json"
-# The registry's own page sends it with each request.
+# The console sends this header with each request.
 PAGE_HEADER = "X-Registry-Page"
 
 _log = structlog.stdlib.get_logger()

@@ -15,14 +15,14 @@ from registry.telemetry.metrics import Metrics
 READS = frozenset(("GET", "HEAD", "OPTIONS"))
 # Errors that come by the thousand: from clients without a valid token, and in a flood.
 FREQUENT = (Unauthenticated, Overloaded)
-# A new warning that comes sooner is only kept, not logged.
+# At most one new warning is logged in this time. The others are only kept.
 LOGGED_EACH_S = 1.0
 
 _log = structlog.stdlib.get_logger()
 
 
 class RefusalLog:
-    """Takes them from the middleware and from the fast path."""
+    """The middleware and the fast path report to this object."""
 
     def __init__(self, refusals: Refusals, observer: Metrics, clock: Clock) -> None:
         self._refusals = refusals

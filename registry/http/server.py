@@ -33,17 +33,17 @@ from registry.http.mounts import Mount, Mounts
 from registry.http.watchers import WATCHERS_SHARE
 
 BACKLOG = 1024
-# Connections in one turn of the event loop. It accepts one per listening descriptor.
-# With a single one, clients that connect for each request would wait for seconds when
-# many do.
+# Connections that are accepted in one turn of the event loop, which takes one per
+# listening descriptor. With a single descriptor, many clients that connect for each
+# request would wait for seconds.
 ACCEPTED_AT_ONCE = 8
-# For each step of a TLS handshake.
+# The time limit for each step of a TLS handshake.
 HANDSHAKE_S = 10.0
 # How long a client may read nothing of its answers.
 STUCK_S = 30.0
-# Of the time for a stop: how long requests may still take.
+# During a stop, requests may take this share of its time.
 ANSWERING_SHARE = 0.8
-# Of the time for a stop: replaces STUCK_S.
+# During a stop, this share of its time replaces STUCK_S.
 STUCK_SHARE = 0.2
 
 
@@ -76,11 +76,11 @@ class ApiServer:
         self._host = host
         self._port = port
         self._stop_within_s = stop_within_s
-        most = max_connections or connections_allowed(read_limit()[0])
-        context.watchers.max_count = int(most * WATCHERS_SHARE)
-        if most <= LEAST_CONNECTIONS:
+        limit = max_connections or connections_allowed(read_limit()[0])
+        context.watchers.max_count = int(limit * WATCHERS_SHARE)
+        if limit <= LEAST_CONNECTIONS:
             hint = "allow more open files: LimitNOFILE, or ulimit -n"
-            log.warning("Few clients can be connected", most=most, hint=hint)
+            log.warning("Few clients can be connected", most=limit, hint=hint)
         self._mounts = Mounts(mounts)
         self._fast_path = self._mounts.default.fast_path
         self._is_plain = plain
@@ -89,7 +89,7 @@ class ApiServer:
             shutdown_timeout=stop_within_s * ANSWERING_SHARE,
         )
         self._connections = Connections(
-            most=most,
+            max_connections=limit,
             stuck_s=stuck_s,
             on_refused=context.metrics.observe_connection_refused,
         )
@@ -111,10 +111,10 @@ class ApiServer:
         )
         self._admin_socket = admin_socket
         self._listener: asyncio.Server | None = None
-        # For more descriptors of the same sockets.
+        # Listeners on further descriptors of the same sockets.
         self._more_listeners: list[asyncio.Server] = []
         self._admin_listener: asyncio.AbstractServer | None = None
-        # In the loop's time; None: no stop has begun.
+        # When the stop began, in the loop's time; None: no stop has begun.
         self._stopping_since_s: float | None = None
 
     @property
@@ -232,7 +232,7 @@ class ApiServer:
     async def _open_admin_socket(
         self, make: Callable[[], ApiProtocol], at: Path
     ) -> None:
-        """Listen there, too. If that fails, the replica runs without this socket."""
+        """Listen at the admin socket. If that fails, the replica runs without it."""
         try:
             self._admin_listener = await asyncio.get_running_loop().create_unix_server(
                 lambda: self._connections.admit(make), sock=_bound(at)
@@ -306,7 +306,7 @@ def _bound(at: Path) -> socket.socket:
         if at.is_socket():  # A replica that was killed has left it.
             at.unlink()
         own.bind(str(at))
-        at.chmod(0o600)  # In time: it does not listen yet.
+        at.chmod(0o600)  # No client can come earlier: the socket does not listen yet.
     except OSError:
         own.close()
         raise

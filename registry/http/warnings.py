@@ -1,8 +1,8 @@
 """What is probably wrong with a request that is answered all the same.
 
-Whoever reads a request notes plain sentences. The answer has them in the field
-``warnings`` if it is a JSON object, and in a header otherwise. The replica keeps them
-for ``GET /why``, since few clients look at an answer that says success.
+Parsers and handlers note plain sentences. The answer has them in the field ``warnings``
+if it is a JSON object, and in a header otherwise. The replica keeps them for ``GET
+/why``, since few clients look at an answer that says success.
 """
 
 from collections.abc import Callable, Sequence
@@ -15,7 +15,7 @@ from registry.texts.redaction import redact
 from registry.texts.visible import visible
 
 HEADER = "X-Registry-Warning"
-# Of one request.
+# Limits for the warnings of one request.
 MAX_WARNINGS = 10
 MAX_WARNING_CHARS = 300
 MAX_HEADER_CHARS = 1_000

@@ -27,7 +27,7 @@ T = TypeVar("T")
 
 
 class Watchers:
-    """Counts these clients, and admits them up to a limit."""
+    """Counts the clients that wait for changes, and admits them up to a limit."""
 
     def __init__(self, queue: TurnQueue) -> None:
         """``queue`` is for queries that a change has woken: it may wake thousands."""

@@ -15,12 +15,12 @@ AUTHORITIES = ("ca.crt", "ca.pem")
 
 @dataclass(frozen=True, slots=True)
 class Flaws:
-    """What a client finds wrong; each text is empty if that is right."""
+    """What a client finds wrong with a certificate; an empty text means no flaw."""
 
-    # The dates and the purpose of the certificate, and of the one that signs it if that
-    # is in its file.
+    # A flaw in the dates or the purpose of the certificate, or of an issuer in the same
+    # file.
     itself: str
-    # The name under which this replica advertises itself.
+    # A flaw concerning the name under which this replica advertises itself.
     name: str
     authority: str
 
@@ -69,7 +69,7 @@ def _usual(cert_file: Path) -> ssl.SSLContext:
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     context.check_hostname = False
     for file in map(cert_file.with_name, AUTHORITIES):
-        with suppress(OSError):  # It is missing or empty: a public one signs.
+        with suppress(OSError):  # No such file: a public authority has signed.
             context.load_verify_locations(file)
     return context
 

@@ -61,8 +61,8 @@ class Certificates:
     def renew(self) -> None:
         """Read the files again.
 
-        Raises ValueError with the reason; then the former certificates stay in use. So
-        they do if clients would refuse the new one for something that was right before.
+        Raises ValueError with the reason, and the former certificates stay in use. That
+        also happens if the new certificate has a flaw that the former did not have.
         """
         context, content = self._load()
         if content != self._content:

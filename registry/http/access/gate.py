@@ -18,7 +18,7 @@ LOCAL = Grant("this machine", {}, is_admin=True)
 MAX_TOKEN_CHARS = 1_000
 _AROUND = " \t\"'"
 SEND_ONE = "send a token as 'Authorization: Bearer TOKEN'"
-# Names in the advice of a refusal.
+# A refusal names at most this many services in its advice.
 MAX_ADVISED = 10
 
 
@@ -28,9 +28,9 @@ class Caller:
 
     # The client's address; empty: unknown.
     address: str
-    # It uses the loopback interface of this machine.
+    # The client uses the loopback interface of this machine.
     is_local: bool = False
-    # It uses the socket in the data directory.
+    # The client uses the socket in the data directory.
     is_by_socket: bool = False
     # The DNS names and URIs of its verified certificate.
     names: Collection[str] = ()
@@ -126,7 +126,7 @@ def _missing(grant: Grant, right: Right, services: list[str]) -> str:
     what = " and ".join(missing)
     if EVERY in services:
         missing, present, what = [EVERY], (), "all services"
-    # This line takes the place of the present one, so it keeps what that permits.
+    # The advised line replaces the present one, so it repeats its services.
     entry = f"{right} = [{_quoted([*present, *missing])}]"
     if len(present) > MAX_ADVISED:
         entry = f"also {_quoted(missing)} in {right}"

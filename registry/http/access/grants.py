@@ -26,12 +26,12 @@ class Right(StrEnum):
     ADMIN = "admin"
 
 
-# An entry has these for some services. The others are true or false.
+# An entry grants these rights per service. The other rights are true or false.
 PER_SERVICE = (Right.REGISTER, Right.DISCOVER, Right.REPORT, Right.POLICY)
 
 
 class RateLimit:
-    """Limits requests per second. Those of one second may come at once.
+    """Limits requests per second. A whole second's requests may come at once.
 
     It is the generic cell rate algorithm (ITU-T I.371), whose only state is the time at
     which the next request would be due.
@@ -58,7 +58,7 @@ class RateLimit:
 class Grant:
     """What one client may do. ``services`` has names, or prefixes ending in ``*``."""
 
-    # Of the client, for the log.
+    # The client's name, for the log.
     name: str
     services: Mapping[Right, tuple[str, ...]]
     is_admin: bool = False

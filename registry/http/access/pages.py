@@ -22,7 +22,7 @@ from registry.addresses import canonical_host, is_loopback
 from registry.texts.visible import visible
 
 READS = frozenset(("GET", "HEAD"))
-# The user did it without a page, for example in the address bar.
+# No page sent the request: the user did, for example in the address bar.
 _NO_PAGE = "none"
 _OWN = "same-origin"
 _LOCALHOST = re.compile(r"(.+\.)?localhost\.?")

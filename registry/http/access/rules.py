@@ -9,12 +9,12 @@ from registry.http.access.grants import EVERY, Right
 
 
 def none(_request: web.Request) -> Iterable[str]:
-    """About no service: every token permits it."""
+    """Return no service: every token permits such a request."""
     return ()
 
 
 def every(_request: web.Request) -> Iterable[str]:
-    """About all services."""
+    """Return the pattern for all services."""
     return (EVERY,)
 
 
@@ -25,15 +25,15 @@ class Rule:
     # None: no token is needed.
     right: Right | None = None
     services: Callable[[web.Request], Iterable[str]] = none
-    # The path has a registration's id, and its service counts.
+    # The path has a registration's id, and the right is needed for that service.
     is_by_id: bool = False
-    # Without tokens it is only permitted from the replica's own machine.
+    # Without tokens, the request is only permitted from the replica's own machine.
     is_local: bool = False
     # Frequent requests: the audit log has only those that were refused.
     is_routine: bool = False
 
 
 OPEN = Rule()
-# For every token.
+# Any valid token will do.
 KNOWN = Rule(Right.DISCOVER)
 ADMIN = Rule(Right.ADMIN, every, is_local=True)

@@ -37,20 +37,20 @@ from registry.texts.text_files import decode, parse_toml
 MAX_HOLDERS = 10_000
 MAX_PER_SECOND = 1_000_000
 MAX_FILE_BYTES = 8 * 1024 * 1024
-# Of the mistakes in a file.
+# An error shows at most this many mistakes of a file.
 MAX_SHOWN = 20
 TOKEN_BYTES = 32
 # Scanners for leaked secrets find tokens by this prefix.
 TOKEN_PREFIX = "srt_"
 _DIGEST = re.compile(r"[0-9a-f]{64}")
-# Also within what sha256sum, openssl and docker print around it.
+# Finds a digest also in the output of sha256sum, openssl and docker.
 _DIGEST_SOMEWHERE = re.compile(r"(?<![0-9a-f])[0-9a-f]{64}(?![0-9a-f])", re.IGNORECASE)
-# A script with an empty variable would write this one, and every request without a
+# A script with an empty variable would write this digest, and every request without a
 # token would match it.
 _DIGEST_OF_NOTHING = hashlib.sha256().hexdigest()
-# A service's name, or how one begins.
+# A service's name, or the beginning of a name with a star.
 _PATTERN = re.compile(rf"{NAME_PATTERN}\*?|\*")
-# As OpenSSL writes it in front of a name.
+# The prefix that OpenSSL prints in front of a name.
 _KIND = re.compile(r"^(DNS|URI):\s*", re.IGNORECASE)
 # The start of each entry.
 _EACH = re.compile(r"^(?=[ \t]*\[\[[ \t]*token[ \t]*\]\])", re.MULTILINE)
@@ -67,7 +67,7 @@ _EXAMPLES = {
 }
 
 
-class _Entry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class _TokenEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     name: str
     sha256: str = ""
     certificate: str = ""
@@ -80,7 +80,7 @@ class _Entry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     per_second: float | None = None
 
 
-_FIELDS = Names(_Entry.__struct_fields__)
+_FIELDS = Names(_TokenEntry.__struct_fields__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,7 +99,7 @@ class Tokens:
 
     @property
     def grants(self) -> list[Grant]:
-        """What each of them may do."""
+        """What each client may do."""
         return [*self.by_digest.values(), *self.by_certificate.values()]
 
     def of_token(self, token: str) -> Grant | None:
@@ -132,8 +132,8 @@ def read(text: str) -> Tokens:
     if len(listed) > MAX_HOLDERS:
         raise ValueError(f"there may be at most {MAX_HOLDERS} tokens")
     mistakes: list[tuple[int, str]] = []
-    by_digest: dict[bytes, _Entry] = {}
-    by_certificate: dict[str, _Entry] = {}
+    by_digest: dict[bytes, _TokenEntry] = {}
+    by_certificate: dict[str, _TokenEntry] = {}
     certificates: set[str] = set()
     for number, fields in enumerate(listed, 1):
         try:
@@ -153,7 +153,8 @@ def read(text: str) -> Tokens:
             by_digest[digest] = entry
         else:
             certificates.add(written)
-            # Version 0.1.0 took several spellings of a name. The usual one had effect.
+            # Version 0.1.0 took several spellings of a name, and the usual spelling
+            # won.
             if written == certificate or certificate not in by_certificate:
                 by_certificate[certificate] = entry
     if mistakes:
@@ -184,7 +185,7 @@ def _listed(text: str) -> list[dict[str, object]]:
     return listed
 
 
-def _entry(written: Mapping[str, object]) -> _Entry:
+def _entry(written: Mapping[str, object]) -> _TokenEntry:
     """Return the entry that was meant. Raises ValueError."""
     fields: dict[str, object] = {}
     for name, value in written.items():
@@ -205,7 +206,7 @@ def _entry(written: Mapping[str, object]) -> _Entry:
         raise ValueError("needs a name, for the log")
     try:
         # Not strict: "true" and "100" in quotes are clear, too.
-        return msgspec.convert(fields, _Entry, strict=False)
+        return msgspec.convert(fields, _TokenEntry, strict=False)
     except msgspec.ValidationError as error:
         found = _FIELD.search(str(error))
         name = found[1] if found else "name"
@@ -287,7 +288,7 @@ def _digest(token: str) -> bytes:
     return hashlib.sha256(token.encode("utf-8", "surrogateescape")).digest()
 
 
-def _mistakes(of: _Entry) -> list[str]:
+def _mistakes(of: _TokenEntry) -> list[str]:
     found: list[str] = []
     if _NAME.fullmatch(of.name) is None:
         found.append("needs a name of 1 to 100 characters, for the log")
@@ -312,7 +313,7 @@ def _mistakes(of: _Entry) -> list[str]:
     return found
 
 
-def _grant(of: _Entry, *, has_backup_entry: bool) -> Grant:
+def _grant(of: _TokenEntry, *, has_backup_entry: bool) -> Grant:
     may_back_up = of.backup if has_backup_entry else EVERY in of.discover
     report = of.discover if of.report is None else of.report
     services = {

@@ -35,7 +35,7 @@ from registry.http.problems import from_status, problem_response, unexpected
 MAX_LINE_BYTES = 8 * 1024
 MAX_HEADERS = 64
 READS = ("GET", "HEAD")
-# aiohttp's message: it has no exception of its own for this.
+# aiohttp has no exception class for too many headers, only this message.
 TOO_MANY_HEADERS = "Too many headers received"
 # How long to read on after a refusal or the last answer, so that the client can still
 # read it.
@@ -43,8 +43,8 @@ LINGER_S = 2.0
 # A close and a half-close look the same. A client that ends its input after it has
 # waited so long for a leader has given up; a script does so at once.
 GIVES_UP_AFTER_S = 1.0
-# After the end of the input: the first and the longest pause between two looks whether
-# all requests are answered. aiohttp does not tell.
+# After the end of the input we poll whether all requests are answered, because aiohttp
+# does not tell. These are the first and the longest pause.
 FIRST_LOOK_S, LOOK_EVERY_S = 0.001, 0.1
 # The place of ``tcpi_bytes_acked`` in Linux' ``tcp_info``.
 _BYTES_ACKED = slice(120, 128)
@@ -152,7 +152,7 @@ class PendingConnection(asyncio.Protocol):
 
 
 class ApiProtocol(web.RequestHandler):
-    """One connection, with bounds."""
+    """One HTTP connection, with time limits and an orderly end."""
 
     __slots__ = (
         "__weakref__",
@@ -190,14 +190,15 @@ class ApiProtocol(web.RequestHandler):
         )
         self._settings = settings
         self._first_request_timer: asyncio.TimerHandle | None = None
-        # Until the connection has ended: aiohttp drops its own when it begins to close.
+        # Kept until the connection has ended: aiohttp drops its transport when it
+        # begins to close.
         self._open_transport: asyncio.Transport | None = None
         self._unsent_bytes = 0
         self._acked_bytes = 0
         self._stuck_checks = 0
         # Whether the next answer is the last one.
         self._is_ending = False
-        # Of the present request, if it waits or its answer is long.
+        # The listener of the present request, if that waits or has a long answer.
         self.listener: ConnectionListener | None = None
         # Whether the present request is a stream or a blocking query.
         self._is_watching = False
@@ -216,10 +217,10 @@ class ApiProtocol(web.RequestHandler):
         )
         super().connection_made(transport)
         self._open_transport = cast(asyncio.Transport, transport)
-        _ = self.peername  # It is remembered: a lost connection no longer knows it.
+        _ = self.peername  # aiohttp caches it now: a lost socket has no peer.
 
     def connection_lost(self, exc: BaseException | None) -> None:
-        """Finish the requests that arrived, then tell all that hold on to it."""
+        """Finish the requests that arrived, then tell the listener and the server."""
         if self._has_work() and not self._is_answering():
             lost = cast(asyncio.Transport, self.transport)
             self.transport = self._open_transport = DiscardingTransport(lost, self)
@@ -256,7 +257,7 @@ class ApiProtocol(web.RequestHandler):
             self.listener, self._is_watching = None, False
 
     def cut_off_if_stuck(self, checks: int) -> None:
-        """Cut it off if ``checks`` checks in a row found that the client read nothing.
+        """Cut the connection off if the client read nothing in ``checks`` checks.
 
         Counted in checks, not in time, so that a paused process cuts off no client when
         it continues. The amount to be sent may stay the same while the client reads: a
@@ -287,7 +288,7 @@ class ApiProtocol(web.RequestHandler):
         )
 
     def cut_off(self) -> None:
-        """End it at once, with its request. Unsent answers are lost."""
+        """End the connection and its request at once. Unsent answers are lost."""
         if self._task_handler is not None:
             self._task_handler.cancel()
         if self._open_transport is not None:
@@ -358,7 +359,7 @@ class ApiProtocol(web.RequestHandler):
         return self.transport is not None and not self.transport.is_closing()
 
     def end_soon(self) -> None:
-        """Close it after the next answer, which announces that to the client."""
+        """Close the connection after the next answer, which announces that."""
         self._is_ending = True
 
     def finish_response(
@@ -400,7 +401,7 @@ class ApiProtocol(web.RequestHandler):
         return transport is not None and _has_unread(transport)
 
     def _hang_up(self) -> None:
-        """Close it after the last answer, so that the client can read that.
+        """Close the connection so that the client can still read the last answer.
 
         A socket that is closed with unread bytes resets the connection, which destroys
         answers on their way. So we only end our direction, and read on until the client

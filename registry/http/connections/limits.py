@@ -14,9 +14,9 @@ from registry.http.connections.connection import (
     RefusedConnection,
 )
 
-# How often to check a connection within the time for which it may be stuck.
+# A connection is checked this many times within the time for which it may be stuck.
 CHECKS_PER_LIMIT = 3
-# Of the limit: with more connections, operators are warned.
+# Operators are warned when this share of the connections is in use.
 NEARLY_ALL = 0.9
 # Connections beyond the limit that get one answer each. Otherwise a probe would fail
 # while clients hold all connections, and its restart would send them to the next
@@ -39,10 +39,10 @@ class Connections:
     """Admits connections up to a limit, and closes those that are stuck."""
 
     def __init__(
-        self, *, most: int, stuck_s: float, on_refused: Callable[[], None]
+        self, *, max_connections: int, stuck_s: float, on_refused: Callable[[], None]
     ) -> None:
-        self._most = most
-        self._spare = min(MAX_SPARE, int(most * SPARE_SHARE))
+        self._max_connections = max_connections
+        self._spare = min(MAX_SPARE, int(max_connections * SPARE_SHARE))
         self._stuck_s = stuck_s
         self._on_refused = on_refused
         self._open: set[ApiProtocol] = set()
@@ -53,7 +53,7 @@ class Connections:
         self._next_log_s = 0.0
         # Whether each connection ends with its next answer.
         self._are_ending = False
-        # In the loop's time: until when more connections are expected then.
+        # Until this time of the loop, more connections are expected during a stop.
         self._more_until_s = 0.0
         self._is_stopping = False
 
@@ -64,18 +64,20 @@ class Connections:
     @property
     def are_nearly_used_up(self) -> bool:
         """True if new connections will soon be refused."""
-        return len(self._open) + len(self._pending) >= NEARLY_ALL * self._most
+        return (
+            len(self._open) + len(self._pending) >= NEARLY_ALL * self._max_connections
+        )
 
     def admit(
         self, make: Callable[[], ApiProtocol]
     ) -> PendingConnection | RefusedConnection:
         """Return the protocol of a new connection.
 
-        Beyond the limit, it closes the connection: for a few after their first answer,
-        for all others at once. Pending ones count, too: many are accepted before the
-        first one is ready.
+        Beyond the limit, a few connections are closed after their first answer, and all
+        others at once. Pending connections count, too, because many are accepted before
+        the first is ready.
         """
-        beyond = len(self._open) + len(self._pending) - self._most
+        beyond = len(self._open) + len(self._pending) - self._max_connections
         if beyond >= self._spare:
             self._refuse()
             return RefusedConnection()
@@ -144,7 +146,7 @@ class Connections:
         return len(self._pending) + sum([c.is_kept for c in self._open])
 
     def begin_stop(self, *, stuck_s: float) -> None:
-        """Refuse connections that are still pending, and wait less for stuck ones."""
+        """Refuse pending connections, and shorten the wait for stuck clients."""
         self._is_stopping, self._stuck_s = True, stuck_s
         self.watch()
 
@@ -176,6 +178,6 @@ class Connections:
             self._next_log_s = now_s + REFUSALS_LOGGED_EVERY_S
             _log.warning(
                 "Connections refused: too many are open",
-                most=self._most,
+                most=self._max_connections,
                 hint="find clients that do not close theirs, or allow more open files",
             )

@@ -6,13 +6,14 @@ connection. Clients get the rest.
 
     all = RESERVED_DESCRIPTORS + for_checks + connections_allowed
 
-Where DNS is served, ``for_dns`` of the connections are its own; likewise ``for_xds``.
+A replica that serves DNS or xDS takes ``for_dns`` and ``for_xds`` out of the
+connections.
 """
 
 import resource
 from collections.abc import Callable
 
-# Soft and hard.
+# The soft and the hard limit.
 Limit = tuple[int, int]
 
 # What Linux allows by default (fs.nr_open). It replaces "no limit".

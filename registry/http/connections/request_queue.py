@@ -20,7 +20,7 @@ from registry.ports import Clock
 
 
 class Priority(Enum):
-    """Under overload; the value is a label of a metric."""
+    """How a request fares under overload. The value is a label of a metric."""
 
     # Discovery, heartbeats, probes, and all that operators need.
     FIRST = "urgent"
@@ -34,7 +34,7 @@ class Priority(Enum):
     COSTLY = "costly"
 
 
-# All of them together leave a turn within some milliseconds, and most turns far below.
+# With all shares used up, a turn of the loop takes some milliseconds.
 SHARES: dict[Priority, Share] = {
     Priority.FIRST: Share(8, 1, inf),
     Priority.WATCH: Share(4, 1, inf),

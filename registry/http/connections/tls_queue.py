@@ -97,8 +97,8 @@ class QueuedHandshake(asyncio.Protocol):
             return
         transport.pause_reading()
         protocol = self._make_tls(transport)
-        # After a failure a traceback keeps this object alive. Without this line that
-        # would also keep a place among the connections.
+        # After a failure a traceback keeps this object alive. Without this line, the
+        # object would keep its place among the connections.
         self._make_tls = None
         transport.set_protocol(protocol)
         protocol.connection_made(transport)

@@ -18,16 +18,16 @@ from typing import NamedTuple
 from registry.errors import Overloaded
 from registry.ports import Clock
 
-# In one turn: a refusal takes time, too.
+# Only so many are refused in one turn, because a refusal takes time, too.
 MAX_REFUSED_PER_TURN = 16
 
 
 class Share(NamedTuple):
-    """Of the event loop: ``starts`` pieces of work in every ``turns`` turns."""
+    """A share of the event loop: ``starts`` pieces of work in every ``turns`` turns."""
 
     starts: int
     turns: int
-    # After it, waiting work is refused.
+    # Work that has waited this long is refused.
     max_wait_s: float
     # How much of a start a small piece of work uses, if it need not wait.
     small_costs: float = 1
@@ -49,9 +49,9 @@ class TurnQueue:
         self._on_refused = on_refused
         # What may still start in this period.
         self.room: float = share.starts
-        # Until the next period; 0: none is scheduled.
+        # The turns until the next period; 0: no period is scheduled.
         self._turns_left = 0
-        # With the time until which each may wait.
+        # Each piece of waiting work, with its deadline.
         self._waiting: OrderedDict[asyncio.Future[None] | Callable[[], None], float] = (
             OrderedDict()
         )
@@ -80,8 +80,8 @@ class TurnQueue:
         self._schedule()
         return waiter
 
-    # For work so short that a scheduled callback per turn would be noticed. It lowers
-    # ``room`` itself, by as much as it has used.
+    # ``renew`` and ``call`` serve work so short that a callback per turn would be
+    # noticed. Such work lowers ``room`` itself, by as much as it has used.
 
     def renew(self) -> bool:
         """Begin a new period if none is scheduled; return whether there is room again.
@@ -116,7 +116,7 @@ class TurnQueue:
         self.room = self._share.starts
         try:
             self._start_waiting()
-        finally:  # Also after a defect in what was called: the others still wait.
+        finally:  # The others still wait, even if a callback has raised.
             if self._waiting or self.room < self._share.starts:
                 self._schedule()
 

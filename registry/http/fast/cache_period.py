@@ -13,7 +13,7 @@ CHECK_EVERY_S = 0.005
 
 
 class CachePeriod:
-    """Compared by identity."""
+    """One second in one cluster. Periods are compared by identity."""
 
     __slots__ = ("at_s", "date")
 
@@ -32,7 +32,7 @@ class CachePeriods:
         # Valid until ``check_at_s``; None: cached answers may not be sent.
         self.present: CachePeriod | None = None
         self.check_at_s = 0.0
-        # Of the present period.
+        # The cluster of the present period.
         self.cluster_id = ""
 
     def at(self, now_s: float) -> CachePeriod | None:

@@ -16,7 +16,7 @@ from typing import Any
 import httptools
 import msgspec
 
-# Of all heads in a chunk together, so that no line exceeds aiohttp's limit.
+# The limit for all heads in a chunk together, so that no line exceeds aiohttp's limit.
 MAX_HEAD_BYTES = 8 * 1024 - 2
 MAX_HEADERS = 64
 MAX_CHUNK_BYTES = 64 * 1024
@@ -49,7 +49,8 @@ _ONE_WHOLE = [False, True]
 _MAX_NAMES_KNOWN = 1_024
 # The beginning of a POST with a path that every parser takes as it is.
 _POST = re.compile(rb"POST (/[A-Za-z0-9._:~/-]{1,256}) ")
-# Of one that is remembered. With the longest path its head is still short enough.
+# The size of a POST that is remembered. Even with the longest path, its head stays
+# below MAX_HEAD_BYTES.
 _MAX_POST_BYTES = 4 * 1024
 
 
@@ -57,7 +58,7 @@ class _Names(msgspec.Struct, frozen=True, gc=False):
     """What the names of a request's headers tell, in the order and case as sent."""
 
     are_plain: bool
-    # Of the head, if no header is there twice and none is folded.
+    # The lines of the head, if no header is there twice and none is folded.
     lines: int
     # If-None-Match, as it is written in this request.
     condition: bytes | None
@@ -84,8 +85,8 @@ def _judge(names: tuple[bytes, ...]) -> _Names:
     )
 
 
-# Results by the names alone. Clients seldom change them, while values may be new in
-# each request.
+# A cache by the names of the headers. Clients seldom change those, while values may be
+# new in each request.
 _known: dict[tuple[bytes, ...], _Names] = {}
 
 
@@ -106,7 +107,7 @@ class PlainRequest(msgspec.Struct, frozen=True, gc=False):
     # The value of If-None-Match.
     condition: bytes | None
     body: bytes
-    # As it was sent.
+    # The value of Authorization.
     authorization: bytes | None = None
 
 
