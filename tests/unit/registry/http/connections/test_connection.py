@@ -54,7 +54,7 @@ class Stage:
     def __init__(self, *, most: int = 10) -> None:
         self.refused = 0
         self.connections = Connections(
-            most=most, stuck_s=30.0, on_refused=self._count_refused
+            max_connections=most, stuck_s=30.0, on_refused=self._count_refused
         )
         settings = ConnectionSettings(
             node_id="a",
