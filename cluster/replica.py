@@ -7,27 +7,27 @@ has an unknown outcome, is tried again until the caller's deadline.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
+from typing import NoReturn
 
 from cluster.batcher import Batcher
 from cluster.config import ClusterConfig
 from cluster.describe import LEADER_SILENT_S, before_start, counters, describe, glance
 from cluster.errors import DiskLow, NoLeader, Refused, Removed, Stopping
 from cluster.fail_stop import FailStopWorker
-from cluster.leadership import Duty, Leadership
 from cluster.ledger import Ledger
 from cluster.member_changes import MemberChanges
 from cluster.members import Members
-from cluster.ports import Surroundings
+from cluster.ports import Surroundings, Worker
 from cluster.raft import proposals
 from cluster.raft.node import RaftNode
 from cluster.raft.recovery import in_worker, recover
 from cluster.raft.wire import INCARNATION_BYTES
-from cluster.saving import frames_of, pieces
 from cluster.state_machine import Applied, StateMachine, Withdrawn
 from cluster.status import ClusterView, Glance, Role, removal_text
+from cluster.storage.snapshot_file import SavedMeta, encoded
 from cluster.upgrade import SchemaAgreement
 from cluster.waiters import IndexWaiters
 
@@ -37,6 +37,11 @@ DRAIN_S = 4.0
 CLOSE_S = 3.0
 # A removed replica waits this long for the outcome of its last batch.
 LAST_ANSWER_S = 0.3
+# `Replica.save` yields pieces of at least this size.
+SAVED_PIECE_BYTES = 256 * 1024
+
+# Work that only the leader does.
+Duty = Callable[[], Awaitable[None]]
 
 
 class Replica:
@@ -275,11 +280,24 @@ class Replica:
     def save(self, at_ms: int) -> AsyncIterator[bytes]:
         """Return the present state as the content of a file, piece by piece.
 
-        The file contains the wall time ``at_ms``. Raises NoLeader before the disk was
-        read.
+        `offline` reads such files. They contain the wall time ``at_ms``. The state is
+        copied now, by shallow copies. The bulk worker then encodes it as fast as the
+        receiver takes it, so the file is never in memory as a whole, nor on our disk.
+
+        Raises NoLeader before the disk was read. The iterator raises RuntimeError if
+        the replica stops.
         """
         node = self._running()
-        return pieces(frames_of(node, at_ms), self._surroundings.bulk_worker)
+        meta = SavedMeta(
+            index=self._ledger.index,
+            term=node.core.applied_term,
+            cluster_id=node.identity.cluster_id,
+            epoch=node.identity.epoch,
+            members=node.identity.members,
+            saved_at_ms=at_ms,
+        )
+        frames = encoded(meta, self._ledger.snapshot())
+        return _in_pieces(frames, self._surroundings.bulk_worker)
 
     def status(self) -> ClusterView:
         """Return the status of the cluster as this replica sees it."""
@@ -371,3 +389,62 @@ class Replica:
         if node.peers.connected().isdisjoint(node.core.quorum.voters):
             return False  # no connected peer could lead
         return node.core.is_leader or node.core.leader is None
+
+
+class Leadership:
+    """Starts each duty when this replica begins to lead, and cancels it at the end.
+
+    If a duty ends or raises while this replica leads, the process ends: a leader that
+    has silently stopped its health checks would be worse than none.
+    """
+
+    def __init__(self, fatal: Callable[[str], NoReturn]) -> None:
+        self._fatal = fatal
+        self._duties: dict[str, Duty] = {}
+        # A cancelled duty may still run when this replica leads again; the next one
+        # waits.
+        self._running: dict[str, asyncio.Lock] = {}
+        self._tasks: dict[str, asyncio.Task[None]] = {}
+        self.is_leading = False
+
+    def add(self, name: str, duty: Duty) -> None:
+        """Register a duty; before the replica starts."""
+        self._duties[name] = duty
+        self._running[name] = asyncio.Lock()
+
+    def update(self, *, is_leading: bool) -> None:
+        """Start or cancel the duties if the leadership has changed."""
+        if is_leading == self.is_leading:
+            return
+        self.is_leading = is_leading
+        if is_leading:
+            loop = asyncio.get_running_loop()
+            for name, duty in self._duties.items():
+                self._tasks[name] = loop.create_task(self._run(name, duty))
+        else:
+            for task in self._tasks.values():
+                task.cancel()
+            self._tasks.clear()
+
+    async def _run(self, name: str, duty: Duty) -> None:
+        try:
+            async with self._running[name]:
+                await duty()
+        except Exception as error:
+            self._fatal(f"duty {name} failed: {type(error).__name__}: {error}")
+        self._fatal(f"duty {name} ended while leading")
+
+
+async def _in_pieces(frames: Iterator[bytes], worker: Worker) -> AsyncIterator[bytes]:
+    """Draw the frames in the worker, and yield them joined to larger pieces."""
+
+    def draw() -> bytes:
+        piece = bytearray()
+        for frame in frames:
+            piece += frame
+            if len(piece) >= SAVED_PIECE_BYTES:
+                break
+        return bytes(piece)
+
+    while piece := await in_worker(worker, draw):
+        yield piece

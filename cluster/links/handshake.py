@@ -21,17 +21,26 @@ A side that refuses the other's hello sends the reason, in place of hello_i or i
 verdict.
 """
 
+import hashlib
+import os
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
 
+from cryptography.hazmat.primitives.asymmetric.x25519 import (
+    X25519PrivateKey,
+    X25519PublicKey,
+)
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.kdf.hkdf import HKDF
+
 from cluster.links import wire
-from cluster.links.key_exchange import Share, initiator_keys, responder_keys
 from cluster.links.keys import SharedKey
 from cluster.links.reasons import HandshakeFailed, Reason
-from cluster.links.sealing import Forged, Opener, Plain, Sealer
+from cluster.links.sealing import AeadOpener, AeadSealer, Forged, Opener, Plain, Sealer
 from cluster.links.settings import Security, SharedKeys, Tls
 
-_NO_NAMES: frozenset[str] = frozenset()
+KEY_BYTES = 32
+LABEL = b"service-registry link 1"
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +81,54 @@ class Step:
     established: Established | None = None
 
 
+class Share:
+    """One side's part of the exchange; used only once."""
+
+    def __init__(self) -> None:
+        self._private = X25519PrivateKey.generate()
+        self.point = self._private.public_key().public_bytes_raw()
+        self.nonce = os.urandom(wire.NONCE_BYTES)
+
+    def exchange(self, point: bytes) -> bytes:
+        """Return the secret shared with the other side. Raises HandshakeFailed."""
+        try:
+            return self._private.exchange(X25519PublicKey.from_public_bytes(point))
+        except ValueError:
+            # A point of small order would give a result that anyone can compute.
+            raise HandshakeFailed(Reason.FORGED, "a degenerate point") from None
+
+
+def initiator_keys(
+    key: SharedKey, exchanged: bytes, transcript: bytes
+) -> tuple[AeadSealer, AeadOpener]:
+    """Return the initiator's keys to send and to receive."""
+    to_responder, to_initiator = _derive(key, exchanged, transcript)
+    return AeadSealer(to_responder), AeadOpener(to_initiator)
+
+
+def responder_keys(
+    key: SharedKey, exchanged: bytes, transcript: bytes
+) -> tuple[AeadSealer, AeadOpener]:
+    """Return the responder's keys to send and to receive."""
+    to_responder, to_initiator = _derive(key, exchanged, transcript)
+    return AeadSealer(to_initiator), AeadOpener(to_responder)
+
+
+def _derive(key: SharedKey, exchanged: bytes, transcript: bytes) -> tuple[bytes, bytes]:
+    """Return (key towards the responder, key towards the initiator).
+
+    Both inputs are of fixed length, so joining them is unambiguous. Each connection has
+    its own transcript, hence its own salt.
+    """
+    derived = HKDF(
+        algorithm=SHA256(),
+        length=2 * KEY_BYTES,
+        salt=hashlib.sha256(transcript).digest(),
+        info=LABEL,
+    ).derive(key.secret + exchanged)
+    return derived[:KEY_BYTES], derived[KEY_BYTES:]
+
+
 def _opened(opener: Opener, sealed: bytes) -> bytes:
     try:
         return opener.open(sealed)
@@ -85,9 +142,7 @@ class Initiator:
     ``names`` are the node ids in the responder's certificate (TLS mode).
     """
 
-    def __init__(
-        self, party: Party, peer: str, *, names: Collection[str] = _NO_NAMES
-    ) -> None:
+    def __init__(self, party: Party, peer: str, *, names: Collection[str] = ()) -> None:
         self._party = party
         self._peer = peer
         self._names = names
@@ -153,7 +208,7 @@ class Responder:
     ``Party.judge`` decides whether it is a member, since settings may be old.
     """
 
-    def __init__(self, party: Party, *, names: Collection[str] = _NO_NAMES) -> None:
+    def __init__(self, party: Party, *, names: Collection[str] = ()) -> None:
         self._party = party
         self._names = names
         self._ends: tuple[Sealer, Opener] | None = None

@@ -6,6 +6,7 @@ frames and finished syncs ask for a turn; a timer asks for one when something is
 """
 
 import asyncio
+from collections.abc import Callable
 from typing import Protocol
 
 from cluster.config import ClusterConfig
@@ -34,7 +35,6 @@ from cluster.raft.outbox import Outbox
 from cluster.raft.recovery import Recovery
 from cluster.raft.removal import Removal
 from cluster.raft.rollback import Rollback
-from cluster.raft.schedule import Schedule, Timer
 from cluster.raft.snapshot_receiver import SnapshotReceiver
 from cluster.raft.snapshot_sender import SnapshotSender
 from cluster.raft.transport import RaftTransport
@@ -42,6 +42,10 @@ from cluster.raft.transport import RaftTransport
 HOUSEKEEPING_S = 1.0
 # No log is kept for a follower that has not answered for so long.
 FOLLOWER_GONE_S = 30.0
+# The timer's shortest wait: the loop's timers are no finer.
+MIN_WAIT_S = 0.001
+# Its longest wait: short enough to notice a hanging disk, and to send keep-alives.
+MAX_WAIT_S = 0.05
 
 
 class NodeEvents(Protocol):
@@ -74,7 +78,8 @@ class RaftNode:
         self.config = config
         self.ledger = ledger
         self.journal = recovery.journal
-        self._surroundings = surroundings
+        self._report = surroundings.report
+        self._fatal = surroundings.fatal
         self._events = events
         self._loop = asyncio.get_running_loop()
         self._turn_asked = self.is_closed = False
@@ -210,9 +215,6 @@ class RaftNode:
             hang_up=surroundings.links.drop,
             fatal=surroundings.fatal,
         )
-        self._schedule = Schedule(
-            self.core, self.journal, self.writer, self.leader_contact, self.eligibility
-        )
         self.divergence = Divergence(ledger, surroundings.fatal)
         self.election = Election(
             self.core,
@@ -270,7 +272,7 @@ class RaftNode:
             if self.journal.write_commit():
                 self.wake()
             self.writer.repeat()
-        due_s = self._schedule.next_due_s(now)
+        due_s = self._next_due_s(now)
         if due_s <= now:
             self.wake()
             due_s = now + self.config.timing.tick_s
@@ -284,8 +286,44 @@ class RaftNode:
 
     def wake_if_due(self) -> None:
         """Ask for a turn if there is work for one."""
-        if not self._turn_asked and self._schedule.has_work():
+        if not self._turn_asked and self._has_work():
             self.wake()
+
+    def _has_work(self) -> bool:
+        """True if a turn would commit, apply, write or report something now.
+
+        Also true while this replica hands the lead over, since it must catch a moment
+        in which a peer has the whole log. This check costs a tenth of a turn.
+        """
+        return (
+            self._has_entries_to_commit()
+            or self.writer.is_due
+            or self.leader_contact.has_changed
+            or self.eligibility.is_leaving
+        )
+
+    def _has_entries_to_commit(self) -> bool:
+        core = self.core
+        commit = core.commit_index
+        if core.is_leader:
+            if core.quorum.majority_index() > commit:
+                return True
+            commit = min(commit, self.journal.durable_index)
+        return commit > core.applied_index
+
+    def _next_due_s(self, now_s: float) -> float:
+        """Return when the next election or append is due.
+
+        While this replica joins or leaves, a turn is always due.
+        """
+        core = self.core
+        if (
+            core.has_proposals
+            or self.eligibility.is_leaving
+            or not self.leader_contact.caught_up
+        ):
+            return now_s
+        return core.next_append_s if core.is_leader else core.election_deadline_s
 
     def _turn(self) -> None:
         self._turn_asked = False
@@ -299,7 +337,7 @@ class RaftNode:
         self._events.ticked()
         now = library.now_s()
         # An election may have come nearer, for example when a link broke.
-        self._timer.advance(self._schedule.next_due_s(now), now_s=now)
+        self._timer.advance(self._next_due_s(now), now_s=now)
 
     def _tick(self) -> None:
         self.outbox.begin_tick()
@@ -322,21 +360,18 @@ class RaftNode:
             result = self.ledger.apply(index, entry)
         except BaseException as error:  # unknown command, or no memory
             text = f"{type(error).__name__}: {error}"
-            self._surroundings.fatal(f"entry {index} cannot be applied: {text}")
-        if (
-            not self.journal.member_lists.is_settled
-            and self.journal.member_lists.applied(index)
-        ):
-            self.durable_identity.follow(self.journal.member_lists.committed)
+            self._fatal(f"entry {index} cannot be applied: {text}")
+        lists = self.journal.member_lists
+        if not lists.is_settled and lists.applied(index):
+            self.durable_identity.follow(lists.committed)
         self.divergence.applied(index)
         self._events.applied(index)
         return result
 
     def _note_leader(self) -> None:
-        changed = self.leader_contact.note()
-        if changed is not None:
-            fields: dict[str, object] = {"leader": changed[0], "term": changed[1]}
-            self._surroundings.report("leader changed", fields)
+        if changed := self.leader_contact.note():
+            leader, term = changed
+            self._report("leader changed", {"leader": leader, "term": term})
             self._events.leader_changed()
 
     def _state_changed(self, former: int, state: int) -> None:
@@ -348,9 +383,7 @@ class RaftNode:
             self.leader_contact.led_term = self.core.term
             for peer in self.core.quorum.followers:
                 self.appends.forget(peer)
-            self._surroundings.report(
-                "became leader", {"term": self.leader_contact.led_term}
-            )
+            self._report("became leader", {"term": self.core.term})
 
     def _may_campaign(self) -> bool:
         return self.eligibility.may_campaign() and self.rollback.may_campaign()
@@ -437,3 +470,32 @@ class RaftNode:
         self.sender.stop_all()
         self.room.close()
         self.compaction.cancel()
+
+
+class Timer:
+    """A timer that can be moved to an earlier time. Calls ``ring`` once per ``set``."""
+
+    def __init__(self, ring: Callable[[], None], *, tick_s: float) -> None:
+        """``tick_s`` is the least by which it is moved."""
+        self._ring = ring
+        self._tick_s = tick_s
+        self._loop = asyncio.get_running_loop()
+        self._timer: asyncio.TimerHandle | None = None
+        self._rings_at_s = 0.0
+
+    def set(self, due_s: float, *, now_s: float) -> None:
+        """Ring at ``due_s``, but within MAX_WAIT_S."""
+        self.stop()
+        wait_s = min(max(due_s - now_s, MIN_WAIT_S), MAX_WAIT_S)
+        self._rings_at_s = now_s + wait_s
+        self._timer = self._loop.call_later(wait_s, self._ring)
+
+    def advance(self, due_s: float, *, now_s: float) -> None:
+        """Ring earlier if ``due_s`` is at least a tick before the set time."""
+        if due_s < self._rings_at_s - self._tick_s:
+            self.set(due_s, now_s=now_s)
+
+    def stop(self) -> None:
+        """Do not ring."""
+        if self._timer is not None:
+            self._timer.cancel()

@@ -7,7 +7,7 @@ writes.
 | bad batch, the newest segment's last          | torn write      | cut off, reported |
 | bad batch before a length proven synced       | rot             | DiskCorrupt |
 | bad header, missing or shortened segment      | rot, lost files | DiskCorrupt |
-| `end_marker` of a later segment               | lost file       | DiskCorrupt |
+| `EndMarker` of a later segment                | lost file       | DiskCorrupt |
 | segment of a newer format                     | downgrade       | StartRefused |
 | any other file                                | not ours        | ignored |
 
@@ -17,6 +17,7 @@ kernel marks pages as clean that never reached the disk. Another fsync would not
 and the batch could be acknowledged without being on disk.
 """
 
+import re
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -25,8 +26,7 @@ from cluster.errors import DiskCorrupt, StartRefused
 from cluster.identity import Identity
 from cluster.ports import AppendFile, Files
 from cluster.storage.batch import HEAD_BYTES
-from cluster.storage.end_marker import EndMarker
-from cluster.storage.exhaustion import is_full
+from cluster.storage.exhaustion import is_full, lacking
 from cluster.storage.log_state import LogState
 from cluster.storage.records import NO_OP, EntryRecord, Record, Reset, Truncate, decode
 from cluster.storage.reserve import release
@@ -40,6 +40,8 @@ from cluster.storage.segment import (
     segment_name,
     sequence_of,
 )
+
+_MARKER = re.compile(r"newest-([0-9a-f]{16})\.(.*)")
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +71,61 @@ class LiveSegment:
     sequence: int
     last_index: int
     size_bytes: int
+
+
+def marker_name(sequence: int, cluster_id: str) -> str:
+    """Return the name of the marker for a segment."""
+    return f"newest-{sequence:016x}.{cluster_id}"
+
+
+class EndMarker:
+    """An empty file whose name says which segment is the newest one of the log.
+
+    Without the marker, nothing on the disk would show that the newest segment is
+    missing, and with it votes and acknowledged entries.
+
+        newest-0000000000000007.4f0c52aab1d90e37      segment 7, of that cluster
+
+    1. The marker is renamed once the new segment is durable, so it never names a
+       segment that a power cut can take away. The renaming itself is not synced: a
+       marker that is older than the log is ignored.
+    2. Older versions leave the marker alone. If such a version began a new cluster in
+       the directory, the marker names another cluster, and is ignored as well.
+    """
+
+    def __init__(self, files: Files, names: list[str]) -> None:
+        """``names`` are the files that are there."""
+        self._files = files
+        self._names = [name for name in names if _MARKER.fullmatch(name)]
+
+    def names_later(self, sequence: int, cluster_id: str) -> str:
+        """Return the marker's name if it names a later segment of this log, or "".
+
+        Until a replica is in a cluster, its log names none.
+        """
+        for name in self._names:
+            match = _MARKER.fullmatch(name)
+            assert match is not None
+            is_ours = not cluster_id or match[2] == cluster_id
+            if is_ours and int(match[1], 16) > sequence:
+                return name
+        return ""
+
+    def move(self, sequence: int, identity: Identity) -> None:
+        """Name this segment, which is durable, from now on."""
+        name = marker_name(sequence, identity.cluster_id)
+        if name in self._names:
+            return
+        try:
+            if self._names:
+                self._files.rename(self._names[-1], name)
+            else:
+                self._files.open_append(name).close()
+        except OSError as error:
+            if not lacking(error):
+                raise
+            return  # The next segment has another chance.
+        self._names[-1:] = [name]
 
 
 class Replay:

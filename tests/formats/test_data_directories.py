@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from cluster.storage.end_marker import EndMarker
 from cluster.storage.files import DirectoryFiles
+from cluster.storage.recovery import EndMarker
 from tests.formats.consul_and_eureka import FIRST, SECOND, call
 from tests.formats.data_directories import (
     ANSWERS,

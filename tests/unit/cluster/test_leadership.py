@@ -5,7 +5,7 @@ from typing import NoReturn
 
 import pytest
 
-from cluster.leadership import Leadership
+from cluster.replica import Leadership
 
 
 class Watched:

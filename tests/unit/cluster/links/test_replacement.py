@@ -3,7 +3,7 @@
 import asyncio
 from random import Random
 
-from cluster.links.replacement import Replacement
+from cluster.links.tcp import Replacement
 from tests.support.simulation.virtual import virtually
 
 EVERY_S = 1.0

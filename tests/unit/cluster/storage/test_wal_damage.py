@@ -10,8 +10,8 @@ from cluster.config import Limits
 from cluster.errors import DiskCorrupt, StartRefused
 from cluster.identity import FORMAT_VERSION, Identity, Standing
 from cluster.storage.batch import encode_batch
-from cluster.storage.end_marker import marker_name
 from cluster.storage.records import EntryRecord, encode
+from cluster.storage.recovery import marker_name
 from cluster.storage.segment import SegmentHeader, encode_header, segment_name
 from tests.support.simulation.files import SimFiles
 from tests.unit.cluster.storage.samples import ALICE, entry, founded, indexes, recover

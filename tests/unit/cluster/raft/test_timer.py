@@ -2,7 +2,7 @@
 
 import asyncio
 
-from cluster.raft.schedule import LONGEST_S, Timer
+from cluster.raft.node import MAX_WAIT_S, Timer
 from tests.support.simulation.virtual import virtually
 
 
@@ -35,7 +35,7 @@ async def test_a_timer_never_waits_for_long() -> None:
     clock.alarm.set(began_s + 100.0, now_s=began_s)
     await asyncio.sleep(1.0)
 
-    assert [round(at_s - began_s, 6) for at_s in clock.rang_s] == [LONGEST_S]
+    assert [round(at_s - began_s, 6) for at_s in clock.rang_s] == [MAX_WAIT_S]
 
 
 @virtually
