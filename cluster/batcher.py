@@ -42,7 +42,7 @@ ENOUGH_SHARE = 0.9
 PAUSE_SHARE = 0.25
 # Bounds of that pause: timers of the loop are no finer, and the batch may have waited
 # for an election.
-LEAST_PAUSE_S, MAX_PAUSE_S = 0.001, 0.01
+MIN_PAUSE_S, MAX_PAUSE_S = 0.001, 0.01
 # Pause before a refused batch is proposed again, unless the leader changes earlier.
 RETRY_S = 0.01
 
@@ -130,8 +130,7 @@ class CommandQueue:
         size_bytes = self.size_bytes + waiter.size_bytes
         limits = self._limits
         if count > limits.waiting_commands or size_bytes > limits.waiting_bytes:
-            message = f"{self._count} commands are waiting already"
-            raise Overloaded(message)
+            raise Overloaded(f"{self._count} commands are waiting already")
         self._waiters.append(waiter)
         self._count, self.size_bytes = count, size_bytes
 
@@ -294,8 +293,7 @@ class Batcher:
         that of the first other one; 0 if there is none.
         """
         if not 0 < len(commands) <= POSITIONS_PER_INDEX:
-            message = f"a group has 1 to {POSITIONS_PER_INDEX} commands"
-            raise ValueError(message)
+            raise ValueError(f"a group has 1 to {POSITIONS_PER_INDEX} commands")
         return self._enqueue(commands, deadline_s, withdrawn)
 
     def barrier(self, deadline_s: float) -> "asyncio.Future[Applied[bytes]]":
@@ -319,8 +317,7 @@ class Batcher:
             message = f"{size_bytes} bytes are more than {self._limits.command_bytes}"
             raise TooLarge(message)
         if self._closed:
-            message = "this replica is shutting down"
-            raise Stopping(message)
+            raise Stopping("this replica is shutting down")
         future: asyncio.Future[Applied[Any]] = self._loop.create_future()
         self._waiting.admit(Waiter(commands, size_bytes, future, deadline_s, withdrawn))
         if deadline_s < self._earliest_s:
@@ -444,7 +441,7 @@ class Batcher:
         size = self._waiting.size_bytes + (0 if flight is None else len(flight.payload))
         if size >= LARGE_BATCH_BYTES:
             took_s = self._loop.time() - self._launched_s
-            wait_s = max(LEAST_PAUSE_S, PAUSE_SHARE * took_s)
+            wait_s = max(MIN_PAUSE_S, PAUSE_SHARE * took_s)
             self._pause(min(wait_s, MAX_PAUSE_S), ENOUGH_SHARE * size)
         elif self._waiting:
             self._launch_soon()

@@ -4,7 +4,6 @@ from dataclasses import replace
 
 from cluster.config import ClusterConfig
 from cluster.identity import Standing
-from cluster.raft import library
 from cluster.raft.hello import REFUSALS
 from cluster.raft.missing_files import FILES_MISSING
 from cluster.raft.node import RaftNode
@@ -26,12 +25,6 @@ from cluster.status import (
 LEADER_SILENT_S = 1.0
 # A write to the disk that takes so long is reported; later it ends the process.
 HANG_REPORTED_S = 3.0
-
-_ROLES = {
-    library.FOLLOWER: Role.FOLLOWER,
-    library.CANDIDATE: Role.FOLLOWER,
-    library.LEADER: Role.LEADER,
-}
 
 
 def before_start(config: ClusterConfig, *, stopping: bool) -> ClusterView:
@@ -60,7 +53,7 @@ def glance(node: RaftNode) -> Glance:
     """Return the part of the status that may change at any moment."""
     core = node.core
     return Glance(
-        role=_ROLES[core.state],
+        role=Role.LEADER if core.is_leader else Role.FOLLOWER,
         term=core.term,
         applied_index=node.ledger.index,
         caught_up=node.leader_contact.caught_up,
@@ -89,7 +82,7 @@ def describe(node: RaftNode, *, stopping: bool) -> ClusterView:
         node_id=identity.node_id,
         cluster_id=identity.cluster_id,
         epoch=identity.epoch,
-        role=_ROLES[core.state],
+        role=Role.LEADER if core.is_leader else Role.FOLLOWER,
         term=core.term,
         leader=core.leader,
         applied_index=node.ledger.index,
@@ -153,7 +146,7 @@ def _waiting_for(node: RaftNode) -> str:
             return f"an empty data directory: {text}"
         said = (f"{p} ({REFUSALS.get(r, r)})" for p, r in sorted(refusals.items()))
         return "these to let it in: " + "; ".join(said)
-    missing = ", ".join(sorted(node.peers.members - node.peers.connected()))
+    missing = ", ".join(node.peers.missing())
     out_of_reach = f"{OUT_OF_REACH}{missing}" if missing else ""
     if node.rollback.is_behind:
         return f"the part of the log that its disk has lost{out_of_reach}"
@@ -206,10 +199,7 @@ def _degraded(node: RaftNode) -> tuple[str, ...]:
 def counters(node: RaftNode) -> dict[str, float]:
     """Return counts since the start, and sizes on the disk, for the metrics."""
     newest, room = node.compaction.newest, node.room
-    free = {
-        "disk_free_bytes": room.free_bytes,
-        "disk_free_inodes": room.free_inodes,
-    }
+    free = {"disk_free_bytes": room.free_bytes, "disk_free_inodes": room.free_inodes}
     looked_at = {name: left for name, left in free.items() if left is not None}
     return {
         **looked_at,

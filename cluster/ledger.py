@@ -226,11 +226,8 @@ class Ledger:
             )
             raise UnknownCommand(message)
         yield from self._machine.restore(chunks)
-        self.index, self.crc, self.min_schema = (
-            header.index,
-            header.crc,
-            header.min_schema,
-        )
+        self.index, self.crc = header.index, header.crc
+        self.min_schema = header.min_schema
         self._machine.agreed(header.min_schema)
         self.checks.clear()
         self._sessions = {

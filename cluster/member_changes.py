@@ -65,8 +65,7 @@ class MemberChanges:
     async def remove(self, node_id: str, *, deadline_s: float) -> Members:
         """Remove ``node_id``; return the remaining members. Raises as ``add`` does."""
         if node_id == self._me:
-            message = f"{node_id} cannot remove itself: ask another member"
-            raise AskAnother(message)
+            raise AskAnother(f"{node_id} cannot remove itself: ask another member")
         asked = False
 
         def step(member_list: Members) -> Members | None:
@@ -75,8 +74,7 @@ class MemberChanges:
                 if asked:
                     return None
                 present = ", ".join(member_list.ids)
-                message = f"{node_id} is not a member: they are {present}"
-                raise NoSuchMember(message)
+                raise NoSuchMember(f"{node_id} is not a member: they are {present}")
             if member_list.voters == (node_id,):
                 message = f"{node_id} is the only voter: there would be no cluster left"
                 raise ChangeRefused(message)

@@ -119,5 +119,4 @@ def decode(data: bytes | memoryview) -> Members:
     try:
         return _decoder.decode(data)
     except msgspec.MsgspecError as error:
-        message = f"not a list of members: {error}"
-        raise ValueError(message) from None
+        raise ValueError(f"not a list of members: {error}") from None

@@ -175,8 +175,7 @@ class Replica:
 
     def _running(self) -> RaftNode:
         if self._node is None:
-            message = "the replica has not started"
-            raise NoLeader(message)
+            raise NoLeader("the replica has not started")
         return self._node
 
     async def _started(self, deadline_s: float) -> Batcher:
@@ -192,8 +191,7 @@ class Replica:
                 message = "this replica was still reading its disk at the deadline"
                 raise NoLeader(message) from None
         if self._batcher is None:
-            message = "this replica stopped before it had started"
-            raise Stopping(message)
+            raise Stopping("this replica stopped before it had started")
         if self._running().removal.is_removed:
             raise self._removed()
         return self._batcher

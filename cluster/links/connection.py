@@ -9,23 +9,18 @@ It is an asyncio Protocol, so that bytes pass through no stream and no task.
 import asyncio
 import socket
 from abc import ABC, abstractmethod
-from typing import Protocol, cast
+from typing import cast
 
 from cluster.links import wire
 from cluster.links.counters import LinkCounters
 from cluster.links.framing import FrameReader, FrameTooLong, framed
-from cluster.links.handshake import Established, Step
+from cluster.links.handshake import Established, Initiator, Responder
 from cluster.links.reasons import HandshakeFailed, Reason
 from cluster.links.settings import LinkLimits
 from cluster.links.tls import peer_names
 from cluster.links.verdicts import OURS_REFUSED, why_refused
 
-
-class Machine(Protocol):
-    """An Initiator or a Responder."""
-
-    def receive(self, message: bytes) -> Step:
-        """Take the other side's next message. Raises HandshakeFailed."""
+Machine = Initiator | Responder
 
 
 class Connection(asyncio.Protocol, ABC):
@@ -50,14 +45,10 @@ class Connection(asyncio.Protocol, ABC):
         self._machine: Machine | None = None
         self._transport: asyncio.Transport | None = None
         self._timer: asyncio.TimerHandle | None = None
-        self._closing = False
+        # True once the connection has ended, or is about to.
+        self.is_closing = False
         # One deadline for everything, including the TLS handshake.
         self._late_at_s = self._loop.time() + limits.handshake_s
-
-    @property
-    def is_closing(self) -> bool:
-        """True if the connection has ended, or is about to."""
-        return self._closing
 
     @abstractmethod
     def _begin(self, names: frozenset[str]) -> Machine:
@@ -87,7 +78,7 @@ class Connection(asyncio.Protocol, ABC):
         """Begin the handshake, under its deadline."""
         # A cast, since uvloop's transports do not inherit from asyncio's classes.
         self._transport = cast(asyncio.Transport, transport)
-        if self._closing:
+        if self.is_closing:
             # Ended while it was still being set up.
             self._transport.abort()
             return
@@ -104,11 +95,11 @@ class Connection(asyncio.Protocol, ABC):
     def data_received(self, data: bytes) -> None:
         """Cut the bytes into messages and frames."""
         reader = self._reader
-        if self._closing:
+        if self.is_closing:
             return
         reader.feed(data)
         try:
-            while not self._closing:
+            while not self.is_closing:
                 frame = reader.next_frame()
                 if frame is None:
                     break
@@ -122,7 +113,7 @@ class Connection(asyncio.Protocol, ABC):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Release the connection, and report its end once."""
-        if not self._closing:
+        if not self.is_closing:
             detail = "" if exc is None else str(exc)
             if self.established is None and not self._may_leave(exc):
                 if why := why_refused(exc):
@@ -130,7 +121,7 @@ class Connection(asyncio.Protocol, ABC):
                 self._counters.reject(Reason.ENDED, self.remote, detail)
             elif self._reader.pending_bytes:
                 self._counters.reject(Reason.TRUNCATED, self.remote, detail)
-        self._closing = True
+        self.is_closing = True
         if self._timer is not None:
             self._timer.cancel()
         if self.established is not None:
@@ -143,9 +134,9 @@ class Connection(asyncio.Protocol, ABC):
 
         ``connection_lost`` follows in a later turn of the loop.
         """
-        if self._closing:
+        if self.is_closing:
             return
-        self._closing = True
+        self.is_closing = True
         if reason is not None:
             if self.established is None:
                 self.trouble = str(HandshakeFailed(reason, detail))
@@ -183,7 +174,7 @@ class Connection(asyncio.Protocol, ABC):
 
     def _fail(self, failed: HandshakeFailed) -> None:
         assert self._transport is not None
-        self._closing = True
+        self.is_closing = True
         self.trouble = str(failed)
         self._counters.reject(failed.reason, self.remote, failed.detail)
         if failed.peer_refusal is not None:
@@ -197,7 +188,7 @@ class Connection(asyncio.Protocol, ABC):
             self._transport.abort()
 
     def _late(self) -> None:
-        if self._closing:
+        if self.is_closing:
             # The peer does not read our farewell.
             assert self._transport is not None
             self._transport.abort()

@@ -63,6 +63,13 @@ class Party:
             return wire.Mode.SHARED_KEY
         return wire.Mode.TLS if isinstance(self.security, Tls) else wire.Mode.NONE
 
+    def check_hello(self, peer: str, hello: bytes, sealer: Sealer) -> None:
+        """Raise HandshakeFailed, with a sealed reason for the peer, if we refuse it."""
+        refusal = self.judge(peer, hello)
+        if refusal is not None:
+            farewell = sealer.seal(wire.encode_no(refusal))
+            raise HandshakeFailed(Reason.HELLO_REFUSED, refusal, farewell=farewell)
+
 
 @dataclass(frozen=True, slots=True)
 class Established:
@@ -156,17 +163,11 @@ class Initiator:
         party = self._party
         if isinstance(party.security, Tls) and self._peer not in self._names:
             raise _wrong_certificate(self._names, self._peer)
-        offer = wire.Offer(party.mode, party.node_id, self._peer)
+        exchange: tuple[bytes, ...] = ()
         if isinstance(party.security, SharedKeys):
             self._share, self._key = Share(), party.security.keys[0]
-            offer = wire.Offer(
-                offer.mode,
-                offer.initiator,
-                offer.responder,
-                self._key.key_id,
-                self._share.nonce,
-                self._share.point,
-            )
+            exchange = self._key.key_id, self._share.nonce, self._share.point
+        offer = wire.Offer(party.mode, party.node_id, self._peer, *exchange)
         self._offer = offer.encode()
         return self._offer
 
@@ -189,14 +190,7 @@ class Initiator:
                 self._offer + head.encode(),
             )
         self._ends = sealer, opener
-        hello = _opened(opener, sealed_hello)
-        refusal = self._party.judge(self._peer, hello)
-        if refusal is not None:
-            raise HandshakeFailed(
-                Reason.HELLO_REFUSED,
-                refusal,
-                farewell=sealer.seal(wire.encode_no(refusal)),
-            )
+        self._party.check_hello(self._peer, _opened(opener, sealed_hello), sealer)
         return Step(send=sealer.seal(wire.encode_yes(self._party.hello())))
 
 
@@ -225,13 +219,7 @@ class Responder:
             return self._receive_offer(message)
         sealer, opener = self._ends
         hello = wire.decode_judged(_opened(opener, message))
-        refusal = self._party.judge(self.claimed, hello)
-        if refusal is not None:
-            raise HandshakeFailed(
-                Reason.HELLO_REFUSED,
-                refusal,
-                farewell=sealer.seal(wire.encode_no(refusal)),
-            )
+        self._party.check_hello(self.claimed, hello, sealer)
         return Step(
             send=sealer.seal(wire.encode_yes()),
             established=Established(self.claimed, sealer, opener),

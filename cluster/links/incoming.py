@@ -86,7 +86,7 @@ class IncomingLink(Connection):
 
     def _listen(self, due_at_s: float) -> None:
         """End the link if nothing has arrived since; else check again later."""
-        if self._closing:
+        if self.is_closing:
             return
         if self._stood_still(due_at_s):
             self._heard_at_s = self._loop.time()

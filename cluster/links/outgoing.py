@@ -56,10 +56,10 @@ class OutgoingLink(Connection):
 
     def finish(self) -> None:
         """End it when everything queued has been sent."""
-        if self._closing or self._transport is None:
+        if self.is_closing or self._transport is None:
             return
         self._flush()
-        self._closing = True
+        self.is_closing = True
         if self._timer is not None:
             self._timer.cancel()
         # It ends a peer that does not read.
@@ -73,7 +73,7 @@ class OutgoingLink(Connection):
 
     def send(self, frame: bytes) -> bool:
         """Queue a frame. False if the link has ended; a full buffer ends it."""
-        if self._closing or self.established is None or self._transport is None:
+        if self.is_closing or self.established is None or self._transport is None:
             return False
         waiting_bytes = self._unsent_bytes + self._transport.get_write_buffer_size()
         if waiting_bytes + len(frame) > self._limits.buffer_bytes:
@@ -119,7 +119,7 @@ class OutgoingLink(Connection):
         self._on_down(self)
 
     def _flush(self) -> None:
-        if self._closing or self._transport is None:
+        if self.is_closing or self._transport is None:
             return
         self._written_bytes += self._unsent_bytes
         self._transport.write(b"".join(self._unsent))
@@ -128,7 +128,7 @@ class OutgoingLink(Connection):
 
     def _look(self, due_at_s: float) -> None:
         """End the link if bytes wait and the kernel has accepted none for too long."""
-        if self._closing or self._transport is None:
+        if self.is_closing or self._transport is None:
             return
         now_s = self._loop.time()
         waiting_bytes = self._transport.get_write_buffer_size()

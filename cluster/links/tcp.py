@@ -12,12 +12,13 @@
 
 import asyncio
 from collections.abc import Callable, Iterable
+from dataclasses import replace
 from functools import partial
 from random import Random
 
 from cluster.links.addresses import AddressBook, render
 from cluster.links.backoff import Backoff
-from cluster.links.counters import LinkCounters, LinkStats
+from cluster.links.counters import LinkCounters
 from cluster.links.credentials import CERTIFICATE, KEY, Credentials, name_of
 from cluster.links.dialer import Dialer
 from cluster.links.handshake import Party
@@ -201,10 +202,12 @@ class TcpLinks:
         if links:
             await asyncio.wait([link.ended for link in links], timeout=CLOSE_S)
 
-    def stats(self) -> LinkStats:
-        """Return the counters as they are now."""
+    def stats(self) -> LinkCounters:
+        """Return a copy of the counters as they are now."""
         listener = self._listener
-        return self._counters.stats(
+        return replace(
+            self._counters,
+            refused=dict(self._counters.refused),
             outgoing_up=len(self._outgoing),
             incoming_up=len(self._incoming),
             unauthenticated=0 if listener is None else len(listener.strangers),
@@ -338,12 +341,9 @@ class TcpLinks:
         self._opinions.pop(name, None)
         unasked = sorted(self._dialers.keys() - accepted)
         by = self._credentials.accepts()
-        said: dict[str, object] = {
-            "by": by,
-            "accepted_by": accepted,
-            "not_checked_by": unasked,
-        }
-        self._report(IN_FORCE, said)
+        self._report(
+            IN_FORCE, {"by": by, "accepted_by": accepted, "not_checked_by": unasked}
+        )
 
     def _trying_ended(self, task: asyncio.Task[None]) -> None:
         if not task.cancelled():

@@ -134,17 +134,8 @@ def decode_offer(data: bytes) -> Offer:
         raise HandshakeFailed(Reason.GARBAGE, "not an offer")
     mode = cursor.take(1)[0]
     initiator, responder = cursor.name(), cursor.name()
-    if mode != Mode.SHARED_KEY:
-        offer = Offer(mode, initiator, responder)
-    else:
-        offer = Offer(
-            mode,
-            initiator,
-            responder,
-            cursor.take(KEY_ID_BYTES),
-            cursor.take(NONCE_BYTES),
-            cursor.take(POINT_BYTES),
-        )
+    sizes = (KEY_ID_BYTES, NONCE_BYTES, POINT_BYTES) if mode == Mode.SHARED_KEY else ()
+    offer = Offer(mode, initiator, responder, *(cursor.take(size) for size in sizes))
     if cursor.rest():
         raise HandshakeFailed(Reason.GARBAGE, "an offer with more after it")
     return offer

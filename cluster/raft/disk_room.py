@@ -3,7 +3,7 @@
 | what runs out | noticed by                                       | code            |
 | ------------- | ------------------------------------------------ | --------------- |
 | bytes         | less than ``disk_low_bytes`` free                | `disk_low`      |
-| inodes        | less than LEAST_INODES free                      | `inodes_low`    |
+| inodes        | less than MIN_INODES free                        | `inodes_low`    |
 | a quota       | the reserve is refused, though the disk has room | `quota_low`     |
 | anything      | the log cannot be written                        | `exhaustion`'s  |
 
@@ -38,7 +38,7 @@ _TEXTS = {
 }
 
 # A replica needs about ten files. Other programs may take the rest within a second.
-LEAST_INODES = 100
+MIN_INODES = 100
 # After the reserve was refused, since each attempt may take the last space for a
 # moment.
 ASK_AGAIN_S = 30.0
@@ -91,7 +91,7 @@ class DiskRoom:
         free_bytes, free_inodes = self.free_bytes, self.free_inodes
         is_low = free_bytes is not None and free_bytes < self._limits.disk_low_bytes
         causes = []
-        if free_inodes is not None and free_inodes < LEAST_INODES:
+        if free_inodes is not None and free_inodes < MIN_INODES:
             causes.append(INODES_LOW)
         # With less room, it was refused for that, and is not asked for again.
         if self._is_reserve_refused and self._has_plenty():
@@ -156,7 +156,7 @@ class DiskRoom:
 
     def _has_plenty(self) -> bool:
         plenty_bytes = self._limits.disk_low_bytes + self._limits.reserve_bytes
-        has_inodes = self.free_inodes is None or self.free_inodes >= 2 * LEAST_INODES
+        has_inodes = self.free_inodes is None or self.free_inodes >= 2 * MIN_INODES
         return has_inodes and (self.free_bytes or 0) >= plenty_bytes
 
     def _reserve_answered(self, is_taken: bool) -> None:

@@ -12,10 +12,6 @@ from cluster.raft.core import RaftCore
 from cluster.raft.log_writer import LogWriter
 
 
-def _nothing() -> None:
-    """Do nothing."""
-
-
 class DurableIdentity:
     """Invariant: ``identity`` is on disk. ``changed()`` is called after each change."""
 
@@ -33,15 +29,16 @@ class DurableIdentity:
         self._changed = changed
         self._report = report
 
-    def adopt(self, identity: Identity, done: Callable[[], None] = _nothing) -> None:
+    def adopt(
+        self, identity: Identity, done: Callable[[], None] = lambda: None
+    ) -> None:
         """Write ``identity`` to the disk, then use it, then call ``done``."""
         self._newest = identity
 
         def written() -> None:
             former, self.identity = self.identity, identity
             if former.standing is not identity.standing:
-                fields: dict[str, object] = {"standing": str(identity.standing)}
-                self._report("standing changed", fields)
+                self._report("standing changed", {"standing": str(identity.standing)})
             self._changed()
             done()
 

@@ -80,7 +80,7 @@ class Eligibility:
         Two founding members with empty disks are a majority of three. Neither may lead
         instead of the third, which has that state.
         """
-        return self._writer.last_index < first_index(self._identity().cluster_id)
+        return self._core.last_index < first_index(self._identity().cluster_id)
 
     def _is_fit(self) -> bool:
         return not (self.is_leaving or self._disk_low())

@@ -181,8 +181,7 @@ class RaftJournal(Journal):
 
     def clear(self) -> None:
         """Raise: only a part of the library that we replaced would call it."""
-        message = "the log is replaced by reset() only"
-        raise RuntimeError(message)
+        raise RuntimeError("the log is replaced by reset() only")
 
     def deleteEntriesFrom(self, offset: int) -> None:  # noqa: N802
         """Truncate the log at ``offset`` in memory."""
@@ -197,8 +196,7 @@ class RaftJournal(Journal):
 
     def deleteEntriesTo(self, offset: int) -> None:  # noqa: N802
         """Raise: see ``compact``."""
-        message = "the log is compacted by compact() only"
-        raise RuntimeError(message)
+        raise RuntimeError("the log is compacted by compact() only")
 
     @overload
     def __getitem__(self, item: int) -> LogEntry: ...
@@ -237,6 +235,3 @@ class RaftJournal(Journal):
     def getVotedForNodeId(self) -> str | None:  # noqa: N802
         """Return the vote in the current term."""
         return self._voted_for
-
-    def onOneSecondTimer(self) -> None:  # noqa: N802
-        """Do nothing: each sync writes the commit index."""

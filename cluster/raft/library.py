@@ -37,7 +37,7 @@ SUPPORTED_VERSION = "0.3.17"
 # The library puts a function for Windows in its place, on every system.
 socket.inet_ntop = _socket.inet_ntop
 
-# Values of ``LibraryCore.state``.
+# The library's states, as ``LibraryCore.state_changed`` gets them.
 FOLLOWER, CANDIDATE, LEADER = 0, 1, 2
 
 # ``answer(result, reason)``: how the library answers a proposal; reason 0 is success.
@@ -141,8 +141,7 @@ class LibraryCore(SyncObj):
 
     # -- state
 
-    state: int = _private("raftState")
-    # True if ``state`` is LEADER; ``state_changed`` keeps it, as it is read very often.
+    # A plain attribute, since it is read very often. ``state_changed`` updates it.
     is_leader = False
     term: int = _private("raftCurrentTerm")
     commit_index: int = _private("raftCommitIndex")
@@ -193,7 +192,7 @@ class LibraryCore(SyncObj):
         self._leader = None
 
     def state_changed(self, old: int, new: int) -> None:
-        """Must be called at each change of ``state`` (``onStateChanged``)."""
+        """Must be called at each change of the state (``onStateChanged``)."""
         self.is_leader = new == LEADER
 
     # -- steps of a tick, in the library's order
@@ -238,12 +237,10 @@ class LibraryCore(SyncObj):
         """Do nothing: `compaction` makes snapshots."""
 
     def _SyncObj__doApplyCommand(self, _: bytes) -> None:  # noqa: N802
-        message = "entries are applied by apply_committed() only"
-        raise RuntimeError(message)
+        raise RuntimeError("entries are applied by apply_committed() only")
 
     def _SyncObj__loadDumpFile(self, clearJournal: bool) -> None:  # noqa: N802, N803
-        message = "snapshots are installed by `compaction` only"
-        raise RuntimeError(message)
+        raise RuntimeError("snapshots are installed by `compaction` only")
 
 
 def missing_names(library: ModuleType, version: str, optimised: bool) -> list[str]:
@@ -270,8 +267,7 @@ class _NoPickle:
 
     @staticmethod
     def _refuse(*_: object, **__: object) -> Any:
-        message = "pickle is not used: entries are NO_OP or our own envelope"
-        raise RuntimeError(message)
+        raise RuntimeError("pickle is not used: entries are NO_OP or our own envelope")
 
     dumps = loads = dump = load = to_bytes = _refuse
 
@@ -281,12 +277,6 @@ class _NoPoller:
 
     def poll(self, timeout: float) -> None:
         """Return at once."""
-
-    def subscribe(self, *_: object) -> None:
-        """Do nothing."""
-
-    def unsubscribe(self, *_: object) -> None:
-        """Do nothing."""
 
 
 def install(

@@ -55,11 +55,6 @@ class LogWriter:
         """True if records wait, and no sync is under way."""
         return self._journal.has_pending and not self._is_busy
 
-    @property
-    def last_index(self) -> int:
-        """Index of the newest entry, on disk or not yet."""
-        return self._journal.last_index
-
     def write(self) -> None:
         """Give waiting records to the worker, unless a sync is under way."""
         if not self.is_due:

@@ -12,10 +12,6 @@ from cluster.entry import MEMBERS, LogEntry
 from cluster.members import Members
 
 
-def _ignore(_: Members) -> None:
-    """Do nothing."""
-
-
 class MemberLists:
     """Invariants:
 
@@ -28,7 +24,7 @@ class MemberLists:
         self.committed = self.present = committed
         # True if there is only one voter.
         self.is_lone = len(committed.voters) == 1
-        self.changed: Callable[[Members], None] = _ignore
+        self.changed: Callable[[Members], None] = lambda _: None
         # Lists in the log that are not known to be committed, by index.
         self._pending: list[tuple[int, Members]] = []
         for command, index, _ in entries:

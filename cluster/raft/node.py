@@ -408,11 +408,8 @@ class RaftNode:
 
     def _to_remember(self, marks: dict[str, HighWater]) -> Remembered:
         """Return the content of the file of marks."""
-        return Remembered(
-            FORMAT,
-            self.identity.cluster_id,
-            {peer: marks[peer] for peer in sorted(marks) if peer in self.peers.members},
-        )
+        kept = {peer: marks[peer] for peer in sorted(marks.keys() & self.peers.members)}
+        return Remembered(FORMAT, self.identity.cluster_id, kept)
 
     # -- identity
 

@@ -56,7 +56,8 @@ class Peers:
     ) -> None:
         """``contradicts(peer, hello)``: the peer's log and ours exclude each other."""
         self._peers = {peer: Peer() for peer in ids}
-        self._members = frozenset(ids)
+        # Ids of the other members.
+        self.members = frozenset(ids)
         self._now_s = now_s
         self._new_life = new_life
         self._contradicts = contradicts
@@ -77,19 +78,14 @@ class Peers:
         """Return the same, also of a replica that was never heard of."""
         return self._peers.get(peer) or Peer()
 
-    @property
-    def members(self) -> frozenset[str]:
-        """Ids of the other members."""
-        return self._members
-
     def become(self, members: frozenset[str]) -> None:
         """Take these as the other members from now on."""
-        for peer in members - self._members:
+        for peer in members - self.members:
             self._peers.setdefault(peer, Peer())
-        self._members = members
+        self.members = members
 
     def _of_members(self) -> list[tuple[str, Peer]]:
-        return [(name, self._peers[name]) for name in sorted(self._members)]
+        return [(name, self._peers[name]) for name in sorted(self.members)]
 
     def judge(
         self, me: Identity, min_schema: int, peer: str, data: bytes
@@ -202,7 +198,7 @@ class Peers:
 
     def missing(self) -> list[str]:
         """Return the members that cannot be reached, sorted."""
-        return sorted({n for n, _ in self._of_members()} - self.connected())
+        return sorted(self.members - self.connected())
 
     def schemas(self) -> dict[str, int]:
         """Return the newest schema that each member understands."""

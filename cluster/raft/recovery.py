@@ -86,39 +86,34 @@ async def recover(
 
     Raises StartRefused, or DiskCorrupt, with a message that says what to do.
     """
+    worker = surroundings.log_worker
     try:
         wal, found, store, newest = await in_worker(
-            surroundings.log_worker, lambda: _read(config, surroundings)
+            worker, lambda: _read(config, surroundings)
         )
         identity = identity_for(config, found.identity, newest)
         if identity != found.identity:
-            await in_worker(
-                surroundings.log_worker, lambda: wal.write_identity(identity)
-            )
+            await in_worker(worker, lambda: wal.write_identity(identity))
         journal = align(found, newest, identity)
         if newest is not None:
             journal.learn_history(newest)
         remembered = await in_worker(
-            surroundings.log_worker,
-            lambda: high_water.read(surroundings.files, identity.cluster_id),
+            worker, lambda: high_water.read(surroundings.files, identity.cluster_id)
         )
         check_peer_list(config, journal.member_lists.present)
         if newest is not None:
-            meta = newest
             chunks = await in_worker(
-                surroundings.bulk_worker, lambda: list(store.chunks(meta))
+                surroundings.bulk_worker, lambda: list(store.chunks(newest))
             )
             await restore_in_slices(ledger, iter(chunks))
     except OSError as error:
-        message = f"the data directory cannot be used: {error}"
-        raise StartRefused(message) from error
+        raise StartRefused(f"the data directory cannot be used: {error}") from error
     except StartRefused:
         raise
     except UnknownCommand as error:
         raise StartRefused(str(error)) from error
     except ValueError as error:
-        message = f"the snapshot cannot be read: {error}"
-        raise DiskCorrupt(message) from error
+        raise DiskCorrupt(f"the snapshot cannot be read: {error}") from error
     except Exception as error:
         message = f"cannot be recovered: {type(error).__name__}: {error}"
         raise StartRefused(message) from error
@@ -185,17 +180,13 @@ def align(
     found: Recovered, newest: SnapshotMeta | None, identity: Identity
 ) -> RaftJournal:
     """Return the journal in which log and snapshot agree. Raises DiskCorrupt."""
-    entries = found.entries
+    entries, term, vote = found.entries, found.term, found.voted_for
     if newest is None:
         if entries and entries[0][1] != 1:
             message = f"the log begins at {entries[0][1]}, but there is no snapshot"
             raise DiskCorrupt(message)
         return RaftJournal(
-            entries,
-            found.term,
-            found.voted_for,
-            found.commit_index,
-            identity.member_list,
+            entries, term, vote, found.commit_index, identity.member_list
         )
     if newest.cluster_id != identity.cluster_id:
         if newest.begins_cluster:
@@ -216,11 +207,7 @@ def align(
             entries = [base, *entries]
             first = newest.index
         if last >= newest.index and entries[newest.index - first][2] == newest.term:
-            return RaftJournal(
-                entries, found.term, found.voted_for, commit_index, member_list
-            )
-    journal = RaftJournal(
-        [base], found.term, found.voted_for, newest.index, member_list
-    )
+            return RaftJournal(entries, term, vote, commit_index, member_list)
+    journal = RaftJournal([base], term, vote, newest.index, member_list)
     journal.reset(newest.index, newest.term)
     return journal

@@ -70,24 +70,17 @@ class RaftTransport(Transport):
         self._forwarded: dict[str, int] = {}
         self._votes = Votes()
 
-    @property
-    def ready(self) -> bool:
-        """Always true: links dial by themselves."""
-        return True
-
     # -- outgoing
 
     def send(self, node: NodeId, message: LibraryMessage) -> bool:
         """Translate a message of the library, and send it as soon as it may leave."""
         peer = str(node)
         kind = message["type"]
+        out: Message
         if kind == "next_node_idx":
-            out: Message = self._ack(message)
-            assert isinstance(out, Ack)
-            quiet_s = self.core.quiet_s
-            if self._recent_acks.is_repeated(
-                peer, out, now_s=library.now_s(), quiet_s=quiet_s
-            ):
+            out = self._ack(message)
+            now_s, quiet_s = library.now_s(), self.core.quiet_s
+            if self._recent_acks.is_repeated(peer, out, now_s=now_s, quiet_s=quiet_s):
                 return True
         elif kind == "apply_command":
             # P5: the library numbers requests from 1 after each start. An answer to the
@@ -323,9 +316,6 @@ class RaftTransport(Transport):
         self._recent_acks.forget(peer)
         self._onNodeDisconnected(self.nodes[peer])
 
-    def destroy(self) -> None:
-        """Do nothing: the replica closes the links."""
-
 
 def to_message(message: LibraryMessage, denial: Denial | None = None) -> Message:
     """Return a message of the library as ours.
@@ -350,8 +340,7 @@ def to_message(message: LibraryMessage, denial: Denial | None = None) -> Message
             message.get("log_term", 0),
             error,
         )
-    text = f"the library sent an unexpected {kind!r}"
-    raise RuntimeError(text)
+    raise RuntimeError(f"the library sent an unexpected {kind!r}")
 
 
 class RecentAcks:

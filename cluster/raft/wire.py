@@ -249,8 +249,7 @@ def decode(frame: bytes) -> tuple[bytes, AnyMessage]:
     try:
         message = _decoder.decode(memoryview(frame)[INCARNATION_BYTES:])
     except msgspec.MsgspecError as error:
-        text = f"not a message: {error}"
-        raise ValueError(text) from None
+        raise ValueError(f"not a message: {error}") from None
     if type(message) is Append:
         _check_entries(message)
     elif type(message) is Forward:
@@ -270,8 +269,7 @@ def _check_entries(message: Append) -> None:
     expected = message.prev_index + 1
     for command, index, term in message.entries:
         if index != expected or term > message.term:
-            text = f"entry {index} of term {term} is out of order"
-            raise ValueError(text)
+            raise ValueError(f"entry {index} of term {term} is out of order")
         if command != NO_OP:
             _check_command(command)
         expected += 1

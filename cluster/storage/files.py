@@ -33,11 +33,24 @@ def _write_all(descriptor: int, data: bytes, offset: int) -> None:
         written += os.pwrite(descriptor, rest, offset + written)
 
 
-class _Appending:
-    """Implements AppendFile. The lock on the directory excludes other writers."""
+class _OpenFile:
+    """Owns a file descriptor."""
 
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
+
+    def close(self) -> None:
+        """Close the descriptor. A second call has no effect."""
+        if self._descriptor >= 0:
+            os.close(self._descriptor)
+            self._descriptor = -1
+
+
+class _Appending(_OpenFile):
+    """Implements AppendFile. The lock on the directory excludes other writers."""
+
+    def __init__(self, descriptor: int) -> None:
+        super().__init__(descriptor)
         self._size = os.fstat(descriptor).st_size
 
     def write(self, data: bytes) -> None:
@@ -62,28 +75,15 @@ class _Appending:
     def size(self) -> int:
         return self._size
 
-    def close(self) -> None:
-        if self._descriptor >= 0:
-            os.close(self._descriptor)
-            self._descriptor = -1
 
-
-class _Reading:
+class _Reading(_OpenFile):
     """Implements ReadFile."""
-
-    def __init__(self, descriptor: int) -> None:
-        self._descriptor = descriptor
 
     def read_at(self, offset: int, count: int) -> bytes:
         return os.pread(self._descriptor, count, offset)
 
     def size(self) -> int:
         return os.fstat(self._descriptor).st_size
-
-    def close(self) -> None:
-        if self._descriptor >= 0:
-            os.close(self._descriptor)
-            self._descriptor = -1
 
 
 class DirectoryFiles:

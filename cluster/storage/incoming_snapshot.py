@@ -33,10 +33,12 @@ class IncomingSnapshot:
         check_newer: Callable[[int], None],
         remove_before: Callable[[int], None],
     ) -> None:
+        """``expected`` is the announced cluster id, index, term and size in bytes."""
         self._files = files
         self._temporary = temporary
         self._name = name
-        self._cluster_id, self._index, self._term, self._size_bytes = expected
+        self._expected = expected
+        *_, self._size_bytes = expected
         self._check_newer = check_newer
         self._remove_before = remove_before
         self._writer: SyncedWriter | None = None
@@ -92,12 +94,7 @@ class IncomingSnapshot:
                 meta = verify(file)
         except (SnapshotDamaged, NewerFormat) as error:
             raise ValueError(f"the received snapshot is unusable: {error}") from error
-        if (meta.cluster_id, meta.index, meta.term, meta.size_bytes) != (
-            self._cluster_id,
-            self._index,
-            self._term,
-            self._size_bytes,
-        ):
+        if (meta.cluster_id, meta.index, meta.term, meta.size_bytes) != self._expected:
             raise ValueError(
                 f"received a snapshot of cluster {meta.cluster_id!r} up to "
                 f"{meta.index} (term {meta.term}, {meta.size_bytes} bytes), "

@@ -9,7 +9,7 @@ before it is done, and later jobs wait behind it.
 """
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from cluster.ports import Worker
 from cluster.storage.exhaustion import lacking
@@ -58,7 +58,7 @@ class PatientWorker:
             self._next = number + 1
             return result
 
-        def finished(result: Any) -> None:
+        def finished(result: T) -> None:
             self._is_repeating = False
             self.error = None
             done(result)
@@ -86,7 +86,3 @@ class PatientWorker:
         self._is_repeating = True
         self._waiting.pop(min(self._waiting))()
         return True
-
-    async def close(self) -> None:
-        """Finish what does not wait, and end the thread."""
-        await self._worker.close()

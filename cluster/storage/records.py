@@ -9,9 +9,6 @@ from collections.abc import Sequence
 
 import msgspec
 
-# An entry without content: the first one of a log, and the base after a reset.
-NO_OP = b"\x01"
-
 _ENTRY, _TRUNCATE, _HARD_STATE, _COMMIT, _RESET = range(1, 6)
 _ENTRY_HEAD = struct.Struct("<BQQI")
 _INDEX = struct.Struct("<BQ")

@@ -22,13 +22,14 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
+from cluster.entry import NO_OP
 from cluster.errors import DiskCorrupt, StartRefused
 from cluster.identity import Identity
 from cluster.ports import AppendFile, Files
 from cluster.storage.batch import HEAD_BYTES
 from cluster.storage.exhaustion import is_full, lacking
 from cluster.storage.log_state import LogState
-from cluster.storage.records import NO_OP, EntryRecord, Record, Reset, Truncate, decode
+from cluster.storage.records import EntryRecord, Record, Reset, Truncate, decode
 from cluster.storage.reserve import release
 from cluster.storage.segment import (
     TEMPORARY,

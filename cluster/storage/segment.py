@@ -6,6 +6,7 @@ header is always rot, and a crash leaves at most a temporary file.
 
 import re
 import struct
+from contextlib import closing
 from dataclasses import dataclass
 
 import msgspec
@@ -135,8 +136,7 @@ def read_segment(files: Files, sequence: int, *, newest: bool) -> SegmentContent
 
 
 def _read_all(files: Files, name: str) -> bytes:
-    file = files.open_read(name)
-    try:
+    with closing(files.open_read(name)) as file:
         size = file.size()
         parts: list[bytes] = []
         read_bytes = 0
@@ -147,8 +147,6 @@ def _read_all(files: Files, name: str) -> bytes:
             parts.append(part)
             read_bytes += len(part)
         return b"".join(parts)
-    finally:
-        file.close()
 
 
 def _decode_header(name: str, payload: bytes) -> SegmentHeader:

@@ -84,44 +84,26 @@ _decoder = msgspec.msgpack.Decoder(SnapshotMeta)
 _saved_decoder = msgspec.msgpack.Decoder(SavedMeta)
 
 
-class SnapshotEncoder:
-    """Encodes one snapshot: first the header, then the chunks, then the trailer."""
-
-    def __init__(self) -> None:
-        self._frames = 0
-        self._chunks_crc = 0
-
-    def header(self, meta: SnapshotMeta) -> bytes:
-        """Return the first frame."""
-        bare = msgspec.structs.replace(meta, size_bytes=0)
-        payload = _VERSION.pack(FORMAT_VERSION) + _encoder.encode(bare)
-        return self._frame(_HEADER, payload)
-
-    def chunk(self, payload: bytes) -> bytes:
-        """Return the frame of the next chunk. Raises ValueError if it is too large."""
-        if len(payload) > CHUNK_BYTES:
-            raise ValueError(f"a chunk of {len(payload)} bytes is too large")
-        self._chunks_crc = zlib.crc32(payload, self._chunks_crc)
-        return self._frame(_CHUNK, payload)
-
-    def trailer(self) -> bytes:
-        """Return the last frame."""
-        payload = _TRAILER.pack(self._frames - 1, self._chunks_crc)
-        return self._frame(_TRAILER_KIND, payload)
-
-    def _frame(self, kind: int, payload: bytes) -> bytes:
-        crc = _crc(self._frames, kind, payload)
-        self._frames += 1
-        return _FRAME.pack(_MAGIC, kind, len(payload), crc) + payload
-
-
 def encoded(meta: SnapshotMeta, chunks: Iterable[bytes]) -> Iterator[bytes]:
-    """Yield the frames of a file, one per chunk."""
-    encoder = SnapshotEncoder()
-    yield encoder.header(meta)
+    """Yield the frames of a file: the header, one per chunk, and the trailer.
+
+    Raises ValueError for a chunk that is too large.
+    """
+    bare = msgspec.structs.replace(meta, size_bytes=0)
+    yield _frame(0, _HEADER, _VERSION.pack(FORMAT_VERSION) + _encoder.encode(bare))
+    count = chunks_crc = 0
     for chunk in chunks:
-        yield encoder.chunk(chunk)
-    yield encoder.trailer()
+        if len(chunk) > CHUNK_BYTES:
+            raise ValueError(f"a chunk of {len(chunk)} bytes is too large")
+        count += 1
+        chunks_crc = zlib.crc32(chunk, chunks_crc)
+        yield _frame(count, _CHUNK, chunk)
+    yield _frame(count + 1, _TRAILER_KIND, _TRAILER.pack(count, chunks_crc))
+
+
+def _frame(number: int, kind: int, payload: bytes) -> bytes:
+    crc = _crc(number, kind, payload)
+    return _FRAME.pack(_MAGIC, kind, len(payload), crc) + payload
 
 
 def _crc(number: int, kind: int, payload: bytes) -> int:

@@ -4,6 +4,8 @@ A sync of the log waits for everything in the disk's queue. So a large file is w
 in slices and synced every few MiB, and no sync waits for more than that.
 """
 
+from contextlib import suppress
+
 from cluster.ports import AppendFile, Files
 
 SLICE_BYTES = 256 * 1024
@@ -46,11 +48,9 @@ class SyncedWriter:
     def abort(self) -> None:
         """Remove the file, if the disk allows it."""
         self._file.close()
-        try:
+        # The error that led here matters more, and the next start removes the file.
+        with suppress(OSError):
             self._files.unlink(self._name)
-        except OSError:
-            # The next start removes it; the error that led here matters more.
-            return
 
     def _flush(self) -> None:
         view = memoryview(bytes(self._buffer))

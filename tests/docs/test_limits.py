@@ -95,7 +95,7 @@ BOUNDS = {
     f"{_size(compaction.CATCH_UP_RATIO * Limits().snapshot_log_min_bytes)} to "
     f"{_size(Limits().catch_up_max_bytes)}; "
     f"{node.FOLLOWER_GONE_S:g} s without an answer",
-    "free inodes": str(disk_room.LEAST_INODES),
+    "free inodes": str(disk_room.MIN_INODES),
     "clients that watch": {0.75: "three quarters of the connections"}[
         watchers.WATCHERS_SHARE
     ],

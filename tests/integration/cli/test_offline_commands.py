@@ -6,9 +6,10 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner, Result
 
+from cluster.entry import NO_OP
 from cluster.identity import Identity, Standing
 from cluster.storage.files import DirectoryFiles
-from cluster.storage.records import NO_OP, EntryRecord
+from cluster.storage.records import EntryRecord
 from cluster.storage.wal import Wal
 from registry.commands.root import root
 

@@ -9,7 +9,7 @@ import pytest
 from cluster.config import Limits
 from cluster.ports import Links, Surroundings
 from cluster.raft import library
-from cluster.raft.disk_room import ASK_AGAIN_S, LEAST_INODES, DiskRoom
+from cluster.raft.disk_room import ASK_AGAIN_S, MIN_INODES, DiskRoom
 from cluster.storage.reserve import RESERVE_NAME
 from cluster.storage.snapshots import SnapshotStore
 from tests.scenarios.support_hands import HandClock, HandWorker, die
@@ -78,11 +78,11 @@ def test_few_bytes_are_reported_once_each_way() -> None:
 def test_few_inodes_count_as_a_full_disk() -> None:
     disk = Disk()
     disk.check()
-    disk.files.inodes = LEAST_INODES - 1
+    disk.files.inodes = MIN_INODES - 1
 
     assert disk.check() == ("disk_low", "inodes_low")
     assert disk.room.text == "too few inodes are free on the disk to take writes"
-    assert disk.told[-1][1]["free_inodes"] == LEAST_INODES - 1
+    assert disk.told[-1][1]["free_inodes"] == MIN_INODES - 1
 
 
 def test_without_a_limit_on_inodes_they_are_not_missed(

@@ -35,15 +35,14 @@ class Replica:
         self.able = {"b", "c"}
         self.core = _some(
             is_leader=True,
+            last_index=1,
             hand_over_to=self.hand_over_to,
             step_down=self.step_down,
             quorum=_some(
                 heard_s=lambda: self.quorum_heard_s, voters=peers, is_voter=True
             ),
         )
-        writer = _some(
-            busy_s=lambda: self.busy_s, hanging_s=lambda: self.busy_s, last_index=1
-        )
+        writer = _some(busy_s=lambda: self.busy_s, hanging_s=lambda: self.busy_s)
         self.eligibility = Eligibility(
             self.core,
             writer,

@@ -5,9 +5,9 @@ The samples in ``tests/formats`` are never changed: a new format adds new ones.
 
 from pathlib import Path
 
+from cluster.entry import NO_OP
 from cluster.identity import Identity, Standing
 from cluster.storage.records import (
-    NO_OP,
     Commit,
     EntryRecord,
     HardState,

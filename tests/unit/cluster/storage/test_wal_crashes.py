@@ -8,11 +8,11 @@ from random import Random
 
 import pytest
 
+from cluster.entry import NO_OP
 from cluster.errors import DiskCorrupt
 from cluster.identity import Identity
 from cluster.storage.exhaustion import lacking
 from cluster.storage.records import (
-    NO_OP,
     Commit,
     EntryRecord,
     HardState,
