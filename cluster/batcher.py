@@ -6,7 +6,7 @@ number once (I6), so an election costs the callers time, not an error.
 
 An entry costs every replica the same, whatever it contains. So after a large batch the
 next one waits a moment for the clients that were just answered. Otherwise two halves of
-them would take turns, in twice as many entries.
+the clients would take turns, in twice as many entries.
 """
 
 import asyncio
@@ -36,7 +36,8 @@ SWEEP_S = 0.05
 # A batch is large if it and the commands that wait have this size together: about two
 # registrations or a dozen heartbeats.
 LARGE_BATCH_BYTES = 512
-# The pause after a large batch ends early when this share of its size waits again.
+# The pause after a large batch ends early when the waiting commands reach this share of
+# its size.
 ENOUGH_SHARE = 0.9
 # Longest pause after a large batch, as a share of the time that the batch took.
 PAUSE_SHARE = 0.25
@@ -51,7 +52,7 @@ class Verdict(Enum):
     """How one attempt to propose a batch ended."""
 
     DONE = auto()
-    # This attempt certainly did not put it into the log.
+    # This attempt certainly did not put the batch into the log.
     REFUSED = auto()
     # Refused because the leader's queue is full.
     OVERLOADED = auto()
@@ -64,7 +65,7 @@ OnVerdict = Callable[[Verdict, BatchResult | None], None]
 class Waiter(msgspec.Struct):
     """One caller: its commands, and when it stops waiting.
 
-    They go into one entry together. A barrier has none.
+    The commands go into one entry together. A barrier has no commands.
     """
 
     commands: Sequence[bytes]
@@ -73,12 +74,12 @@ class Waiter(msgspec.Struct):
     deadline_s: float
     # Set only for a group, which gets a list of outcomes. See ``Batcher.propose_all``.
     withdrawn: Withdrawn | None = None
-    # What it returned when the commands were last taken into a batch.
+    # What ``withdrawn`` returned when the commands were last taken into a batch.
     left_out: Collection[int] = ()
 
     @property
     def count(self) -> int:
-        """How many places it takes in the queue."""
+        """How many places this caller takes in the queue."""
         return len(self.commands) or 1
 
     def take(self) -> Sequence[bytes]:
@@ -125,7 +126,7 @@ class CommandQueue:
         return self._count
 
     def admit(self, waiter: Waiter) -> None:
-        """Add one. Raises Overloaded if there is no room."""
+        """Add a waiter. Raises Overloaded if there is no room."""
         count = self._count + waiter.count
         size_bytes = self.size_bytes + waiter.size_bytes
         limits = self._limits
@@ -135,13 +136,13 @@ class CommandQueue:
         self._count, self.size_bytes = count, size_bytes
 
     def put_back(self, waiters: list[Waiter]) -> None:
-        """Put these in front of all others, even beyond the bounds."""
+        """Put these waiters in front of all others, even beyond the bounds."""
         self._waiters.extendleft(reversed(waiters))
         self._count += sum(waiter.count for waiter in waiters)
         self.size_bytes += sum(waiter.size_bytes for waiter in waiters)
 
     def take(self) -> tuple[list[Waiter], list[bytes]]:
-        """Remove as many as fit into one entry; return them and their commands."""
+        """Remove the waiters that fit into one entry; return them and the commands."""
         waiters, limits = self._waiters, self._limits
         taken: list[Waiter] = []
         commands: list[bytes] = []
@@ -167,7 +168,7 @@ class CommandQueue:
         return taken, commands
 
     def expire(self, now_s: float, error: ClusterError) -> tuple[int, float]:
-        """Refuse those past their deadline; return how many, and the next deadline."""
+        """Refuse overdue waiters; return their count and the next deadline."""
         kept: deque[Waiter] = deque()
         expired, earliest_s = 0, float("inf")
         for waiter in self._waiters:
@@ -217,7 +218,7 @@ class BatchInFlight:
                 waiter.future.set_exception(error)
 
     def expire(self, now_s: float, error: Refused) -> tuple[int, float]:
-        """Fail those past their deadline; return their number and the next deadline.
+        """Fail overdue waiters; return their count and the next deadline.
 
         The batch may be in the log, so the outcome of its commands is unknown. A
         barrier changes nothing, so it gets ``error``: a retry is safe.
@@ -265,7 +266,7 @@ class Batcher:
         self._sweeper: asyncio.TimerHandle | None = None
         self._earliest_s = float("inf")
         self._launching = False
-        # A pause ends early when this much waits.
+        # A pause ends early when commands of this size are waiting.
         self._awaited_bytes = 0.0
         self._launched_s = 0.0
         self._paused = False
@@ -280,7 +281,7 @@ class Batcher:
     def propose(
         self, command: bytes, deadline_s: float
     ) -> "asyncio.Future[Applied[bytes]]":
-        """Return a future of the command's outcome. Raises leaves of Refused."""
+        """Return a future of the command's outcome. Raises subclasses of Refused."""
         return self._enqueue((command,), deadline_s)
 
     def propose_all(
@@ -290,7 +291,7 @@ class Batcher:
 
         Together they may be as large as one command. Those that are ``withdrawn`` when
         the entry is made are left out, and get the outcome LEFT_OUT. The position is
-        that of the first other one; 0 if there is none.
+        that of the first remaining command; 0 if none remains.
         """
         if not 0 < len(commands) <= POSITIONS_PER_INDEX:
             raise ValueError(f"a group has 1 to {POSITIONS_PER_INDEX} commands")

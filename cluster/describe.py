@@ -76,7 +76,7 @@ def describe(node: RaftNode, *, stopping: bool) -> ClusterView:
     members = sorted([me, *node.peers.status()], key=lambda one: one.node_id)
     for place, member in enumerate(members):
         votes, trouble = member.node_id in voters, _trouble(node, member.node_id)
-        if (votes, trouble) != (member.votes, member.trouble):  # Seldom, and slow.
+        if (votes, trouble) != (member.votes, member.trouble):  # A copy is slow.
             members[place] = replace(member, votes=votes, trouble=trouble)
     return ClusterView(
         node_id=identity.node_id,
@@ -116,7 +116,7 @@ def _trouble(node: RaftNode, peer: str) -> str:
 
 
 def _stands_aside(node: RaftNode) -> bool:
-    """True if the cluster goes on with another history, or cannot go on for it.
+    """True if a majority has another history, or the conflict leaves us no leader.
 
     A replica that hears a leader may be wrong, too: if it was the only voter when the
     image of its disk was made, it leads itself.
@@ -145,7 +145,7 @@ def _waiting_for(node: RaftNode) -> str:
             text = other_cluster_text(", ".join(sorted(refusals)))
             return f"an empty data directory: {text}"
         said = (f"{p} ({REFUSALS.get(r, r)})" for p, r in sorted(refusals.items()))
-        return "these to let it in: " + "; ".join(said)
+        return "these peers to accept it: " + "; ".join(said)
     missing = ", ".join(node.peers.missing())
     out_of_reach = f"{OUT_OF_REACH}{missing}" if missing else ""
     if node.rollback.is_behind:
@@ -175,7 +175,7 @@ def _degraded(node: RaftNode) -> tuple[str, ...]:
     # After a removal, peers may not know yet that we, or they, were added again.
     codes -= {REMOVED, "left"}
     codes.discard(OTHER_HISTORY)
-    if _stands_aside(node):  # else the others report it
+    if _stands_aside(node):  # Otherwise the peer with that history reports it.
         codes.add(OTHER_HISTORY)
     if node.rollback.is_behind:
         codes.add(ROLLED_BACK)
@@ -207,7 +207,7 @@ def counters(node: RaftNode) -> dict[str, float]:
         "snapshot_bytes": 0 if newest is None else newest.size_bytes,
         "syncs": node.writer.syncs,
         "slow_syncs": node.writer.slow_syncs,
-        # One that hangs would never show otherwise.
+        # Otherwise a sync that hangs would never show.
         "last_sync_seconds": max(node.writer.last_sync_s, node.writer.hanging_s()),
         "elections_won": node.elections_won,
         "pre_vote_rounds": node.election.rounds,

@@ -2,8 +2,8 @@
 
 1. A batch is proposed again under its number until its outcome is known, so it may be
    in the log several times. The ledger applies each number once. It remembers the
-   outcomes of the last batches of each replica, and returns them for later copies. They
-   are part of the replicated state.
+   outcomes of the last batches of each replica, and returns them for later copies.
+   These outcomes are part of the replicated state.
 2. The running CRC covers all outcomes. Replicas compare it to prove that their states
    are equal.
 """
@@ -21,7 +21,8 @@ from cluster.state_machine import POSITIONS_PER_INDEX, StateMachine, UnknownComm
 # The newest format of the ledger's part of a snapshot that this version understands.
 FORMAT = 1
 REMEMBERED_BATCHES = 16
-# Per replica: copies of a batch may arrive late, but not after several restarts.
+# Processes remembered per replica: copies of a batch may arrive late, but not after
+# several restarts.
 REMEMBERED_INCARNATIONS = 4
 # The largest chunk of the ledger's own part of a snapshot.
 PIECE_BYTES = 512 * 1024
@@ -35,8 +36,8 @@ INTERNAL_REFUSAL = b"\x91\x01"
 class Batch(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The content of one log entry: commands that one replica proposed together.
 
-    ``schema`` is the agreed one when it was proposed, and ``raise_to`` a newer one to
-    agree on, or 0.
+    ``schema`` is the schema that was agreed when the batch was proposed, and
+    ``raise_to`` a newer schema to agree on, or 0.
     """
 
     schema: int
@@ -176,8 +177,8 @@ class Ledger:
     def begin_anew(self, index: int) -> None:
         """Become the initial state of a new cluster, at ``index``.
 
-        No batch of the former cluster is proposed again. The state machine does the
-        same.
+        No batch of the former cluster is proposed again. The caller must move the state
+        machine to the same index.
         """
         self.index = index
         self._sessions.clear()

@@ -48,8 +48,8 @@ class MemberChanges:
     async def add(self, node_id: str, *, deadline_s: float) -> Members:
         """Add ``node_id`` as a joining member; return the members.
 
-        It votes once it has caught up, which may be long after. Raises subclasses of
-        Refused, or OutcomeUnknown.
+        The new member votes once it has caught up, which may be much later. Raises
+        subclasses of Refused, or OutcomeUnknown.
         """
 
         def step(member_list: Members) -> Members | None:
@@ -138,14 +138,14 @@ class MemberChanges:
                 raise failed  # The caller no longer waits.
             denial = await self._ask(wanted)
             if denial is None:
-                failed = OutcomeUnknown("it may still take effect: ask again")
+                failed = OutcomeUnknown("the change may still take effect: ask again")
                 continue
             if not isinstance(failed, OutcomeUnknown):
                 failed = ChangeRefused(DENIALS[denial])
             await asyncio.sleep(self._pause_s)
 
     async def _ask(self, wanted: Members) -> Denial | None:
-        """Propose a list once; return the leader's reason to refuse it, if one came."""
+        """Propose a list once; return the leader's reason if the leader refuses it."""
         core = self._node.core
         answered: asyncio.Future[int] = asyncio.get_running_loop().create_future()
 
@@ -159,7 +159,7 @@ class MemberChanges:
         try:
             async with asyncio.timeout(self._attempt_s):
                 reason = await answered
-        except TimeoutError:  # it may still take effect: the next round shows it
+        except TimeoutError:  # The next round shows whether the change took effect.
             return None
         finally:
             core.forget(on_library)

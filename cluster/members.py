@@ -20,7 +20,7 @@ MAX_MEMBERS = 5
 
 
 class Members(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """One list. Invariant: ``ids`` are sorted, and ``joining`` are some of them."""
+    """One list. Invariant: ``ids`` are sorted, and ``joining`` is a subset."""
 
     epoch: int
     ids: tuple[str, ...]
@@ -40,8 +40,8 @@ class Members(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
         """True if ``some`` know of every leader that ``me`` may have helped to elect.
 
         The next list may be in some logs already, so each majority of every list that
-        may follow must contain one of them, too. The list in which ``me`` is the only
-        voter is left out: no other member could know of its votes.
+        may follow must contain one of ``some``, too. The list in which ``me`` is the
+        only voter is left out: no other member could know of its votes.
         """
         next_ones = [one for one in self.with_other_voters() if one.voters != (me,)]
         return all(one.every_majority_has_one_of(some) for one in (self, *next_ones))
@@ -99,9 +99,9 @@ DENIALS = {
     Denial.NEW_LEADER: "the leader was elected a moment ago",
     Denial.NO_MAJORITY: (
         "too few of the new members can be reached to form a majority: bring the"
-        " others back first, or remove one that is gone"
+        " others back first, or remove a member that is gone"
     ),
-    Denial.OWN_LEAVING: "this member leads the cluster, and hands the lead over first",
+    Denial.OWN_LEAVING: "this member is the leader and must hand the lead over first",
     Denial.OLD_VERSION: "a member's version does not support changes: upgrade it",
 }
 

@@ -134,13 +134,13 @@ class Replica:
 
     @property
     def schema(self) -> int:
-        """The newest command schema that may be proposed, as every member knows it."""
+        """The newest command schema that all members know, so it may be proposed."""
         return self._ledger.min_schema
 
     def _refuse_callers(self, error: Refused, *, in_flight: bool) -> None:
         """Answer all callers, since this replica learns of no more entries.
 
-        ``in_flight``: also those whose commands are in a batch already.
+        With ``in_flight``, also answer callers whose commands are in a batch already.
         """
         batcher = self._batcher
         if batcher is not None and not batcher.is_idle:
@@ -233,7 +233,7 @@ class Replica:
     async def barrier(self, *, deadline_s: float) -> int:
         """Return an index that includes everything acknowledged before this call.
 
-        It is applied here. Raises subclasses of Refused.
+        That index is applied here. Raises subclasses of Refused.
         """
         batcher = await self._started(deadline_s)
         return (await batcher.barrier(deadline_s)).index
@@ -365,7 +365,8 @@ class Replica:
         if node is not None:
             node.close()
         closing = asyncio.create_task(self._close(node))
-        # twice: after a SIGSTOP, the disk's answer may wait to be read
+        # Wait twice: after a SIGSTOP, the disk's answer may have come and not be read
+        # yet.
         for _ in range(2):
             await asyncio.wait({closing}, timeout=CLOSE_S / 2)
         if not closing.done():
@@ -376,7 +377,8 @@ class Replica:
         await self._surroundings.links.close()
         if node is not None:
             await node.write_rest()
-        # First: its results may still give work to the log's worker.
+        # Close the bulk worker first: its results may still give work to the log
+        # worker.
         await self._surroundings.bulk_worker.close()
         if node is not None:
             await in_worker(self._surroundings.log_worker, node.writer.close)
@@ -399,14 +401,14 @@ class Leadership:
     def __init__(self, fatal: Callable[[str], NoReturn]) -> None:
         self._fatal = fatal
         self._duties: dict[str, Duty] = {}
-        # A cancelled duty may still run when this replica leads again; the next one
-        # waits.
+        # A cancelled duty may still run when this replica leads again. Its next run
+        # waits for this lock.
         self._running: dict[str, asyncio.Lock] = {}
         self._tasks: dict[str, asyncio.Task[None]] = {}
         self.is_leading = False
 
     def add(self, name: str, duty: Duty) -> None:
-        """Register a duty; before the replica starts."""
+        """Register a duty. Call this before the replica starts."""
         self._duties[name] = duty
         self._running[name] = asyncio.Lock()
 

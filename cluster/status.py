@@ -6,13 +6,13 @@ from typing import NamedTuple
 
 # In ``ClusterView.waiting_for``, before the names of peers.
 OUT_OF_REACH = "; out of reach: "
-# Reasons to refuse a hello (`cluster.raft.hello`), and codes in
-# ``ClusterView.degraded``: this replica was removed from the cluster; a peer has a data
-# directory of another cluster than we.
+# The next three are reasons to refuse a hello (`cluster.raft.hello`), and also codes in
+# ``ClusterView.degraded``. This replica was removed from the cluster:
 REMOVED = "removed"
+# A peer's data directory belongs to another cluster:
 OTHER_CLUSTER = "other_cluster"
-# The same: a peer has acknowledged other writes than we, so neither log may replace the
-# other (`cluster.raft.history`).
+# A peer and this replica have acknowledged different writes, so neither log may replace
+# the other (`cluster.raft.history`).
 OTHER_HISTORY = "other_history"
 # In ``ClusterView.degraded``: this replica's disk went back in time, and the log that
 # it has lost is not back yet (`cluster.raft.rollback`).
@@ -25,9 +25,9 @@ def other_cluster_text(peers: str) -> str:
     """Say what to do on a replica whose data is of another cluster than its peers'."""
     return (
         f"this data directory is of another cluster than that of {peers}. If they have"
-        " the catalog, empty it (in Kubernetes: delete its claim and its pod), and this"
-        " replica joins them. After a restore on several machines, one must keep its"
-        " data: `registry doctor` says which"
+        " the catalog, empty this directory (in Kubernetes: delete its claim and its"
+        " pod), and this replica joins them. After a restore on several machines, one"
+        " replica must keep its data: `registry doctor` says which"
     )
 
 
@@ -35,8 +35,8 @@ def other_history_text(peers: str) -> str:
     """Say what it means that peers have acknowledged other writes than we."""
     return (
         f"this replica and {peers} have acknowledged different writes, probably since"
-        " disks were restored from old images. None takes the other's data: `registry"
-        " doctor` says how to choose"
+        " disks were restored from old images. Neither side accepts the other's data:"
+        " `registry doctor` says how to choose"
     )
 
 
@@ -58,11 +58,11 @@ class Role(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Condition:
-    """What a replica says of itself. Others show it, and decide nothing by it."""
+    """What a replica says of itself. Peers only display it."""
 
     # Empty while unknown.
     version: str = ""
-    # Of the syncs of its log in the last minutes; None without any.
+    # How long the syncs of its log took in the last minutes; None if there were none.
     sync_p99_s: float | None = None
     # Codes of what is wrong with it.
     degraded: tuple[str, ...] = ()
@@ -78,7 +78,8 @@ class MemberView:
     connected: bool
     # As of its last keep-alive (at most about a second old); None while unknown.
     applied_index: int | None
-    # Since its last frame; 0.0 for this replica itself, None if there was none yet.
+    # Seconds since its last frame; 0.0 for this replica itself, None if there was none
+    # yet.
     contact_age_s: float | None
     # The newest schema that it understands; None while unknown.
     schema: int | None = None
@@ -89,7 +90,7 @@ class MemberView:
     # Why it cannot be reached now, as text; empty if it can.
     trouble: str = ""
     # True if it has greeted this replica since this replica's start. Before that, its
-    # disk may have acknowledged writes that no other one has.
+    # disk may hold acknowledged writes that no other disk has.
     greeted: bool = True
     # What it has said of itself in the last seconds; None for this replica itself, and
     # while unknown.
@@ -120,7 +121,7 @@ class ClusterView:
     last_index: int
     # True once it has led, or been near the leader's index, since its start.
     caught_up: bool
-    # Since the leader was last heard (0.0 on the leader); None before the first time.
+    # Seconds since the leader was last heard (0.0 on the leader); None if it never was.
     contact_age_s: float | None
     stopping: bool
     # Why it has not caught up, as text ("b, c to found the cluster"); empty otherwise.

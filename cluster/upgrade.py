@@ -3,11 +3,11 @@
     new cluster --all members are connected--> the newest schema that all understand
     schema n --all members upgraded, and an operator finalizes--> schema n + 1
 
-A new cluster that has lost a member before they agreed works, but waits for it with all
-newer commands: nobody knows which version will run there.
+A new cluster that has lost a member before they agreed still works, but refuses newer
+commands until that member is back, since its version is unknown.
 
-Until `finalize`, replicas of the former version can return and read everything. After
-it, the log may contain commands that they do not know.
+Until `finalize`, replicas of the former version can return and read everything.
+Afterwards, the log may contain commands that they do not know.
 """
 
 import asyncio
@@ -61,14 +61,14 @@ class SchemaAgreement:
         while (written := self._ledger.min_schema) < schema:
             if written != NONE_YET:
                 raise SchemaNotAgreed(
-                    f"it needs schema {schema}, and {written} is written until the"
-                    " upgrade of all members is finalized"
+                    f"this write needs schema {schema}, but schema {written} is"
+                    " written until the upgrade of all members is finalized"
                 )
             if not await self._applied_more(deadline_s):
                 missing = ", ".join(peers.missing()) or "one of them"
                 raise MembersUnknown(
-                    "this new cluster does not know yet what all of its members"
-                    f" understand: start {missing}, and this works"
+                    "this new cluster does not know yet which schema all of its members"
+                    f" understand: start {missing}, then try again"
                 )
 
     async def finalize(self, peers: Peers, *, deadline_s: float) -> int:

@@ -68,7 +68,7 @@ class Connection(asyncio.Protocol, ABC):
 
     @abstractmethod
     def _on_lost(self) -> None:
-        """The connection has ended, if it was established before."""
+        """An established connection has ended."""
 
     def _may_leave(self, _exc: Exception | None) -> bool:
         """True if the other side may end the handshake here without a reason."""
@@ -79,7 +79,7 @@ class Connection(asyncio.Protocol, ABC):
         # A cast, since uvloop's transports do not inherit from asyncio's classes.
         self._transport = cast(asyncio.Transport, transport)
         if self.is_closing:
-            # Ended while it was still being set up.
+            # The connection was ended while it was still being set up.
             self._transport.abort()
             return
         sock = transport.get_extra_info("socket")

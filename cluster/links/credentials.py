@@ -1,8 +1,8 @@
 """The keys and certificates of this replica, read from their files when those change.
 
 So a key is rotated, and a certificate renewed, without a restart and without a broken
-link. While a file is invalid, for example half written, the last valid ones stay in
-use, and the log reports it.
+link. While a file is invalid, for example half written, the last valid keys and
+certificates stay in use, and the log reports the invalid file.
 
 With `TlsAndKey`, a file that does not exist has a meaning:
 
@@ -42,7 +42,8 @@ from cluster.links.verdicts import EXPIRED
 Stamp = tuple[tuple[int, ...], ...]
 
 CERTIFICATE, KEY = "certificate", "key"
-FLAW_IS_RIGHT_S = 10.0
+# A flawed certificate is checked again after this long.
+RECHECK_FLAW_S = 10.0
 
 
 def name_of(security: Security) -> str:
@@ -54,7 +55,7 @@ def name_of(security: Security) -> str:
 
 @dataclass(frozen=True, slots=True)
 class _Certificates:
-    """Invariant: all of it was read from the same files."""
+    """Our certificate and its authorities. All fields come from the same files."""
 
     accepting: ssl.SSLContext
     dialling: ssl.SSLContext
@@ -62,12 +63,12 @@ class _Certificates:
     # The content of the certificate file, and of the CA file.
     own: bytes
     authorities: str
-    # Why a peer with the same CA file refuses it; empty if it does not.
+    # Why a peer with the same CA file would refuse this certificate; else empty.
     flaw: str
 
     @property
     def has_ended(self) -> bool:
-        """True if no peer accepts it any more."""
+        """True if the certificate or one of its issuers has expired."""
         return self.lifetime is not None and self.lifetime.ends_s <= time.time()
 
     def also_trust(self, other: "_Certificates") -> None:
@@ -81,8 +82,8 @@ class _Offered:
     """A changed certificate that peers have not accepted yet."""
 
     certificates: _Certificates
-    # It also trusts the former authorities, as peers may still have certificates of
-    # those.
+    # This context also trusts the former authorities, since peers may still have
+    # certificates from them.
     dialling: ssl.SSLContext
 
 
@@ -94,9 +95,9 @@ class Credentials:
     """Everything in force was read from valid files, and is accepted by peers.
 
     A changed certificate, or another first key, is only offered until a peer has
-    accepted it (`trials`): ``ways`` begins with it, and the former one comes next. The
-    caller then calls ``settle``. Connections that we accept get the former certificate
-    until then, and the authorities and keys of both are accepted.
+    accepted it (`trials`): ``ways`` lists the new one first, and the former one next.
+    The caller then calls ``settle``. Connections that we accept get the former
+    certificate until then, and the authorities and keys of both are accepted.
     """
 
     def __init__(
@@ -130,8 +131,8 @@ class Credentials:
         self._files = _files(self._tls, self._key_file)
         self._stamp = _stamp(self._files)
         self._look_again_at_s: float | None = None
-        self._flaw_is_right_until_s = 0.0
-        # Whether that was so when they were last read.
+        self._recheck_flaw_at_s = 0.0
+        # True if the files were readable and valid when they were last read.
         self._is_readable = True
         troubles = self._read(is_start=True)
         if troubles:
@@ -139,7 +140,7 @@ class Credentials:
 
     @property
     def lifetime(self) -> Lifetime | None:
-        """From when to when peers accept our certificate, if there is one."""
+        """From when to when peers accept our certificate, if we have a certificate."""
         certificates = self.look()._certificates
         return None if certificates is None else certificates.lifetime
 
@@ -147,7 +148,7 @@ class Credentials:
     def flaw(self) -> str:
         """Why a peer with our CA file refuses the certificate in force, if it does.
 
-        It had this flaw at the start, or has expired since.
+        The certificate had this flaw at the start, or has expired since.
         """
         certificates = self._certificates
         if self._tls is None or certificates is None:
@@ -162,7 +163,7 @@ class Credentials:
         return tuple(name for name, offer in found.items() if offer is not None)
 
     def settle(self, name: str) -> None:
-        """Use what was offered; the former certificate or key ends."""
+        """Put the offered certificate or key in force, and drop the former one."""
         if name == CERTIFICATE and self._offered is not None:
             self._certificates, self._offered = self._offered.certificates, None
         if name == KEY and self._offered_keys is not None:
@@ -194,7 +195,7 @@ class Credentials:
     def incoming(self, *, is_tls: bool) -> Way | None:
         """Return how to secure a connection that begins with TLS, or without.
 
-        None if that is not accepted.
+        Returns None if this replica does not accept that kind of connection.
         """
         self.look()
         if not is_tls:
@@ -209,7 +210,7 @@ class Credentials:
 
     def look(self) -> "Credentials":
         """Read the files again if they have changed; before each handshake."""
-        self._look_at_flaw()
+        self._recheck_flaw()
         if self._offered and self._certificates and self._certificates.has_ended:
             self.settle(CERTIFICATE)
         stamp, again_at_s = _stamp(self._files), self._look_again_at_s
@@ -217,7 +218,8 @@ class Credentials:
         if stamp != self._stamp or is_due:
             self._stamp, self._look_again_at_s = stamp, None
             trouble = "; ".join(self._read())
-            # Without another look: what that finds would be reported before this.
+            # Not ``accepts()``: it would look at the files again, and report a newer
+            # change before this one.
             self._on_read(trouble, self._accepts())
         return self
 
@@ -239,12 +241,12 @@ class Credentials:
         self._stamp = ()
         self.look()
 
-    def _look_at_flaw(self) -> None:
-        """It may be over: time passes, and clocks are set right."""
+    def _recheck_flaw(self) -> None:
+        """Check the dates again: the certificate may have become valid meanwhile."""
         present, now_s = self._certificates, time.monotonic()
-        if present is None or not present.flaw or now_s < self._flaw_is_right_until_s:
+        if present is None or not present.flaw or now_s < self._recheck_flaw_at_s:
             return
-        self._flaw_is_right_until_s = now_s + FLAW_IS_RIGHT_S
+        self._recheck_flaw_at_s = now_s + RECHECK_FLAW_S
         flaw = flaw_of(present.accepting, present.dialling)
         self._certificates = replace(present, flaw=flaw)
 
@@ -263,14 +265,15 @@ class Credentials:
         return [str(error) for error in troubles]
 
     def _take_certificates(self, new: _Certificates | None) -> None:
-        """Raises ConfigError if every peer would refuse it."""
+        """Use or offer new certificates. Raises ConfigError if peers would refuse."""
         former = self._certificates
         self._offered = None
         if new is None or former is None or former.has_ended:
             self._certificates = new
         elif new.flaw and not former.flaw:
             assert self._tls is not None
-            # Once the former one is worthless, the new one may still help.
+            # Read the files again when the former certificate expires: even a flawed
+            # certificate is no worse then.
             self._look_again_at_s = former.lifetime.ends_s if former.lifetime else None
             raise _Refused(
                 f"a replica with the CA file {self._tls.ca_file} refuses the"
@@ -307,7 +310,7 @@ class Credentials:
             if self._certificates is not None:
                 raise ConfigError(
                     f"TLS certificate file {tls.cert_file} is gone, and so are its key"
-                    " and CA file; the former ones stay in use until a restart"
+                    " and CA file; the loaded ones stay in use until a restart"
                 )
             return None
         accepting = server_context(tls, self._node_id)
@@ -346,7 +349,7 @@ def _files(tls: Tls | None, key_file: Path | None) -> tuple[Path, ...]:
 
 
 def _are_missing(files: tuple[Path, ...]) -> bool:
-    """True if no file exists; one that we may not see exists."""
+    """True if all files are missing. A file that we may not access is not missing."""
     for path in files:
         try:
             path.stat()

@@ -199,7 +199,8 @@ class Responder:
 
     ``names`` are the node ids in the initiator's certificate (TLS mode). ``claimed`` is
     the id that the initiator claims; it is proved only when the handshake is over.
-    ``Party.judge`` decides whether it is a member, since settings may be old.
+    ``Party.judge`` decides whether the initiator is a member, since settings may be
+    old.
     """
 
     def __init__(self, party: Party, *, names: Collection[str] = ()) -> None:
@@ -210,7 +211,7 @@ class Responder:
 
     @property
     def has_answered(self) -> bool:
-        """True once it has answered an offer."""
+        """True once this side has answered an offer."""
         return self._ends is not None
 
     def receive(self, message: bytes) -> Step:
@@ -248,7 +249,7 @@ class Responder:
         if offer.initiator == self._party.node_id:
             raise _told(Reason.OWN_ID, offer.initiator)
         if offer.responder != self._party.node_id:
-            raise _told(Reason.OTHER_NODE, f"it looked for {offer.responder!r}")
+            raise _told(Reason.OTHER_NODE, f"the peer wanted {offer.responder!r}")
         tls = isinstance(self._party.security, Tls)
         if tls and offer.initiator not in self._names:
             raise _wrong_certificate(self._names, offer.initiator)

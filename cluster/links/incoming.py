@@ -13,7 +13,7 @@ from cluster.links.settings import LinkLimits, Security
 class IncomingLink(Connection):
     """Receives the frames of one peer. Ends if nothing arrives for ``silence_s``.
 
-    ``security`` is set when the first byte has shown it, before the connection is made.
+    ``security`` is set from the connection's first byte, before the connection is made.
     """
 
     security: Security
@@ -50,8 +50,8 @@ class IncomingLink(Connection):
         return self._responder
 
     def _may_leave(self, exc: Exception | None) -> bool:
-        # After our answer: it only checked our certificates (`trials`), or has reached
-        # us at another address.
+        # A peer may leave after our answer: it only ran a trial (`trials`), or has
+        # reached us at another address.
         is_answered = self._responder is not None and self._responder.has_answered
         return exc is None and is_answered
 

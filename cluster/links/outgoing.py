@@ -55,14 +55,14 @@ class OutgoingLink(Connection):
         self._taken_at_s = 0.0
 
     def finish(self) -> None:
-        """End it when everything queued has been sent."""
+        """End the link when everything queued has been sent."""
         if self.is_closing or self._transport is None:
             return
         self._flush()
         self.is_closing = True
         if self._timer is not None:
             self._timer.cancel()
-        # It ends a peer that does not read.
+        # This timer ends the link if the peer does not read.
         self._timer = self._loop.call_later(self._limits.handshake_s, self._late)
         self._transport.close()
 

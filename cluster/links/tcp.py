@@ -65,7 +65,7 @@ class TcpLinks:
         self._credentials = Credentials(
             config.security, config.node_id, self._credentials_read
         )
-        # What peers could authenticate themselves by when the files were last read.
+        # How peers could authenticate when the files were last read.
         self._in_force: tuple[str, ...] = ()
         self._trials = Trials(
             config.node_id,
@@ -97,14 +97,15 @@ class TcpLinks:
         self._outgoing: dict[str, OutgoingLink] = {}
         self._incoming: dict[str, IncomingLink] = {}
         self._closing = False
-        # If port 0 was requested, this is the real one after ``start``.
+        # If port 0 was requested, this is the real port after ``start``.
         self.port = config.bind[1]
         # Why the present files cannot be used; empty if they can.
         self._unusable = ""
         # Why peers refuse what the files hold, by ``certificate`` or ``key``; an empty
-        # text if none has said anything yet.
+        # text if no peer has answered yet.
         self._opinions: dict[str, str] = {}
-        # Last, as this reads files that have just changed again.
+        # This comes last: if the files have just changed, it calls back into this
+        # object.
         self._in_force = self._credentials.accepts()
         if self._in_force:
             report("Raft connections are authenticated", {"by": self._in_force})
@@ -148,7 +149,7 @@ class TcpLinks:
             self._dialers[peer].hurry()
 
     def peer_addresses(self) -> dict[str, str]:
-        """Return where each connected peer is: dialled by us, or else its source."""
+        """Return where we dialled each connected peer, or else where it came from."""
         found = {
             peer: self._book.at_host(peer, source_host(link))
             for peer, link in self._incoming.items()
@@ -216,15 +217,15 @@ class TcpLinks:
     def certificate(self) -> Lifetime | None:
         """Return from when to when peers accept our certificate, if there is one.
 
-        It is read from the present files, which links may not need for months.
+        This looks at the files now, since lasting links may not read them for months.
         """
         return self._credentials.lifetime
 
     @property
     def files_trouble(self) -> str:
-        """Why what the files hold is not used; empty if it is, or may be soon.
+        """Why the present files are not used; empty if they are, or may be soon.
 
-        What they held before is used instead.
+        Their former content is used instead.
         """
         self._credentials.look()
         refused = [self._opinions.get(name, "") for name in self._credentials.offered]
@@ -232,7 +233,7 @@ class TcpLinks:
 
     @property
     def unchecked(self) -> str:
-        """What the files hold that no peer has accepted or refused yet."""
+        """Names the new certificate or key that no peer has accepted or refused yet."""
         offered = self._credentials.offered
         return " and ".join(name for name in offered if not self._opinions.get(name))
 
@@ -242,8 +243,8 @@ class TcpLinks:
         return self._credentials.flaw
 
     def accepts(self) -> tuple[str, ...]:
-        """Return what peers can authenticate themselves by now: ``certificate``,
-        ``key``, both or nothing; the best first.
+        """Return how peers can authenticate now: ``certificate``, ``key``, both or
+        nothing; the best first.
         """
         return self._credentials.accepts()
 
@@ -252,7 +253,7 @@ class TcpLinks:
         return {peer: name_of(link.security) for peer, link in self._outgoing.items()}
 
     def troubles(self) -> dict[str, str]:
-        """Return, by peer, why it cannot be reached now, or could not be again."""
+        """Return why each peer cannot be reached now, or would refuse a new link."""
         future = {p: t for p, t in self._trials.troubles.items() if p in self._outgoing}
         now = {peer: d.trouble for peer, d in self._dialers.items() if d.trouble}
         return future | now
@@ -378,7 +379,7 @@ class TcpLinks:
     def _outgoing_up(self, link: OutgoingLink) -> None:
         assert self._events is not None
         self._outgoing[link.peer] = link
-        if link.peer in self._dialers:  # else it was just forgotten
+        if link.peer in self._dialers:  # Otherwise the peer was just forgotten.
             self._dialers[link.peer].reached()
         self._events.on_connected(link.peer)
 
@@ -413,14 +414,15 @@ def source_host(link: IncomingLink) -> str:
 
 
 class Replacement:
-    """Ends connections one by one, so that they are dialled again, by TLS first.
+    """Replaces connections that use the shared key once certificates may work.
 
-    Invariant: while one that was ended is not back, no other one ends. So a replica is
-    never without all its peers, whatever is wrong with the certificates.
+    It ends them one by one, and they are dialled again, by TLS first. Invariant: no
+    connection is ended until the last one is back. So a replica is never without all
+    its peers, whatever is wrong with the certificates.
 
-    ``is_due(peer)`` tells if its connection uses the key although we have a
+    ``is_due(peer)`` tells if the peer's connection uses the key although we have a
     certificate; ``is_up(peer)`` if there is a connection, or none is wanted any more;
-    ``replace(peer)`` ends and dials it.
+    ``replace(peer)`` ends the connection and dials again.
     """
 
     def __init__(

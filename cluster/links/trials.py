@@ -1,16 +1,16 @@
-"""Tries whether each connected peer would accept a new connection.
+"""Tests whether each connected peer would accept a new connection.
 
 Links live for months, and outlast the certificate or key with which they began. Without
-trials, a wrong one would show only when a replica restarts, and the second restart
-could cost the quorum.
+trials, a wrong certificate or key would show only when a replica restarts, and the
+second restart could cost the quorum.
 
-A trial is a handshake up to the peer's answer: that comes only if it has accepted our
-certificate or knows our key. (With TLS 1.3 the handshake itself proves nothing, as the
-peer checks our certificate after it has ended on our side.) Then the trial leaves, and
-the peer's link with us is untouched.
+A trial is a handshake up to the peer's answer, which comes only if the peer has
+accepted our certificate or knows our key. (With TLS 1.3 the handshake itself proves
+nothing, as the peer checks our certificate after the handshake has ended on our side.)
+Then the trial disconnects, and the peer's link with us is untouched.
 
 A changed certificate or key is in force once a peer accepts it and none refuses it. A
-peer that has refused it and is away, perhaps since it restarts, still counts.
+refusal still counts while the peer is away, for example during its restart.
 """
 
 import asyncio
@@ -36,17 +36,20 @@ from cluster.links.verdicts import (
 )
 from cluster.ports import Report
 
-# While something is refused or was not tried, trials come at this pace at last.
+# While a certificate or key is refused or untested, the pause between trials doubles up
+# to this limit.
 RETRY_MAX_S = 5.0
-# Of a peer that just closed the connection: it may also have stopped.
+# Pause before a peer that closed the connection without a reason is tried again: the
+# peer may have stopped, and not refused us.
 ASK_AGAIN_S = 0.5
 
 
 class Trials:
-    """``addresses()`` returns by peer where it is; None if it is not connected.
+    """``addresses()`` returns each peer's address; None if the peer is not connected.
 
     ``knows_trials(peer)`` is false for an older version, which logs each trial as a
-    rejected connection. So it is only tried after a change, and until it accepts us.
+    rejected connection. So such a peer is tried only after a change, and until it
+    accepts us.
 
     ``judged(name, accepted, refused)`` is called after each trial of an offered
     ``certificate`` or ``key``: which peers accept it, and why others refuse it.
@@ -118,7 +121,7 @@ class Trials:
             *(self._try(peer, address, ways) for peer, address in addresses.items())
         )
         if self._changed:
-            return  # It was about files that have changed since.
+            return  # The answers are about files that have changed since.
         by_peer = dict(zip(addresses, said, strict=True))
         self._note(
             {
@@ -160,10 +163,10 @@ class Trials:
     async def _try(
         self, peer: str, address: Address, ways: Sequence[Way]
     ) -> dict[Way, str]:
-        """Return by way why it fails, or an empty text.
+        """Return why each way fails, or an empty text if the way works.
 
-        Without those that the peer does not have, or that it did not answer. Everything
-        offered is tried, and the others until one works.
+        Ways that the peer does not support or did not answer are left out. Every
+        offered way is tried; the other ways are tried until one works.
         """
         said: dict[Way, str] = {}
         for way in ways:

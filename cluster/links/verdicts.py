@@ -1,20 +1,21 @@
 """Why a certificate is refused, in words: from OpenSSL's codes and from TLS alerts.
 
-The side that refuses knows the exact reason, the other one learns a coarser alert.
+The side that refuses knows the exact reason, the other side gets a coarser alert.
 """
 
 import ssl
 
 from cluster.links.reasons import Reason
 
-# A certificate is refused: with the first text on the side that refuses it, with the
-# second on the other one. `registry doctor` looks for both.
+# The side that refuses a certificate shows the first text, and the other side shows
+# the second. `registry doctor` looks for both.
 THEIRS_REFUSED = "we do not trust its certificate"
 OURS_REFUSED = "it refuses our certificate"
 KEY_REFUSED = "it does not know our key"
-# By an older version, which sends no alert.
+# An older version refuses a certificate without an alert.
 SILENTLY_REFUSED = f"{OURS_REFUSED}: the log there says why"
 
+# `registry doctor` looks for the first words of this text.
 EXPIRED = "it has expired, or a clock is wrong"
 NOT_YET_VALID = "it is not valid yet, or a clock is wrong"
 UNKNOWN_AUTHORITY = (
@@ -51,7 +52,7 @@ def verdict_in(failure: str) -> str:
     """Return what a failed handshake says of a certificate or key; empty if nothing.
 
     ``failure`` is a `HandshakeFailed` as text. It begins with our reason, and contains
-    that of the peer if it has sent one.
+    the peer's reason if the peer has sent one.
     """
     if failure.startswith(Reason.WRONG_CERTIFICATE):
         return f"{THEIRS_REFUSED}: {failure.partition(': ')[2]}"

@@ -22,7 +22,7 @@ KEY_ID_BYTES = 8
 NONCE_BYTES = 32
 POINT_BYTES = 32
 REASON_BYTES = 200
-# No message is longer than a hello by more than this.
+# A message is at most this much longer than the hello in it.
 OVERHEAD_BYTES = 1_024
 
 _YES = b"\x00"
@@ -121,7 +121,7 @@ def _open_head(data: bytes) -> tuple[int, _Cursor]:
     if version != VERSION and kind != Kind.ALERT:
         raise HandshakeFailed(
             Reason.OTHER_VERSION,
-            f"it speaks version {version}, we speak {VERSION}",
+            f"the peer speaks version {version}, we speak {VERSION}",
             farewell=encode_alert(Reason.OTHER_VERSION),
         )
     return kind, cursor
@@ -137,7 +137,7 @@ def decode_offer(data: bytes) -> Offer:
     sizes = (KEY_ID_BYTES, NONCE_BYTES, POINT_BYTES) if mode == Mode.SHARED_KEY else ()
     offer = Offer(mode, initiator, responder, *(cursor.take(size) for size in sizes))
     if cursor.rest():
-        raise HandshakeFailed(Reason.GARBAGE, "an offer with more after it")
+        raise HandshakeFailed(Reason.GARBAGE, "extra bytes follow the offer")
     return offer
 
 
@@ -180,7 +180,7 @@ def decode_judged(data: bytes) -> bytes:
     if data[:1] == _YES:
         return data[1:]
     if data[:1] != _NO:
-        raise HandshakeFailed(Reason.GARBAGE, "neither yes nor no")
+        raise HandshakeFailed(Reason.GARBAGE, "neither an acceptance nor a refusal")
     said = data[1 : 1 + REASON_BYTES].decode(errors="replace")
     raise HandshakeFailed(
         Reason.HELLO_REFUSED, f"by the other side: {said}", peer_refusal=said

@@ -1,9 +1,9 @@
 """The Raft core of one replica: the library's, with its unsafe steps replaced.
 
-docs/raft.md lists the defects. This file replaces how entries are applied (an exception
-in ``apply`` would be executed again on every tick, and one in a callback would apply
-the entry twice), what a leader takes for committed (only what its own disk has), how
-appends are sent, and how members change.
+docs/raft.md lists the defects. This file replaces how entries are applied (after an
+exception in ``apply`` the library would retry the entry on every tick, and after an
+exception in a callback it would apply the entry twice), what a leader takes for
+committed (only what its own disk has), how appends are sent, and how members change.
 """
 
 from collections.abc import Callable
@@ -37,7 +37,7 @@ class RaftCore(LibraryCore):
 
     1. ``applied_index <= commit_index``, except while a snapshot is being installed.
     2. As leader, nothing beyond ``durable_index`` is applied here or announced as
-       committed, although the library may count it already.
+       committed, although the library may count such entries already.
     3. Each entry is applied once: the index moves before any proposal is answered.
     """
 
@@ -78,8 +78,8 @@ class RaftCore(LibraryCore):
         # What the followers were sent last: the commit index, and the newest entry.
         self._sent_commit = 0
         self._sent_index = 0
-        # `Election` decides before each tick. The library looks at its deadline again
-        # within the tick, and it may have passed only then.
+        # `Election` decides before each tick. The library checks its deadline again
+        # within the tick, and the deadline may pass in between.
         self.may_campaign = True
         # False while a snapshot replaces the state.
         self.applying = True
@@ -96,7 +96,7 @@ class RaftCore(LibraryCore):
             connectionTimeout=max(2.0, timing.election_max_s),
             commandsWaitLeader=False,
             commandsQueueSize=COMMANDS_QUEUE,
-            dynamicMembershipChange=True,  # makes it call `may_change_members`
+            dynamicMembershipChange=True,  # enables `may_change_members`
             useFork=False,
             onStateChanged=self.state_changed,
         )
@@ -170,7 +170,7 @@ class RaftCore(LibraryCore):
 
     @property
     def committed_index(self) -> int:
-        """Up to where entries may be applied, here and by followers.
+        """The last index that this replica and its followers may apply.
 
         The library counts the leader's own copy at once. A leader that is the only
         voter, or was a moment ago, would commit what is not on its disk.
@@ -182,7 +182,8 @@ class RaftCore(LibraryCore):
         """As leader, send new entries that the disk is taking, and a newer commit
         index.
 
-        Both in one message: each additional message costs every replica a turn.
+        Both go into one message, since each additional message costs every replica a
+        turn.
         """
         if not self.is_leader:
             return
@@ -291,7 +292,8 @@ class RaftCore(LibraryCore):
         """Take back commits that counted our copy before it was on our disk.
 
         The only voter commits what it has in memory (see ``committed_index``). Once
-        there are other voters, it can lose the lead before its disk has that entry.
+        there are other voters, that leader can lose the lead before its disk has that
+        entry.
         """
         synced = min(self.commit_index, self._journal.durable_index)
         self.commit_index = max(synced, self.applied_index)

@@ -31,7 +31,7 @@ QUOTA_LOW = "quota_low"
 _TEXTS = {
     DISK_LOW: "too little disk is free",
     INODES_LOW: "too few inodes are free on the disk",
-    QUOTA_LOW: "a quota leaves too little of the disk",
+    QUOTA_LOW: "a quota leaves too little disk space",
     DISK_FULL: "the disk or its quota is full",
     DISK_READ_ONLY: "the disk is read-only",
     NO_DESCRIPTORS: "no file descriptor is free",
@@ -39,7 +39,7 @@ _TEXTS = {
 
 # A replica needs about ten files. Other programs may take the rest within a second.
 MIN_INODES = 100
-# After the reserve was refused, since each attempt may take the last space for a
+# Pause after the reserve was refused, since each attempt may take the last space for a
 # moment.
 ASK_AGAIN_S = 30.0
 
@@ -57,7 +57,7 @@ class DiskRoom:
     ) -> None:
         """``log_lacks()`` is what the log waits for now, as a code."""
         self.free_bytes: int | None = None
-        # None also if the file system has no such limit.
+        # None while unknown, and if the file system does not limit inodes.
         self.free_inodes: int | None = None
         # True while a snapshot is written, perhaps in the space of the reserve.
         self.is_making_snapshot = False
@@ -93,7 +93,7 @@ class DiskRoom:
         causes = []
         if free_inodes is not None and free_inodes < MIN_INODES:
             causes.append(INODES_LOW)
-        # With less room, it was refused for that, and is not asked for again.
+        # Only on a disk with plenty of room does a refused reserve point to a quota.
         if self._is_reserve_refused and self._has_plenty():
             causes.append(QUOTA_LOW)
         return (DISK_LOW, *causes) if is_low or causes else ()

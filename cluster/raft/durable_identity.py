@@ -59,13 +59,13 @@ class DurableIdentity:
     async def become_member(self, core: RaftCore) -> None:
         """End joining: vote from now on, but not in this term.
 
-        This replica may have voted in it before its disk was lost.
+        This replica may have voted in this term before its disk was lost.
         """
         me = self.identity
         core.adopt_vote(core.leader or me.node_id)
         await self._writer.wait_synced()
         member = msgspec.structs.replace(self._newest, standing=Standing.MEMBER)
-        # not a future, since this task may be cancelled first
+        # An event and not a future, since this task may be cancelled first.
         written = asyncio.Event()
         self.adopt(member, written.set)
         await written.wait()

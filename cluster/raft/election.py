@@ -4,7 +4,7 @@
    timeout (Raft dissertation, 9.6 and 4.2.3). Without this, a replica that was paused
    or half disconnected would raise the term again and again.
 2. A peer that knows a newer term answers with it. The library does not answer, so an
-   old leader would never learn of it.
+   old leader would never learn of the newer term.
 3. If two replicas ask at the same time, one of them goes first. Otherwise each would
    vote for itself, and the cluster would wait for another election timeout.
 """
@@ -76,7 +76,7 @@ class Election:
         if core.election_deadline_s >= now:
             return
         if not self._may_campaign():
-            core.is_asked_to_lead = False  # the request was in vain
+            core.is_asked_to_lead = False  # Drop the leader's request to take over.
             self._postpone(now)
         elif core.other_voters and not core.is_asked_to_lead:
             self._begin_round(now)

@@ -4,8 +4,7 @@
   lead again only if there is no leader for a while, since it may be the only one with
   the whole log.
 - If the disk does not answer, a leader steps down, since each write waits for its disk.
-  After DISK_HANGS_S the process ends. It goes on while the disk answers that it is
-  full.
+  After DISK_HANGS_S the process ends. A full disk does answer, so it ends no process.
 - A leader that hears no majority steps down: its peers may hear it although it does not
   hear them.
 - A joining replica neither votes nor campaigns (see `founding`).
@@ -127,8 +126,8 @@ class Eligibility:
     def check_quorum(self) -> None:
         """Step down, and end the links, if no majority answers.
 
-        It must look so twice, an append period apart: after a pause of the process,
-        answers have arrived and are not read yet.
+        The majority must be silent at two checks, an append period apart: after a pause
+        of the process, answers have arrived and are not read yet.
         """
         now_s = library.now_s()
         silent_s = now_s - self._core.quorum.heard_s()

@@ -1,4 +1,4 @@
-"""Frames to and from the peers: each goes to the part of the node that it is for."""
+"""Sends frames to the peers, and routes each received frame to its handler."""
 
 from collections.abc import Callable
 from typing import Any, Protocol
@@ -40,10 +40,10 @@ _BEFORE_A_CLUSTER = (
     wire.FoundState,
     wire.Found,
 )
-# They say what a peer knows, and ask for nothing.
+# These messages say what a peer knows, and ask for nothing.
 _NEWS = (wire.KeepAlive, wire.LogEnd, wire.Condition)
 _OF_VOTERS = (wire.RequestVote, wire.PreVote)
-# Most of these leave no work for a turn.
+# Most of these messages leave no work for a turn.
 _ROUTINE = (wire.Append, wire.Ack, wire.ForwardAnswer, *_NEWS)
 # Each handler takes one class of messages, which a table's type cannot express.
 _Handler = Callable[[str, Any], None]  # type: ignore[explicit-any]
@@ -98,8 +98,8 @@ class Gateway:
         self._next_keep_alive_s = 0.0
         self._dialled = frozenset(node.config.peers)
         self._table: dict[type, _Handler] = {}
-        # Processes of leaders whose entries contradict committed ones, by node id. The
-        # next process may have another disk.
+        # By node id, the incarnation of each leader whose entries contradict committed
+        # ones. The leader's next process may have another disk.
         self._contradicting: dict[str, bytes] = {}
         self.peers = Peers(
             node.config.peers,
@@ -194,7 +194,7 @@ class Gateway:
         elif reason in (OTHER_CLUSTER, OTHER_HISTORY) or (
             reason is not None and node.identity.standing is Standing.EMPTY
         ):
-            # It would refuse us for the same reason.
+            # The peer would refuse us for the same reason.
             self._refused_by(peer, reason)
         return reason
 
@@ -219,7 +219,7 @@ class Gateway:
 
     def _on_new_life(self, peer: str) -> None:
         """The peer's former process has ended, even if its links still look alive."""
-        self._node.note_acks()  # before they are forgotten
+        self._node.note_acks()  # before the acks are forgotten
         self._node.transport.forget_acks(peer)
         self._node.outbox.forget(peer)
         self._links.drop(peer)
@@ -272,7 +272,7 @@ class Gateway:
         if standing is Standing.EMPTY and kind not in _BEFORE_A_CLUSTER:
             return
         if standing is Standing.JOINING and kind in _OF_VOTERS:
-            return  # it may have voted before its disk was lost: see founding
+            return  # We may have voted before our disk was lost: see `founding`.
         if node.rollback.is_deaf and kind not in _NEWS:
             return
         if isinstance(message, _OF_VOTERS):
@@ -304,8 +304,8 @@ class Gateway:
         node.transport.on_append(peer, message)
 
     def _replaces_committed(self, message: wire.Append) -> bool:
-        """True if an entry in it, or the one before, contradicts a committed one."""
-        # Entries follow the one before without a gap. Most are new: do not look at all.
+        """True if the append names another term for an index committed here."""
+        # Only entries up to our commit index can conflict; most appends have none.
         known = self._node.core.commit_index - message.prev_index
         if known < 0:
             return False
@@ -323,7 +323,7 @@ class Gateway:
         return journal.term_at(index) not in (None, term)
 
     def _stand_aside(self, peer: str) -> None:
-        """Have nothing to do with ``peer`` any more: see `history`."""
+        """Disconnect ``peer``, and refuse its present process: see `history`."""
         said = self.peers[peer].hello
         assert said is not None
         self._contradicting[peer] = said.incarnation
@@ -347,7 +347,8 @@ class Gateway:
         known.schema = message.schema
         ours = node.identity.cluster_id
         if ours and message.cluster_id and message.cluster_id != ours:
-            # It joined another cluster after its hello; the next hello is refused.
+            # The peer joined another cluster after its hello; the next hello is
+            # refused.
             self._links.drop(peer)
             return
         has_elected = message.cluster_id and message.term > 0

@@ -3,8 +3,8 @@
 The link authenticates a hello. Both sides show the reason of a refusal.
 
 The newer of the two lists of members decides which replica is a member, however old the
-other list is. So a replica that was away during a change, and its leader, accept each
-other, and it learns of the change.
+other list is. So a replica that was away during a change can still connect to the
+leader, and learn of the change.
 """
 
 import msgspec
@@ -17,20 +17,20 @@ from cluster.raft.history import Run
 from cluster.raft.wire import INCARNATION_BYTES, Count
 from cluster.status import OTHER_CLUSTER, OTHER_HISTORY, REMOVED
 
-# The links refuse a longer one.
+# The links refuse a longer hello.
 HELLO_BYTES = 4 * KIB
 
 REFUSALS = {
-    "bad_hello": "its hello could not be understood",
-    "newer_format": "it runs a newer version",
-    "older_version": "it runs a version that is too old for the other members",
-    "wrong_id": "its node id is not the expected one",
+    "bad_hello": "a hello could not be understood",
+    "newer_format": "one side runs a version that is too new for the other",
+    "older_version": "one side runs a version that is too old for the other members",
+    "wrong_id": "one side has another node id than the other expects",
     "not_a_member": "one of us is not a member there: `registry member add` adds it",
     REMOVED: "this replica was removed from the cluster",
-    "left": "it was removed from the cluster",
+    "left": "the peer was removed from the cluster",
     "member_list_differs": "its member list differs from ours",
-    OTHER_CLUSTER: "one of us has a data directory of another cluster",
-    OTHER_HISTORY: "each of us has acknowledged writes that the other one lacks",
+    OTHER_CLUSTER: "the two data directories belong to different clusters",
+    OTHER_HISTORY: "each side has acknowledged writes that the other side lacks",
     "duplicate_id": "another live process uses the same node id",
 }
 
@@ -40,20 +40,20 @@ class Logs(msgspec.Struct, frozen=True, array_like=True):
 
     reaches: HighWater
     commit_index: Count
-    # The terms of its log.
+    # The terms in the sender's log.
     history: tuple[Run, ...]
     # How far the logs of the other members once reached.
     marks: dict[str, HighWater]
 
     @property
     def last_committed(self) -> tuple[int, int]:
-        """Term and index of the last entry that it knows to be committed."""
+        """Term and index of the last entry that the sender knows to be committed."""
         terms = [r.term for r in self.history if r.first_index <= self.commit_index]
         return (terms[-1], self.commit_index) if terms else (0, 0)
 
 
 class Hello(msgspec.Struct, frozen=True, array_like=True):
-    """One replica about itself."""
+    """What a replica tells its peers about itself."""
 
     format: int
     node_id: str
@@ -64,14 +64,14 @@ class Hello(msgspec.Struct, frozen=True, array_like=True):
     term: Count
     advertise: str
     schema: int
-    # Where peers reach it; empty from an older version.
+    # Where peers reach the sender; empty from an older version.
     address: str = ""
     # The members that do not vote yet.
     joining: tuple[str, ...] = ()
     # True if its version supports changes of the members.
     knows_changes: bool = False
-    # Where its connections lead, as ``host:port`` by node id: a name may be outdated
-    # for a while. Only places to dial: nothing here proves who is there.
+    # Where the sender reaches its peers, as ``host:port`` by node id, since a name may
+    # be outdated for a while. These are only hints: the handshake proves identities.
     peer_addresses: dict[str, str] = {}
     # None from a version that does not know the message `LogEnd`.
     logs: Logs | None = None
@@ -82,7 +82,7 @@ class Hello(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def member_list(self) -> Members:
-        """The newest list that it knows to be committed."""
+        """The newest list that the sender knows to be committed."""
         return Members(self.epoch, self.members, self.joining)
 
 

@@ -32,9 +32,9 @@ class RaftJournal(Journal):
     """Entries in memory, and records on their way to the disk.
 
     1. ``log`` has at least one entry after the start, and its indexes have no gap.
-    2. All entries up to ``durable_index`` are on disk, and none of them is truncated
-       later without lowering it. So a truncation during a sync makes the sync's mark
-       invalid; the next sync, which contains the Truncate record, moves it again.
+    2. All entries up to ``durable_index`` are on disk, and a truncation of any of them
+       lowers ``durable_index``. So a truncation during a sync makes the sync's mark
+       invalid; the next sync, which contains the Truncate record, moves the mark again.
     3. The commit index on disk never lies beyond the last entry.
     """
 
@@ -54,7 +54,7 @@ class RaftJournal(Journal):
         self.synced_mark = 0
         self.durable_index = 0
         self._pending: list[Record] = []
-        # Of all entries since the start: added, given to the log worker, and synced.
+        # Bytes of entries since the start: added, given to the log worker, and synced.
         self._added_bytes = self._taken_bytes = self._synced_bytes = 0
         self._term = term
         self._voted_for = voted_for
@@ -65,7 +65,7 @@ class RaftJournal(Journal):
         self._commit_written = self._commit_index
         self._truncations = 0
         # What was read at the start may be in the page cache only, if the process was
-        # killed. So it counts only after the first sync.
+        # killed. So the log counts as durable only after the first sync.
         self._append(HardState(term, voted_for))
 
     @property
@@ -158,7 +158,7 @@ class RaftJournal(Journal):
         self.history.extend_back(older, meta.index)
 
     def _forget_lists(self) -> None:
-        """Drop the lists of members in the log: the snapshot has the committed one."""
+        """Drop the lists of members in the log: the snapshot has the committed list."""
         self.member_lists.cut(0)
 
     def _cut(self, last_kept: int) -> None:

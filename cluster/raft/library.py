@@ -4,7 +4,8 @@ The rest of `cluster/raft` sees the library through plain names: its Raft core a
 ``LibraryCore``, its clock and random numbers as ``now_s()`` and ``random_unit()``.
 
 The private names are those of one exact release. Another release, or `python -O`, which
-strips the library's checks, is refused at the start, where it is noticed.
+strips the library's checks, is refused at the start, so that it cannot fail unnoticed
+later.
 """
 
 import _socket
@@ -98,7 +99,7 @@ class NodeId(str, Node):
 
     @property
     def id(self) -> str:
-        """The id alone, as it may be written to the disk."""
+        """The id as a plain string, which may be written to the disk."""
         return str(self)
 
 
@@ -224,7 +225,7 @@ class LibraryCore(SyncObj):
         super()._checkCommandsToApply()
 
     def member_change_in(self, command: bytes) -> Members | None:
-        """Return the change of members in a proposal, None if it is none."""
+        """Return the change of members in a proposal, None for any other proposal."""
         raise NotImplementedError
 
     def may_change_members(self, wanted: Members) -> bool:
@@ -284,8 +285,8 @@ def install(
 ) -> None:
     """Give the library our clock and random numbers, and stubs for what we replace.
 
-    Called once per process; the simulation calls it for each run. Raises StartRefused
-    if the library is not the release that our repairs were made for.
+    Call this once per process; the simulation calls it for each run. Raises
+    StartRefused if the library is not the release that our repairs were made for.
     """
     if wrong := missing_names(_library, VERSION, optimised=not __debug__):
         message = f"pysyncobj {SUPPORTED_VERSION} is needed: " + "; ".join(wrong)

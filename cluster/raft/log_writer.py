@@ -4,7 +4,7 @@ Records that arrive during a sync form the next one, so syncs cover more records
 load grows.
 
 While the disk is full, or refuses for another reason that may pass, the sync under way
-is not over: `PatientWorker` repeats it. Messages that depend on it stay here.
+is not over: `PatientWorker` repeats it. Messages that depend on that sync keep waiting.
 """
 
 import asyncio
@@ -85,7 +85,7 @@ class LogWriter:
 
     @property
     def lacks(self) -> str:
-        """What the log waits for, as a code of `exhaustion`; empty if it does not."""
+        """What the log waits for, as a code of `exhaustion`; else empty."""
         return "" if self._worker.error is None else lacking(self._worker.error)
 
     def repeat(self) -> None:
@@ -112,7 +112,7 @@ class LogWriter:
     async def wait_synced(self, *, unless_refused: bool = False) -> None:
         """Return once everything that is in the journal now is on disk.
 
-        With ``unless_refused``, also when the disk is full: for a stop.
+        With ``unless_refused``, also return when the disk is full. A stop uses that.
         """
         mark = self._journal.mark
         while self._journal.synced_mark < mark:
@@ -127,9 +127,9 @@ class LogWriter:
         No retry on a broken disk: the next start reads what is really there.
         """
         if isinstance(error, MemoryError):
-            self._fatal("no memory is left: allow this process or its container more")
+            self._fatal("no memory is left: raise the process's or container's limit")
         self._fatal(f"the disk failed: {error}")
 
     def close(self) -> None:
-        """Close the log's file; in the worker."""
+        """Close the log's file. Runs in the log worker."""
         self._wal.close()

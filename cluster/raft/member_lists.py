@@ -39,7 +39,7 @@ class MemberLists:
     def added(self, command: bytes, index: int) -> None:
         """Take the list of an entry that was appended.
 
-        One that is no newer than the committed list is known, or will be truncated.
+        A list that is no newer than the committed list is known, or will be truncated.
         """
         made = members.decode(memoryview(command)[1:])
         if made.epoch > self.committed.epoch:
@@ -60,7 +60,7 @@ class MemberLists:
     def begin(self, members: Members) -> None:
         """Adopt the list of the cluster that this replica has just joined.
 
-        It replaces a list of the same epoch: that one came from the settings.
+        This replaces a list of the same epoch, which came from the settings.
         """
         if members.epoch >= self.committed.epoch:
             self.committed = members

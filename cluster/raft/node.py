@@ -2,7 +2,7 @@
 
 Everything here runs on the event loop. A *turn* hands waiting records to the log
 worker, ticks the core, and hands over the records that the tick added. Proposals,
-frames and finished syncs ask for a turn; a timer asks for one when something is due.
+frames and finished syncs ask for a turn; a timer asks for a turn when something is due.
 """
 
 import asyncio
@@ -393,7 +393,8 @@ class RaftNode:
     def note_acks(self) -> None:
         """As leader, note how far the followers' logs reach.
 
-        An ack promises that, and is newer than what they tell each second.
+        An ack promises how far a log reaches, and is newer than the report that a
+        follower sends each second.
         """
         if self.core.is_leader:
             self._note_acks()
@@ -432,7 +433,7 @@ class RaftNode:
             self.sender.offer(peer, newest, self.core.term)
 
     def _needed_by_followers(self) -> set[tuple[int, str]]:
-        """As leader, return the entries behind which living followers will continue.
+        """As leader, return the indexes after which live followers will continue.
 
         That is where a follower's log ends, or a snapshot beyond that.
         """
@@ -453,7 +454,7 @@ class RaftNode:
         self.wake()
 
     async def write_rest(self) -> None:
-        """Write what waits for the next records, or for its time, before a stop."""
+        """Before a stop, write the marks and the commit index without delay."""
         if self.identity.standing is Standing.EMPTY:
             return
         self.high_water.save()
@@ -473,7 +474,7 @@ class Timer:
     """A timer that can be moved to an earlier time. Calls ``ring`` once per ``set``."""
 
     def __init__(self, ring: Callable[[], None], *, tick_s: float) -> None:
-        """``tick_s`` is the least by which it is moved."""
+        """``advance`` moves the timer only by ``tick_s`` or more."""
         self._ring = ring
         self._tick_s = tick_s
         self._loop = asyncio.get_running_loop()

@@ -11,12 +11,12 @@ from cluster.status import OTHER_HISTORY, Condition, MemberView
 TELL_EVERY_S = 60.0
 # The most refusals to remember: the ids in them come from outside.
 MAX_TOLD = 1_000
-# A refusal is news for this long: a replica that is refused dials every second.
+# A refusal is shown for this long: a replica that is refused dials every second.
 REFUSAL_COUNTS_S = 2.5
 # A peer that was heard within this time is alive; another process with its id is
 # refused.
 LIVE_S = 2.0
-# What a peer says of itself is shown for this long. It repeats it each second.
+# What a peer says of itself is shown for this long. The peer sends it each second.
 CONDITION_COUNTS_S = 5.0
 
 
@@ -29,12 +29,12 @@ class Peer:
     heard_s: float | None = None
     applied_index: int | None = None
     schema: int = 0
-    # The code with which it refused our last hello; empty if it accepted it.
+    # The code with which the peer refused our last hello; else empty.
     refused_us: str = ""
     # Term and index of the last entry in its log; None from older versions.
     log_end: tuple[int, int] | None = None
     condition: Condition | None = None
-    # When it came.
+    # When ``condition`` arrived.
     condition_s: float = 0.0
 
 
@@ -63,7 +63,7 @@ class Peers:
         self._contradicts = contradicts
         self._report = report
         self._told: dict[tuple[str, str, str], float] = {}
-        # By id, also of others than members: the last refusal between us, and its time.
+        # The last refusal and its time, by id. Includes replicas that are no members.
         self._refusals: dict[str, tuple[str, float]] = {}
         # Hellos refused, for the metrics.
         self.refused = 0
@@ -75,7 +75,7 @@ class Peers:
         return self._peers[peer]
 
     def find(self, peer: str) -> Peer:
-        """Return the same, also of a replica that was never heard of."""
+        """Return what is known of ``peer``; an empty record if it is unknown."""
         return self._peers.get(peer) or Peer()
 
     def become(self, members: frozenset[str]) -> None:
@@ -112,7 +112,7 @@ class Peers:
     def refusal_of(self, peer: str) -> str:
         """Return why the two of us have just refused to connect; empty if we did not.
 
-        Also of a replica that is no member yet.
+        The peer need not be a member.
         """
         reason, at_s = self._refusals.get(peer, ("", 0.0))
         return reason if self._now_s() - at_s < REFUSAL_COUNTS_S else ""
@@ -190,7 +190,8 @@ class Peers:
     def with_other_history(self) -> list[str]:
         """Ids of the replicas that have acknowledged other writes than we, sorted.
 
-        Also of others than members: our list may be from an old image of the disk.
+        Includes replicas that are no members: our list may be from an old image of the
+        disk.
         """
         recent = {peer: self.refusal_of(peer) for peer in self._refusals}
         codes = recent.items() | self.refusals().items()

@@ -9,7 +9,8 @@ from cluster.ledger import BatchResult
 from cluster.raft.library import FAIL_REASON
 from cluster.raft.node import RaftNode
 
-# Measured: a refused entry was never in the log; of the unknown ones about 6 % were.
+# Measured: a refused entry was never in the log; about 6 % of the entries with an
+# unknown outcome were.
 _VERDICTS = {
     FAIL_REASON.SUCCESS: Verdict.DONE,
     FAIL_REASON.QUEUE_FULL: Verdict.OVERLOADED,
@@ -23,7 +24,9 @@ _VERDICTS = {
 
 
 def submit(node: RaftNode, payload: bytes, answer: OnVerdict) -> Callable[[], None]:
-    """Propose once. ``answer`` may never be called; the result cancels it."""
+    """Propose once. ``answer`` may never be called; the returned function cancels the
+    call.
+    """
     core = node.core
     if node.identity.standing is Standing.EMPTY:  # no cluster yet, and no ticks
         refusal = asyncio.get_running_loop().call_soon(answer, Verdict.REFUSED, None)

@@ -18,7 +18,7 @@ class Quorum:
     def __init__(self, core: LibraryCore, node_id: str, members: Members) -> None:
         # The members that get the log, in a fixed order (the library has a set).
         self.followers: tuple[NodeId, ...] = ()
-        # Those of them that count for a majority.
+        # The followers that count for a majority.
         self.voters: tuple[NodeId, ...] = ()
         # True if this replica votes itself.
         self.is_voter = False
@@ -29,14 +29,14 @@ class Quorum:
     def follow(self, members: Members) -> None:
         """Take these members from now on.
 
-        A leader still sends the log to one that is removed, until ``let_go``: so that
-        one learns of its removal, and what became of its last proposals.
+        A leader still sends the log to a removed member until ``let_go``, so that the
+        member learns of its removal, and what became of its last proposals.
         """
         leaving = {*self.followers} if self._core.is_leader else set()
         self._follow(members, leaving)
 
     def let_go(self, members: Members) -> None:
-        """Send nothing more to those that were removed."""
+        """Send nothing more to removed members."""
         if len(self.followers) >= len(members.ids):
             self._follow(members, set())
 
@@ -77,8 +77,8 @@ class Quorum:
     def is_heard(self, node_id: str, *, within_s: float) -> bool:
         """True if a follower has answered this leader within ``within_s``.
 
-        False if it has acknowledged nothing yet: at an election, the library notes an
-        answer of every member, even of a former leader that has just died.
+        False if the follower has acknowledged nothing yet: at an election, the library
+        notes an answer of every member, even of a former leader that has just died.
         """
         core, node = self._core, NodeId(node_id)
         if not core.match_index.get(node, 0):

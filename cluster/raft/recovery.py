@@ -2,8 +2,8 @@
 
 The newest snapshot and the log must agree. If the log has the snapshot's last entry, in
 the same term, all later entries stay. If not, the log is older than the snapshot, since
-a crash came between the snapshot's rename and the Reset record. It then begins again at
-the snapshot.
+a crash came between the snapshot's rename and the Reset record. The log then begins
+again at the snapshot.
 """
 
 import asyncio
@@ -36,7 +36,7 @@ RESTORING = "restoring"
 
 @dataclass(frozen=True, slots=True)
 class Recovery:
-    """What was found on the disk, and the journal made of it."""
+    """What was found on the disk, and the journal that was built from that."""
 
     wal: Wal
     store: SnapshotStore

@@ -1,4 +1,4 @@
-"""What a replica does whose disk went back in time.
+"""What a replica does after its disk went back in time.
 
     member --a peer remembers more of our log than we have--> behind
     behind --one of each majority was heard--> following
@@ -7,13 +7,14 @@
 A disk that was restored from an old image lacks entries that its replica acknowledged,
 and votes that it gave. So it could be part of a majority that lacks acknowledged
 writes. Its peers tell it in their hellos how far its log once reached (`high_water`).
-No majority can count it without such a hello, so nothing of this needs to be on disk.
+No majority can count the replica without such a hello, so nothing of this needs to be
+on disk.
 
 1. While it is behind, it takes part in nothing. First it hears the term of one member
-   of each majority, ``vote_counts_s`` after its start or later. It adopts the newest,
-   with its vote in it used up. So it follows no leader that it once helped to replace,
-   and gives no vote twice. (The same rules, for an empty disk, are 3 and 4 of
-   `founding`.)
+   of each majority, ``vote_counts_s`` after its start or later. It adopts the newest
+   term, and treats its vote in that term as given. So it follows no leader that it once
+   helped to replace, and gives no vote twice. (The same rules, for an empty disk, are 3
+   and 4 of `founding`.)
 2. Then it follows a leader, but neither votes nor campaigns until it has caught up. The
    others are a majority only with a log that has all acknowledged writes.
 3. Exception: it votes for a replica, and campaigns itself, if all other voters are
@@ -25,16 +26,16 @@ No majority can count it without such a hello, so nothing of this needs to be on
    part in no election until all members have greeted it, or GREETING_TIMEOUTS election
    timeouts are over.
 5. No replica votes for a candidate that lacks an entry of which a peer's hello said
-   that it is committed. Without restored disks a majority has it, so this costs
-   nothing. With them, it protects what the marks do not cover.
+   that it is committed. Without restored disks a majority has that entry, so this rule
+   costs nothing. With restored disks, the rule protects what the marks do not cover.
 6. A replica that has caught up since its start has the log of a majority. It ignores
-   older marks: if there was more, two histories exist (see `history`).
+   older marks: if its log was once longer, two histories exist (see `history`).
 7. A leader steps down if a peer has more entries of the leader's own term. A restored
-   majority has elected it for a term that had a leader before. Nothing was written
-   since, or `history` would have refused the peer. So the peer's log may win.
+   majority has elected this leader for a term that had a leader before. Nothing was
+   written since, or `history` would have refused the peer. So the peer's log may win.
 
 A peer knows the marks of a moment ago: what a follower promised in the last second
-before its loss may be known only to the leader that it promised it to.
+before its loss may be known only to its leader.
 """
 
 from collections.abc import Callable
@@ -75,7 +76,7 @@ class Rollback:
         now_s = library.now_s()
         self._greeted_by_s = now_s + GREETING_TIMEOUTS * timing.election_max_s
         self._hears_from_s = now_s + timing.vote_counts_s
-        # How far our log once reached, while it is shorter.
+        # How far our log once reached; None unless we are behind.
         self._lost: HighWater | None = None
         # The terms of the peers that were heard since then.
         self._terms: dict[str, int] = {}
@@ -123,7 +124,7 @@ class Rollback:
         self._committed_end = max(self._committed_end, end)
 
     def compared(self, peer: str, theirs: HighWater) -> None:
-        """A peer's log reaches so far, and does not contradict ours (rule 7)."""
+        """Apply rule 7 to a peer's log, which does not contradict ours."""
         core, ours = self._core, self._journal.reaches
         if core.is_leader and theirs.last_term == core.term and theirs.end > ours.end:
             event = "another replica has newer writes, so this one leads no more"
@@ -165,7 +166,7 @@ class Rollback:
         return self.may_vote(self._journal.reaches.end)
 
     def may_vote(self, candidate_end: tuple[int, int]) -> bool:
-        """True if this replica may vote for one whose log ends there."""
+        """True if this replica may vote for a candidate whose log ends there."""
         if not self._core.quorum.voters:
             return True  # no other replica could elect a leader
         if candidate_end < self._committed_end:
@@ -183,7 +184,7 @@ class Rollback:
         return [self._peers.find(str(one)) for one in self._core.quorum.voters]
 
     def _is_newest(self, end: tuple[int, int]) -> bool:
-        """True if no voter has a newer log, and all of them were asked."""
+        """True if no voter has a newer log, and all voters have reported theirs."""
         return self._journal.reaches.end <= end and all(
             one.is_connected and one.log_end is not None and one.log_end <= end
             for one in self._other_voters()

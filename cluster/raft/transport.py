@@ -1,4 +1,4 @@
-"""The library's messages as ours and back, with the repairs of its protocol.
+"""Translates between the library's messages and ours, and repairs its protocol.
 
 P1 to P7 are the defects of PySyncObj 0.3.17 as docs/raft.md numbers them.
 """
@@ -49,7 +49,7 @@ class RaftTransport(Transport):
         self.nodes = library.Nodes({peer: NodeId(peer) for peer in peers})
         # When the last append of a leader came (the library's time).
         self.last_append_s: float | None = None
-        # When the last one came whose committed entries our log has.
+        # When the last append came whose commit index our log reaches.
         self.complete_s: float | None = None
         # (term, leader's commit index) at the first matching append of that term.
         self.first_match: tuple[int, int] = (0, 0)
@@ -125,7 +125,7 @@ class RaftTransport(Transport):
         """Take an append of the present or a newer term.
 
         Entries beyond what may wait for the disk are lost, as if the link had dropped
-        them. A leader sends a window of them after each new connection, and the disk
+        them. A leader sends a window of entries after each new connection, and the disk
         may be full for days.
         """
         self.last_append_s = library.now_s()
@@ -152,9 +152,9 @@ class RaftTransport(Transport):
             self.first_match = (message.term, message.commit_index)
 
     def _deliver_known(self, peer: str, message: Append, match: int) -> None:
-        # P2: all of it is in our log. The library would cut the log behind the message,
-        # although that part may be acknowledged. So keep it, but acknowledge and commit
-        # only as far as this message reaches.
+        # P2: our log has all entries of this message. The library would cut the log
+        # behind the message, although that part may be acknowledged. So keep the log,
+        # but acknowledge and commit only as far as this message reaches.
         last = self._journal.last_index
         commit_index = min(message.commit_index, match)
         self._ack_instead = match + 1
@@ -221,7 +221,7 @@ class RaftTransport(Transport):
             self._appends.answered(peer, ack.next_index)
         if success and not reset and ack.next_index - 1 > self._journal.durable_index:
             self._hold(peer, ack)
-            # until our own copy is synced, it only shows that the peer lives
+            # Until our own copy is synced, the ack only shows that the peer lives.
             success = False
         next_index = core.next_index
         before = next_index[node]
@@ -249,8 +249,8 @@ class RaftTransport(Transport):
         node, core = self.nodes[peer], self.core
         if node in core.match_index:
             core.match_index[node] = 0
-            # Let it say what it lacks. A window of entries that it cannot use would
-            # block a slow link.
+            # Let the peer say what it lacks. A window of entries that it cannot use
+            # would block a slow link.
             core.next_index[node] = self._journal.last_index + 1
 
     def on_vote(self, peer: str, vote: Vote) -> None:
@@ -270,15 +270,15 @@ class RaftTransport(Transport):
         )
 
     def on_forward(self, peer: str, forward: Forward) -> None:
-        """Queue a follower's proposal, each once: a second copy of a refused one would
-        put it into the log.
+        """Queue a follower's proposal, but only once: a second copy would put a refused
+        proposal into the log.
         """
         if forward.request_id <= self._forwarded.get(peer, -1):
             self.stale_dropped += 1
             return
         self._forwarded[peer] = forward.request_id
         if self.core.is_leader and peer not in self._journal.member_lists.present.ids:
-            # It will not see this entry, and could not tell its client the outcome.
+            # A removed peer will not see the entry, so its client gets no outcome.
             refusal = ForwardAnswer(forward.request_id, 0, 0, FAIL_REASON.NOT_LEADER)
             self._outbox.send_when_synced(peer, refusal)
             return
@@ -320,7 +320,7 @@ class RaftTransport(Transport):
 def to_message(message: LibraryMessage, denial: Denial | None = None) -> Message:
     """Return a message of the library as ours.
 
-    Raises RuntimeError for an unexpected one. Acks and forwarded proposals need
+    Raises RuntimeError for an unexpected message. Acks and forwarded proposals need
     repairs: see ``RaftTransport.send``.
     """
     kind, term = message["type"], message.get("term", 0)
@@ -346,8 +346,8 @@ def to_message(message: LibraryMessage, denial: Denial | None = None) -> Message
 class RecentAcks:
     """The last ack to each peer, so that it is not repeated at once.
 
-    A leader announces each commit to its followers. One that has just acked the entry
-    has nothing to add. Empty appends come further apart, and are always answered.
+    A leader announces each commit to its followers. A follower that has just acked the
+    entry has nothing to add. Empty appends come further apart, and are always answered.
     """
 
     def __init__(self) -> None:
@@ -377,7 +377,7 @@ class RecentAcks:
 
 
 class Votes:
-    """The votes for this replica in its newest candidacy: each voter's once, none late.
+    """The votes for this replica in its newest candidacy: one per voter, none late.
 
     A voter that loses its disk forgets its vote, and votes again after it has joined.
     It joins only when the former vote no longer counts (see `founding`). Otherwise it

@@ -16,7 +16,7 @@ from cluster.entry import MEMBERS, NO_OP, REGULAR
 Count = Annotated[int, msgspec.Meta(ge=0, lt=2**62)]
 Id = Annotated[str, msgspec.Meta(min_length=1, max_length=128)]
 
-# A version, or a code of what is wrong.
+# A word is a version, or a code of what is wrong.
 MAX_WORD = 64
 MAX_CODES = 16
 Word = Annotated[str, msgspec.Meta(max_length=MAX_WORD)]
@@ -37,7 +37,7 @@ class Message(
 
 
 class Append(Message, frozen=True, gc=False, tag=1):
-    """Entries from the leader; without any it shows that the leader lives."""
+    """Entries from the leader; an empty append shows that the leader lives."""
 
     term: Count
     commit_index: Count
@@ -161,7 +161,7 @@ class FoundQuery(Message, frozen=True, gc=False, tag=15):
 
 
 class FoundState(Message, frozen=True, gc=False, tag=16):
-    """The answer. The cluster id is empty if there is none."""
+    """Answers FoundQuery. The cluster id is empty if the sender has no cluster."""
 
     round: Count
     cluster_id: str
@@ -186,12 +186,12 @@ class LogEnd(Message, frozen=True, gc=False, tag=18):
 
 
 class Condition(Message, frozen=True, gc=False, tag=19, forbid_unknown_fields=False):
-    """How the sender is, for people. Goes to every peer that knows this message, each
-    second. Later versions may add fields at the end.
+    """The sender's health, for display. Goes to every peer that knows this message,
+    each second. Later versions may add fields at the end.
     """
 
     version: Word
-    # 0: it has not synced anything lately.
+    # 0 if the sender has not synced anything lately.
     sync_p99_us: Count
     degraded: Annotated[list[Word], msgspec.Meta(max_length=MAX_CODES)]
 

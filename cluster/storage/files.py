@@ -13,7 +13,7 @@ from pathlib import Path
 
 _FILE_MODE = 0o600
 _FILLED_AT_ONCE = 1024 * 1024
-# Of st_blocks, on every file system.
+# The unit of st_blocks, on every file system.
 _BLOCK_BYTES = 512
 _NO_FALLOCATE = (errno.EOPNOTSUPP, errno.EINVAL, errno.ENOSYS)
 
@@ -91,7 +91,7 @@ class DirectoryFiles:
 
     def __init__(self, path: Path) -> None:
         self._directory = path
-        # Its device and inode, from the first look on.
+        # The directory's device and inode, as they were at the first check.
         self._place: tuple[int, int] | None = None
 
     def names(self) -> list[str]:
@@ -135,7 +135,7 @@ class DirectoryFiles:
         return status.f_bavail * status.f_frsize
 
     def free_inodes(self) -> int | None:
-        """See Files. Btrfs, for one, makes inodes as needed, and reports 0 of 0."""
+        """See Files. Btrfs, for example, makes inodes as needed, and reports 0 of 0."""
         status = os.statvfs(self._directory)
         return status.f_favail if status.f_files else None
 
@@ -155,14 +155,14 @@ class DirectoryFiles:
     def _check_place(self) -> None:
         """Raise OSError if another directory is there now.
 
-        After its volume was unmounted, the log would go on in the directory below.
+        After its volume was unmounted, the log would continue in the mount point.
         """
         found = os.stat(self._directory)
         place = (found.st_dev, found.st_ino)
         if self._place is None:
             self._place = place
         elif place != self._place:
-            message = "it is another directory than before: is its volume mounted?"
+            message = "the directory was replaced: is its volume mounted?"
             raise OSError(errno.ENODEV, message, str(self._directory))
 
     def _path(self, name: str) -> Path:
@@ -174,10 +174,10 @@ class DirectoryFiles:
 def _allocate(descriptor: int, size: int) -> None:
     """Make a file occupy ``size`` bytes: by fallocate, or else by writing them.
 
-    ext4, XFS, Btrfs and tmpfs allocate blocks, and overlayfs passes it on. ZFS only
-    looks if there is room, and makes a hole. Over old versions of NFS the C library
-    writes zeros, which a compressing file system does not store. There only bytes that
-    cannot be compressed take up space.
+    ext4, XFS, Btrfs and tmpfs allocate blocks, and overlayfs passes the call on. ZFS
+    only looks if there is room, and makes a hole. Over old versions of NFS the C
+    library writes zeros, which a compressing file system does not store. There only
+    bytes that cannot be compressed take up space.
     """
     os.ftruncate(descriptor, 0)
     if sys.platform != "darwin":

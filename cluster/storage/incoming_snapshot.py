@@ -18,7 +18,7 @@ from cluster.storage.synced_writer import SyncedWriter
 
 
 class IncomingSnapshot:
-    """One file; ``finish`` or ``abort`` ends it.
+    """One received file. Call ``finish`` or ``abort`` at the end.
 
     A ValueError means that the peer sent wrong data. Our snapshots are then unchanged.
     """

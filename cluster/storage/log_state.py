@@ -1,7 +1,7 @@
 """The state of the log after a number of records. Pure.
 
-The writer needs it for the header of the next segment. Recovery compares it with the
-headers that it reads, and so detects lost records.
+The writer needs the state for the header of the next segment. Recovery compares the
+state with the headers that it reads, and so detects lost records.
 """
 
 from collections.abc import Iterable
@@ -37,7 +37,7 @@ class LogState:
         return state
 
     def copy(self) -> "LogState":
-        """Return one that can change while this stays."""
+        """Return an independent copy."""
         state = LogState()
         state.term, state.voted_for = self.term, self.voted_for
         state.commit_index, state.last_index = self.commit_index, self.last_index

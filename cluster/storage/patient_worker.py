@@ -1,7 +1,7 @@
 """Repeats a job that failed since the disk or the process lacked something.
 
-For everything else that is only a slow disk: nothing that depends on the job happens
-before it is done, and later jobs wait behind it.
+To the rest of the replica this looks like a slow disk: nothing that depends on the job
+happens before it is done, and later jobs wait behind it.
 
 1. Jobs have numbers, and run in their order. A job whose predecessor is not done does
    nothing and comes back, so that no later job writes behind a gap.
@@ -35,7 +35,7 @@ class PatientWorker:
         # Jobs that came back, by number, with their callbacks.
         self._waiting: dict[int, Callable[[], None]] = {}
         self._is_repeating = False
-        # Why the first of them failed; None if none waits.
+        # Why the first waiting job failed; None if no job waits.
         self.error: BaseException | None = None
 
     def submit(
@@ -80,7 +80,7 @@ class PatientWorker:
         start()
 
     def repeat(self) -> bool:
-        """Try the first waiting job again; False if there is none, or it runs."""
+        """Try the first waiting job again; False if none waits or it is running."""
         if self.error is None or self._is_repeating:
             return False
         self._is_repeating = True

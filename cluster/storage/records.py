@@ -1,7 +1,7 @@
 """The records in a batch of the log, as bytes and back. Pure.
 
-Little-endian, a type byte and fixed fields each, so that a reader needs no library. The
-batch has the checksum.
+Each record has a type byte and fixed little-endian fields, so that a reader needs no
+library. The batch has the checksum.
 """
 
 import struct

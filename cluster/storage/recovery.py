@@ -52,7 +52,7 @@ class Recovered:
 
     ``identity`` is None if there was no log. ``commit_index`` is never beyond the last
     entry. ``torn_bytes`` is the size of an unfinished write, which was cut off.
-    ``lost`` names the file that shows that there was a log, if there is none.
+    If the log is missing, ``lost`` names a file that proves that a log existed.
     """
 
     identity: Identity | None
@@ -102,7 +102,7 @@ class EndMarker:
     def names_later(self, sequence: int, cluster_id: str) -> str:
         """Return the marker's name if it names a later segment of this log, or "".
 
-        Until a replica is in a cluster, its log names none.
+        ``cluster_id`` is empty until the replica is in a cluster.
         """
         for name in self._names:
             match = _MARKER.fullmatch(name)
@@ -113,7 +113,7 @@ class EndMarker:
         return ""
 
     def move(self, sequence: int, identity: Identity) -> None:
-        """Name this segment, which is durable, from now on."""
+        """Point the marker at this segment, which must be durable."""
         name = marker_name(sequence, identity.cluster_id)
         if name in self._names:
             return
@@ -125,7 +125,7 @@ class EndMarker:
         except OSError as error:
             if not lacking(error):
                 raise
-            return  # The next segment has another chance.
+            return  # The next segment tries again.
         self._names[-1:] = [name]
 
 

@@ -26,9 +26,9 @@ class SegmentHeader(msgspec.Struct, frozen=True):
     """The replica's identity, and the state of the log before the segment's first
     batch.
 
-    With the latter, older segments can be removed. ``last_term`` is 0 if it is unknown,
-    since everything before was truncated. ``previous_bytes`` is the final length of the
-    previous segment, 0 for the first one.
+    Since the header has that state, older segments can be removed. ``last_term`` is 0
+    if it is unknown, since everything before was truncated. ``previous_bytes`` is the
+    final length of the previous segment, 0 for the first one.
     """
 
     identity: Identity
@@ -92,7 +92,7 @@ def begin_segment(files: Files, sequence: int, content: bytes) -> AppendFile:
     temporary = name + TEMPORARY
     file = files.open_append(temporary)
     try:
-        if file.size():  # An attempt on a full disk has left it.
+        if file.size():  # An attempt on a full disk has left this file.
             file.cut(0)
         for start in range(0, len(content), _SLICE_BYTES):
             file.write(content[start : start + _SLICE_BYTES])

@@ -64,7 +64,7 @@ class SnapshotMeta(msgspec.Struct, frozen=True):
 class SavedMeta(SnapshotMeta, frozen=True):
     """Describes a snapshot that was saved from a running cluster."""
 
-    # Wall time, to show it to users.
+    # Wall time, shown to users.
     saved_at_ms: int = 0
 
 
@@ -117,12 +117,12 @@ def read_meta(file: ReadFile) -> SnapshotMeta:
 
 
 def read_saved_meta(file: ReadFile) -> SavedMeta:
-    """Return the same for a saved file. Raises as ``read_meta``."""
+    """Return the header of a saved file. Raises as ``read_meta``."""
     return _read_header(file, _saved_decoder)
 
 
 def read_saved_ends(file: ReadFile) -> SavedMeta:
-    """Return the same after checking the first and the last frame only.
+    """Return a saved file's header after checking only its first and last frame.
 
     So a file that was cut off is detected at once, however large it is. Damage between
     the two is not. Raises as ``read_meta``.
@@ -192,7 +192,7 @@ def _read_frame(file: ReadFile, place: int, number: int) -> tuple[int, bytes]:
         raise SnapshotDamaged(f"at offset {place}: the file ends too early")
     magic, kind, length, crc = _FRAME.unpack(head)
     if magic != _MAGIC and place == 0:
-        raise SnapshotDamaged("it does not begin as a snapshot does")
+        raise SnapshotDamaged("the file does not begin with a snapshot header")
     if magic != _MAGIC or length > CHUNK_BYTES:
         raise SnapshotDamaged(f"at offset {place}: damaged")
     payload = file.read_at(place + _FRAME.size, length)

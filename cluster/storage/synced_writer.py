@@ -15,7 +15,8 @@ SYNC_EVERY_BYTES = 4 * 1024 * 1024
 class SyncedWriter:
     """A temporary file, which gets its real name once all of it is on disk.
 
-    ``publish`` or ``abort`` ends it. The next start removes what a crash leaves.
+    Call ``publish`` or ``abort`` at the end. The next start removes what a crash
+    leaves.
     """
 
     def __init__(self, files: Files, name: str) -> None:

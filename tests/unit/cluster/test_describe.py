@@ -168,7 +168,7 @@ async def test_a_refused_replica_names_the_peer_and_the_reason() -> None:
     stray = told(stage, "b")
 
     assert old.degraded == ("older_version",)
-    assert old.waiting_for.startswith("these to let it in: a (it runs a version")
+    assert old.waiting_for.startswith("these peers to accept it: a (one side runs")
     assert stray.degraded == ("other_cluster",)
     assert "is of another cluster than that of a." in stray.waiting_for
 

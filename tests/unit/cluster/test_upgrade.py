@@ -99,7 +99,9 @@ async def test_a_command_that_needs_more_is_refused_at_once() -> None:
     loop = asyncio.get_running_loop()
     began_s = loop.time()
     old, new = Member(4, b=5), Member(NONE_YET, b=5)
-    with pytest.raises(SchemaNotAgreed, match="needs schema 5, and 4 is written until"):
+    with pytest.raises(
+        SchemaNotAgreed, match="schema 5, but schema 4 is written until"
+    ):
         await old.agreement.demand(5, old.peers, began_s + 1.0)
     assert loop.time() == began_s
     waiting = asyncio.create_task(new.agreement.demand(5, new.peers, began_s + 1.0))
@@ -116,7 +118,7 @@ async def test_a_new_cluster_names_the_members_that_it_waits_for() -> None:
     loop = asyncio.get_running_loop()
     new = Member(NONE_YET, b=5, c=0)
     new.absent = ["c"]
-    with pytest.raises(MembersUnknown, match="start c, and this works"):
+    with pytest.raises(MembersUnknown, match="start c, then try again"):
         await new.agreement.demand(5, new.peers, loop.time() + 60.0)
 
     assert loop.time() == MISSING_FOR_S

@@ -3,9 +3,9 @@
 from dataclasses import dataclass, replace
 
 from cluster.config import Limits
+from cluster.entry import NO_OP
 from cluster.identity import Identity, Standing
 from cluster.storage.records import (
-    NO_OP,
     Commit,
     EntryRecord,
     HardState,
