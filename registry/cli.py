@@ -10,10 +10,10 @@ from registry.texts.hiding_files import hiding_files
 
 EXIT_FAILED = 1
 EXIT_USAGE = 2
-# Those of a disk that takes no more.
+# The errors of a full or broken disk.
 OUTPUT_ERRORS = (errno.ENOSPC, errno.EDQUOT, errno.EIO)
-# By default each of them would end a replica without a word while it is being loaded.
-# `registry.node.signals` handles them, and lets them through.
+# These signals would silently end a replica that is still loading, so they are blocked
+# until `registry.node.signals` has installed its handlers.
 HELD_FOR_REPLICA = (
     signal.SIGTERM, signal.SIGINT, signal.SIGQUIT, signal.SIGHUP, signal.SIGUSR1,
     signal.SIGUSR2,
@@ -54,7 +54,7 @@ def main() -> None:
         if error.errno not in OUTPUT_ERRORS or error.filename:
             raise
         sys.stderr.write(
-            f"Error: the output could not be written: {error.strerror}. What the"
-            " command was to do may be done\n"
+            f"Error: the output could not be written: {error.strerror}. The command"
+            " may still have taken effect\n"
         )
         raise SystemExit(EXIT_FAILED) from None

@@ -7,7 +7,7 @@
     |  +- InvalidPolicy       400  the policy breaks rules; ``mistakes`` lists them
     |  +- AddressDenied       400  health checks may not go to this address
     |  +- MalformedRequest    400  not valid HTTP, or the body broke off
-    |  +- ClientGone          400  it disconnected while it waited for a leader
+    |  +- ClientGone          400  the client disconnected while waiting for a leader
     |  +- BodyTimeout         408  the body arrived too slowly
     |  +- BodyTooLarge        413  the body is larger than its bound
     |  +- EncodedBody         415  the body is compressed
@@ -27,7 +27,7 @@
     +- UnknownInstance        404  the service has no such instance
     +- UnknownMember          404  the cluster has no such member
     +- ServiceIdTaken         409  the id belongs to a service of another name
-    +- RegistrationChanged    409  it changed since it was read; read it again
+    +- RegistrationChanged    409  the registration changed since it was read
     +- NotDrained             409  the instance is not drained
     +- BreakerChanged         409  the breaker changed in the meantime; look again
     +- ChangeRefused          409  the members cannot be changed like this now
@@ -44,7 +44,7 @@
     |  +- Overloaded               too many requests are waiting
     |  +- DiskLow                  too little free disk to accept writes
     |  +- UpgradePending           needs a schema that is not in force yet
-    |  +- MembersUnknown           the same in a new cluster that misses a member
+    |  +- MembersUnknown           a new cluster has not reached all members yet
     |  +- Stopping                 this replica is shutting down; ask another one
     |  +- Removed                  this replica was removed from the cluster
     +- NotCaughtUp            503  this replica cannot answer yet; a retry is safe
@@ -70,7 +70,7 @@ class RegistryError(Exception):
 
     status = 500
     code = "internal_error"
-    title = "The registry failed"
+    title = "The registry had an internal error"
     retry_safe = False
     retry_after_s: int | None = None
 
@@ -117,7 +117,7 @@ class AddressDenied(BadRequest):
     """The registration has a check, and health checks may not go to its address."""
 
     code = "address_denied"
-    title = "Health checks may not ask this address"
+    title = "Health checks to this address are not allowed"
 
 
 class MalformedRequest(BadRequest):
@@ -128,7 +128,7 @@ class MalformedRequest(BadRequest):
 
 
 class ClientGone(BadRequest):
-    """Its client rarely reads it; it is for `registry why` and the metrics."""
+    """The client disconnected. This error is for `registry why` and the metrics."""
 
     code = "client_gone"
     title = "The client disconnected"
@@ -153,7 +153,7 @@ class BodyTooLarge(BadRequest):
 
 
 class EncodedBody(BadRequest):
-    """The body is compressed: a small one could become a large one."""
+    """The body is compressed: a small body could unpack to a huge one."""
 
     status = 415
     code = "encoded_body"
@@ -193,7 +193,7 @@ class NotPermitted(RegistryError):
 
     status = 403
     code = "not_permitted"
-    title = "The token does not cover this"
+    title = "The token does not permit this request"
 
 
 class LocalOnly(RegistryError):
@@ -201,7 +201,7 @@ class LocalOnly(RegistryError):
 
     status = 403
     code = "local_only"
-    title = "This is only done from the replica's own machine"
+    title = "This request is allowed only from the replica's own machine"
 
 
 class SentByPage(RegistryError):
@@ -209,7 +209,7 @@ class SentByPage(RegistryError):
 
     status = 403
     code = "sent_by_page"
-    title = "This web page may change nothing"
+    title = "Requests from this web page may not change anything"
 
 
 class TooManyRequests(RegistryError):
@@ -217,7 +217,7 @@ class TooManyRequests(RegistryError):
 
     status = 429
     code = "too_many_requests"
-    title = "The token is used too often"
+    title = "The token has exceeded its rate limit"
     retry_safe = True
 
     def __init__(self, detail: str, retry_after_s: int = 1) -> None:
@@ -319,7 +319,7 @@ class BreakerChanged(RegistryError):
 
     status = 409
     code = "breaker_changed"
-    title = "The breaker moved meanwhile"
+    title = "The breaker has changed in the meantime"
     retry_safe = True
 
 
@@ -328,7 +328,7 @@ class ChangeRefused(RegistryError):
 
     status = 409
     code = "member_change_refused"
-    title = "The members cannot be changed like this now"
+    title = "This change of the members is not possible now"
     retry_safe = True
 
 
@@ -345,7 +345,7 @@ class PolicyChanged(RegistryError):
 
     status = 412
     code = "policy_changed"
-    title = "The policy was changed meanwhile"
+    title = "The policy has changed in the meantime"
 
 
 class CatalogFull(RegistryError):
@@ -392,7 +392,7 @@ class NotReplicated(RegistryError):
 
     status = 503
     code = "not_replicated"
-    title = "The cluster did not take the command"
+    title = "The cluster did not accept the write"
     retry_safe = True
     retry_after_s = 1
 
@@ -401,21 +401,21 @@ class NoLeader(NotReplicated):
     """The cluster had no leader within reach until the deadline."""
 
     code = "no_leader"
-    title = "The cluster has no leader within reach"
+    title = "No leader can be reached"
 
 
 class Overloaded(NotReplicated):
     """Too many requests are waiting."""
 
     code = "overloaded"
-    title = "Too much is waiting already"
+    title = "Too many requests are waiting"
 
 
 class DiskLow(NotReplicated):
     """Too little disk is free to take writes."""
 
     code = "disk_low"
-    title = "Too little disk is free"
+    title = "Too little disk space is free"
     retry_after_s = 30
 
 
@@ -423,7 +423,7 @@ class UpgradePending(NotReplicated):
     """The command needs a schema that takes effect when the upgrade is finalized."""
 
     code = "upgrade_pending"
-    title = "The upgrade that brings this is not finalized"
+    title = "This feature needs an upgrade that is not finalized yet"
     retry_after_s = 30
 
 
@@ -469,7 +469,7 @@ class NoAvailableInstance(RegistryError):
     retry_after_s = 1
 
     def __init__(self, detail: str, *, reasons: Mapping[str, int]) -> None:
-        """``reasons``: how many instances were left out for each."""
+        """``reasons`` counts the instances that were left out, by reason."""
         super().__init__(detail)
         self.reasons = dict(reasons)
 
@@ -499,7 +499,7 @@ class AskAnotherMember(RegistryError):
 
     status = 503
     code = "ask_another_member"
-    title = "Another member has to be asked for this"
+    title = "Send this request to another member"
     retry_safe = True
 
 
@@ -518,14 +518,14 @@ class OutcomeUnknown(RegistryError):
 
     status = 504
     code = "outcome_unknown"
-    title = "The command may or may not take effect"
+    title = "The write may or may not take effect"
 
 
 class InternalRefusal(RegistryError):
     """The catalog's handler failed on every replica; nothing was changed."""
 
     code = "internal_refusal"
-    title = "The catalog could not carry out the command"
+    title = "The catalog could not apply the write"
 
 
 class InternalError(RegistryError):

@@ -77,7 +77,7 @@ class JsonAnswer:
         detail = self.field("detail") or self.field("title")
         code = self.field("code")
         if code == TokenRequired.code:
-            return f"it needs a token; {FILE_SETTING} names the file of one ({code})"
+            return f"it needs a token; set {FILE_SETTING} to a token file ({code})"
         if not code:
             return f"answered {self.status}; is a service registry there?"
         return plain(f"{detail or 'refused'} ({code})")

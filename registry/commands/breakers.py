@@ -34,7 +34,7 @@ STATES = ("all", "open", "half_open", "forced_open", "disabled", "monitor", "clo
 @click.option(
     "--state",
     type=click.Choice(STATES),
-    help="In this state only; all: also closed ones. Default: all but closed ones.",
+    help="List only this state; `all` includes closed breakers, the default does not.",
 )
 @target_options
 def breakers(service: str | None, state: str | None, url: str, output: str) -> None:

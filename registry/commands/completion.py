@@ -14,14 +14,14 @@ from typing import NoReturn
 import click
 from click.shell_completion import ShellComplete, split_arg_string
 
-# The line up to the cursor; with it, the command only answers what may follow.
+# Holds the line up to the cursor. If it is set, `registry` only suggests what follows.
 LINE_VARIABLE = "_REGISTRY_LINE"
 # The characters at which the shell begins a new word in the middle of one.
 BREAKS_VARIABLE = "_REGISTRY_BREAKS"
-# Only for what hangs unexpectedly: `known_names` waits a second for a replica, and a
+# A last resort against hanging: `known_names` waits a second for a replica, and a
 # slow or busy machine needs seconds to load a command.
 DEADLINE_S = 10.0
-# A shell may change, expand or run anything else, once it stands on the line.
+# Only such words are suggested: a shell could expand or run any other character.
 _HARMLESS = re.compile(r"[A-Za-z0-9_.:~=/-]+")
 
 _BASH = r"""

@@ -15,8 +15,8 @@ from registry.texts.redaction import redact_all
 
 HIDDEN = "(hidden)"
 NOT_CHECKED = (
-    "not checked: if its ports are free, if other machines can be reached, and if"
-    " another user can read its files"
+    "not checked: whether the ports are free, whether other machines can be reached,"
+    " and whether another user can read the files"
 )
 
 config_option = click.option(
@@ -48,7 +48,7 @@ def config() -> None:
     help="Fail only if a replica could not start, or would not use a file.",
 )
 def check(config_file: Path | None, *, allow_warnings: bool) -> None:
-    """Report every mistake: names, values, keys and folders.
+    """Report every mistake in the settings and their files.
 
     It reads the files as the present user, so run it as the user of the replica. It
     opens no port, and connects to nothing.

@@ -58,16 +58,14 @@ LogTail = Callable[[str, int], list[str]]
     type=click.IntRange(1, LAST_BASE_PORT),
     default=DEFAULT_BASE_PORT,
     show_default=True,
-    help="HTTP at this port, +10 and +20; Raft one above each.",
+    help="HTTP uses this port, +10 and +20; Raft uses each of those +1.",
 )
 @click.option(
     "--data-dir",
     type=click.Path(path_type=Path, file_okay=False),
     help="Default: service-registry/dev in the XDG state folder.",
 )
-@click.option(
-    "--xds", is_flag=True, help="Serve xDS over gRPC, two above each HTTP port."
-)
+@click.option("--xds", is_flag=True, help="Serve xDS over gRPC at each HTTP port +2.")
 def dev(fresh: bool, base_port: int, data_dir: Path | None, xds: bool) -> None:
     """Run three durable replicas on this machine until ctrl-C."""
     if unused := unused_settings(os.environ):
@@ -150,7 +148,7 @@ def _views(
 
 @dataclass(frozen=True, slots=True)
 class DevView:
-    """The local cluster at one moment, and at the moment before it."""
+    """The local cluster now, and at the previous look."""
 
     now: Sequence[MemberState]
     before: Sequence[MemberState]
@@ -161,7 +159,7 @@ class DevView:
         """Draw the cluster, and commands to copy.
 
         A terminal cuts off what does not fit at the bottom, where the commands are. So
-        the logs of ended replicas get only the lines that everything else leaves.
+        the logs of ended replicas get only the lines that are left over.
         """
         above: list[RenderableType] = [
             Text("service-registry, a local cluster of three", style="bold"),

@@ -66,8 +66,8 @@ def doctor(context: click.Context, url: str, output: str) -> None:
     names services without a healthy instance; `registry why` says more about them. It
     does not look at your backups (`registry snapshot inspect`).
 
-    Ends with 0 if the cluster is well, 1 if something is not or could not be checked, 3
-    if no replica answers. Services do not change this.
+    Exit codes: 0 if the cluster is well, 1 if something is wrong or could not be
+    checked, 3 if no replica answers. Unhealthy services do not change the exit code.
     """
     urls = parse_urls(url)
     try:

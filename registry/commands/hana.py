@@ -41,12 +41,12 @@ COSTS = "SAP HANA locks an account after a few failed logins in a row (six by de
 
 @click.group()
 def hana() -> None:
-    """Logs in SAP HANA: make the table, test it, see what waits."""
+    """Set up, test and watch the shipping of logs to SAP HANA."""
 
 
 @hana.command()
 @config_option
-@click.option("--print", "only_print", is_flag=True, help="Show it, change nothing.")
+@click.option("--print", "only_print", is_flag=True, help="Only print the SQL.")
 def init(config_file: Path | None, only_print: bool) -> None:
     """Make the log table; for OData, show the service to deploy."""
     config = load_or_fail(config_file).config
@@ -58,7 +58,7 @@ def init(config_file: Path | None, only_print: bool) -> None:
         click.echo(f"// srv/logs.js\n{cap.HANDLER}", nl=False)
         return
     if transport != "hdbcli":
-        click.echo("a file needs nothing")
+        click.echo("logs go to a file, which needs no setup")
         return
     from registry.telemetry.sinks.hana import HanaSink, create_table
 
@@ -75,10 +75,10 @@ def init(config_file: Path | None, only_print: bool) -> None:
 @hana.command()
 @config_option
 def check(config_file: Path | None) -> None:
-    """Write one line as a replica does; say what is wrong.
+    """Write one test line as a replica would; report errors.
 
-    It logs in once, even if a replica of this machine waits after a refused login. If
-    it succeeds, that replica goes on.
+    This logs in once, even if a replica on this machine has stopped trying after a
+    refused login. If the login succeeds, that replica ships its logs again.
     """
     config = load_or_fail(config_file).config
     sink = _sink(config.hana)

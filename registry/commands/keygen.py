@@ -14,7 +14,7 @@ from registry.commands.failures import CommandFailed
 def keygen(file: Path | None) -> None:
     """Make the shared key of a cluster's members.
 
-    It is for the Raft port, and goes into FILE (mode 600) or to stdout. Give the same
+    The key protects the Raft port. It goes to FILE (mode 600) or stdout. Give the same
     file to every member as SERVICE_REGISTRY_RAFT_KEY_FILE. To change the key of a
     running cluster, follow docs/security.md: the order of the keys in a file matters.
     """

@@ -24,8 +24,9 @@ IN_VAIN_S = 3.0
 def member() -> None:
     """Add, remove and list the cluster's replicas.
 
-    A cluster should have 1, 3 or 5 voters; 2 and 4 are steps on the way. Changes need
-    an administrator's token, or without tokens a login on the machine of a member.
+    A cluster should have 1, 3 or 5 voters; use 2 or 4 only while you change members.
+    Changes need an administrator's token. Without tokens, make them on the machine of a
+    member.
     """
 
 
@@ -65,7 +66,7 @@ def list_members(url: str, output: str) -> None:
     "wait_s",
     type=Seconds(min=0),
     default=0.0,
-    help="Seconds to wait until it votes. Default: do not.",
+    help="Seconds to wait until the replica votes. Default: do not wait.",
 )
 @target_options
 def add(node_id: str, wait_s: float, url: str, output: str) -> None:
@@ -86,7 +87,7 @@ def add(node_id: str, wait_s: float, url: str, output: str) -> None:
         if trouble:
             later = (
                 "It joins once that is solved. `registry doctor` on its machine says"
-                f" more; `registry member remove {node_id}` gives it up"
+                f" more; `registry member remove {node_id}` cancels the join"
             )
             detail = trouble if _is_in_vain(answer) else f"{late}: {trouble}. {later}"
         raise Unavailable(detail, code="still_joining")
@@ -120,9 +121,9 @@ def _is_in_vain(answer: JsonAnswer) -> bool:
 def remove(node_id: str, url: str, output: str) -> None:
     """Remove the replica NODE_ID, running or gone for good.
 
-    Stop it before, so that no client meets a removed replica. If it runs, it refuses
-    writes at once, answers reads for 10 s, and stops. Then its data directory may be
-    deleted.
+    Stop the replica first, so that no client talks to a removed replica. If it still
+    runs, it refuses writes at once, answers reads for 10 s, and stops. Then you may
+    delete its data directory.
     """
     answer = ask(parse_urls(url), "DELETE", _path(node_id), absent=404, has="members")
     if answer.status == 404 and not answer.repeated:

@@ -47,13 +47,11 @@ _INSTANCE_OPTIONS = (
     click.option(
         "--health-endpoint", default="", help="Path to check, such as /health."
     ),
-    click.option("--tag", "tags", multiple=True, help="May be given several times."),
+    click.option("--tag", "tags", multiple=True, help="A tag; may be repeated."),
     click.option(
         "--metadata", multiple=True, metavar="KEY=VALUE", help="May be repeated."
     ),
-    click.option(
-        "--zone", default="", help="Where it runs; clients can prefer their zone."
-    ),
+    click.option("--zone", default="", help="Its zone; callers can prefer their own."),
     click.option("--version", default="", help="Its version, shown to clients."),
 )
 

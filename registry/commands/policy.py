@@ -24,7 +24,7 @@ COLUMNS = ("field", "value", "")
 ANSWER_FIELDS = ("service_name", "default", "position", "updated_at")
 # Begins each line of explanation in the editor.
 COMMENT = "// "
-HEAD = "Fields that you delete get their defaults. Unchanged or empty: nothing is done."
+HEAD = "Deleted fields get their defaults. To cancel, leave this unchanged or empty."
 CHANGED = "The policy was changed meanwhile. If you save, yours replaces this one:"
 MAX_CHARS = 64 * 1024
 # UTF-16 and letters beyond ASCII take more bytes than characters.
@@ -75,8 +75,8 @@ def show(url: str, output: str) -> None:
         print_json(answer.body)
         return
     is_default = answer.field("default") is True
-    at = "" if is_default else f", of {answer.field('updated_at')}"
-    say(f"{_name()}: {'all defaults' if is_default else f'its own{at}'}")
+    at = "" if is_default else f", set at {answer.field('updated_at')}"
+    say(f"{_name()}: {'all defaults' if is_default else f'its own policy{at}'}")
     print_table(COLUMNS, rows(policy_of(answer)))
     if is_default:
         _warn_if_unknown(urls)
@@ -112,7 +112,7 @@ def reset(url: str, output: str) -> None:
 @policy.command()
 @target_options
 def edit(url: str, output: str) -> None:
-    """Open the policy in $EDITOR, again if it has mistakes then."""
+    """Edit the policy in $EDITOR, which reopens after a mistake."""
     urls = parse_urls(url)
     answer = _ask(urls, "GET")
     position, text = answer.field("position"), text_of(policy_of(answer))

@@ -30,12 +30,14 @@ INSTANCE_COLUMNS = (
 )  # fmt: skip
 HISTORY_COLUMNS = ("at", "service_id", "address", "from", "to", "cause")
 NOTHING_REGISTERED = "nothing is registered under this name"
-HOST_HELP = "Instead of an id: every instance on this host."
+HOST_HELP = "Act on every instance on this host, instead of on one SERVICE_ID."
 
 
 @click.command()
 @click.argument("name", required=False, shell_complete=service_names)
-@click.option("--all", "every", is_flag=True, help="Also those that get no calls.")
+@click.option(
+    "--all", "every", is_flag=True, help="Include instances that get no calls."
+)
 @target_options
 def services(name: str | None, every: bool, url: str, output: str) -> None:
     """List the services, or the instances of one."""
@@ -114,11 +116,14 @@ def _refuse_option(
     "--name", "--host", "--port",
     "_", hidden=True, expose_value=False, is_eager=True, callback=_refuse_option,
 )  # fmt: skip
-@click.option("--id", "service_id", default="", help="Default: a new one.")
+@click.option("--id", "service_id", default="", help="Its id. Default: a new one.")
 @options.instance_options
 @click.option("--weight", type=click.IntRange(min=0), help="Its share of the calls.")
 @click.option(
-    "--ttl", "ttl_seconds", type=options.Seconds(min=0), help="Seconds; 0: permanent."
+    "--ttl",
+    "ttl_seconds",
+    type=options.Seconds(min=0),
+    help="Seconds that it lasts without a heartbeat or a passing check; 0 is forever.",
 )
 @target_options
 def register(
@@ -211,7 +216,7 @@ def drain(
 def undrain(
     service_id: str | None, host: str | None, url: str, output: str, *, every: bool
 ) -> None:
-    """Put an instance, or a host's, back into the list.
+    """Put a drained instance or host back into the list.
 
     SERVICE_ID is the id of the instance or its HOST:PORT.
     """

@@ -223,7 +223,7 @@ def _tell_age(age_ms: int) -> None:
     told = {} if context is None else context.meta
     if not told.setdefault(AGE_HEADER, False):
         told[AGE_HEADER] = True
-        text = f"as of {age_ms / 1000:.0f} s ago, since when no leader was heard"
+        text = f"as of {age_ms / 1000:.0f} s ago: no leader has been heard since then"
         say(f"registry: {text}; `registry doctor` says why", err=True)
 
 

@@ -18,16 +18,14 @@ CANDIDATE_COLUMNS = ("service_id", "address", "kept", "weight", "why not")
 @click.command()
 @click.argument("name", shell_complete=service_names)
 @click.option("--key", default="", help="The same key gets the same instance.")
-@click.option("--zone", default="", help="The caller's: instances there come first.")
-@click.option(
-    "--policy", default="", help="Instead of the one of the service, such as p2c."
-)
+@click.option("--zone", default="", help="The caller's zone, which is preferred.")
+@click.option("--policy", default="", help="A strategy, such as p2c, for this pick.")
 @click.option(
     "--attr",
     "attributes",
     multiple=True,
     metavar="KEY=VALUE",
-    help="An attribute of the call, for the policy's routes. Also several.",
+    help="An attribute of the call, for the policy's routes; may be repeated.",
 )
 @click.option(
     "--explain", is_flag=True, help="Also show why the other instances are left out."
@@ -78,7 +76,7 @@ def notes(picked: dict[str, object]) -> list[str]:
     said = []
     if picked.get("failover_from"):
         other, own = plain(picked.get("service")), plain(picked["failover_from"])
-        said.append(f"of {other}: {own} has no instance left to pick")
+        said.append(f"failover to {other}: {own} has no instance left to pick")
     if picked.get("panic") is True:
         said.append(
             "panic: too few instances are left, so those cut off are picked, too"

@@ -44,7 +44,9 @@ NOT_FOUND, NOT_EXECUTABLE, KILLED = 127, 126, 128
 @click.option("--name", required=True, help="The service's name.")
 @click.option("--port", type=click.IntRange(1, 65535), required=True, help="Its port.")
 @click.option(
-    "--host", default="", help="Default: this machine, as the registry sees it."
+    "--host",
+    default="",
+    help="Its host. Default: this machine, as the registry sees it.",
 )
 @instance_options
 @click.option(
@@ -56,7 +58,7 @@ NOT_FOUND, NOT_EXECUTABLE, KILLED = 127, 126, 128
     type=Seconds(0, 600),
     default=1.0,
     show_default=True,
-    help="Seconds between leaving the list and the signal to end.",
+    help="Seconds between taking the instance off the list and passing on SIGTERM.",
 )
 @click.argument("command", nargs=-1, required=True, metavar="-- COMMAND...")
 @target_options

@@ -86,7 +86,7 @@ def _reporting_refusals() -> Iterator[None]:
 def inspect(file: Path, output: str) -> None:
     """Check all of FILE, and summarize its content.
 
-    If FILE is a directory, check each snapshot that was saved into it. Ends with 1 if
+    If FILE is a directory, check each snapshot that was saved into it. Exits with 1 if
     one is damaged, or if this version cannot restore it.
     """
     from registry.replication import snapshot_files
@@ -130,8 +130,8 @@ def _inspect_all(directory: Path, *, output: str) -> None:
 def newest(directory: Path) -> None:
     """Print which file in DIRECTORY is the newest, for scripts.
 
-    The content decides, as names are times and a clock may have been wrong. Ends with 1
-    if the file is damaged, or if the files do not tell which one is right.
+    The content decides, not the time in the name, as a clock may have been wrong. Exits
+    with 1 if the file is damaged, or if the files do not tell which is the newest.
     """
     from registry.replication import snapshot_files
 
@@ -152,8 +152,8 @@ def newest(directory: Path) -> None:
 def compare(first: Path, second: Path, output: str) -> None:
     """Show what differs between two snapshots.
 
-    It compares the instances, policies, drains, maintenance and forced breakers. So it
-    tells what to set again when one of the two is given up.
+    It compares the instances, policies, drains, maintenance and forced breakers. That
+    shows what you must set again if you keep one snapshot and discard the other.
     """
     from registry.catalog.comparison import COMPARED, differences
     from registry.replication import snapshot_files
@@ -276,8 +276,8 @@ def _counts(summary: "Summary") -> str:
 @click.option(
     "--keep",
     type=click.IntRange(min=1),
-    help="If FILE is a directory: keep only so many of the newest files of this"
-    " cluster, and about as many of others.",
+    help="If FILE is a directory, keep only this many of the newest snapshots of this"
+    " cluster, and about as many of other clusters.",
 )
 @click.option(
     "--not-first",
@@ -288,8 +288,8 @@ def _counts(summary: "Summary") -> str:
 @click.option(
     "--stale",
     is_flag=True,
-    help="Save what the replica has, also without a leader. Default: with every write"
-    " that was acknowledged before.",
+    help="Save what the replica has, even without a leader. By default the snapshot"
+    " has every write that was acknowledged before.",
 )
 @click.option(
     "--data-dir",
@@ -305,9 +305,10 @@ def save(
 ) -> None:  # fmt: skip
     """Save the whole catalog in FILE, as of one moment.
 
-    Any running replica can do this. FILE appears, and replaces a former one, once it is
-    complete, on disk and verified. In a directory it is named by the time. A former one
-    that has more, or is of another cluster, stays under a second name.
+    Any running replica can do this. FILE appears only once it is complete, on disk and
+    verified. It replaces an existing file, but if that file has later writes or is from
+    another cluster, it is kept under a second name. If FILE is a directory, the
+    snapshot goes into it and is named by the time.
     """
     from registry.replication import backups, offline, snapshot_files
 
@@ -516,7 +517,7 @@ def restore(file: Path, directory: Path) -> None:
 
     If FILE is a directory, the newest snapshot in it is used, as `newest` finds it. The
     data directory must be empty. Start one replica on it, and the others on empty ones:
-    they get the catalog from it. Services find their registrations, each with a full
+    they get the catalog from the first. All registrations are kept, each with a full
     TTL.
     """
     from registry.replication import offline, snapshot_files
@@ -555,13 +556,13 @@ def _warn_of_others(directory: Path) -> None:
 
 @click.command()
 @directory_option
-@click.option("--yes", is_flag=True, help="Do not ask.")
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @_reporting_refusals()
 def recover(directory: Path, *, yes: bool) -> None:
     """Begin a new cluster with the data of one surviving replica.
 
-    Only if the disks of a majority are lost for good. If they can be brought back,
-    start those replicas instead, and nothing is lost.
+    Use this only if the disks of a majority are lost for good. If they can be brought
+    back, start those replicas instead, and nothing is lost.
     """
     from registry.replication import offline
 

@@ -46,7 +46,7 @@ AGE_UNITS_FROM = 2
 def status(url: str, output: str, *, watch: bool) -> None:
     """Show the cluster as one replica sees it.
 
-    Ends with 1 while this replica hears no leader, or has not caught up.
+    Exits with 1 while this replica hears no leader, or has not caught up.
     """
     if watch:
         as_json = output == "json"

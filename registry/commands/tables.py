@@ -24,10 +24,10 @@ NOTHING = "-"
 
 GAP = 2
 INDENT = 2
-# A sentence gets at least so much of a line, or lines of its own.
+# A sentence gets at least this many columns of a line, or else lines of its own.
 MIN_SENTENCE = 24
-# If at most one row in so many has a value that makes the table too wide, only the rest
-# of that row moves down.
+# If at most one row in this many makes the table too wide, the table keeps its layout,
+# and only the rest of each such row moves down a line.
 ROWS_PER_WIDE_ONE = 4
 STATUS_STYLES = {
     "healthy": "green",
@@ -150,7 +150,7 @@ def _row_lines(row: _Row, places: Sequence[_Place], width: int) -> list[Text]:
     lines: list[Text] = []
     present = None
     for cell, (line, start) in zip([*row[:-1], first], places, strict=True):
-        # The value before it may be wider than its column.
+        # The previous value may be wider than its column.
         if line != present or cell_len(lines[-1].plain) + GAP > start:
             lines.append(Text())
             present = line

@@ -40,7 +40,7 @@ class Target:
 
 
 every_option = click.option(
-    "--all", "every", is_flag=True, help="All that is registered at HOST:PORT."
+    "--all", "every", is_flag=True, help="Act on all registrations at HOST:PORT."
 )
 
 
@@ -90,7 +90,7 @@ def _several(address: str, targets: list[Target]) -> CommandFailed:
     listed = [f"{target}: {plain(target.status)}" for target in targets[:MAX_LISTED]]
     if len(targets) > MAX_LISTED:
         listed.append(f"and {len(targets) - MAX_LISTED} more")
-    advice = "Name one by its id, or all by --all:"
+    advice = "Name one by its id, or all with --all:"
     fields = [
         {"service_id": t.service_id, "service_name": t.service, "status": t.status}
         for t in targets

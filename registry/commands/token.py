@@ -29,9 +29,9 @@ def token() -> None:
 
 @token.command(context_settings={"allow_extra_args": True})
 @TOKENS
-@click.option("--name", required=True, help="Its name in the log.")
+@click.option("--name", required=True, help="The token's name, as logs show it.")
 @click.option(
-    "--register", multiple=True, help="Services it may register: NAME, BEGIN* or '*'."
+    "--register", multiple=True, help="Services it may register: NAME, PREFIX* or '*'."
 )
 @click.option("--discover", multiple=True, help="Services it may look up.")
 @click.option(
@@ -43,13 +43,13 @@ def token() -> None:
 @click.option(
     "--backup",
     is_flag=True,
-    help="Snapshots. The first such entry takes them from tokens with --discover '*'.",
+    help="May save snapshots. Tokens with only --discover '*' then lose that right.",
 )
-@click.option("--admin", is_flag=True, help="Everything, and the cluster itself.")
+@click.option("--admin", is_flag=True, help="All rights, also over the cluster.")
 @click.option(
     "--per-second",
     type=float,
-    help="Most requests a second at each replica; default: no limit.",
+    help="Rate limit, in requests per second at each replica; default: no limit.",
 )
 def create(
     tokens_file: Path,
@@ -73,7 +73,9 @@ def create(
             " commas between services"
         )
     if not (admin or backup or any(rights.values())):
-        raise WrongSetting("give it a right: --register, --discover, … or --admin")
+        raise WrongSetting(
+            "the token needs a right: --register, --discover, … or --admin"
+        )
     if sys.stdout is None:
         raise WrongSetting("stdout is closed, and the token would be lost")
     made, digest = token_file.mint()

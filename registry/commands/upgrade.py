@@ -9,7 +9,7 @@ from registry.commands.replicas import ask, parse_urls, target_options
 
 @click.group()
 def upgrade() -> None:
-    """Follow a rolling upgrade, and end it."""
+    """Follow a rolling upgrade, and finalize it."""
 
 
 @upgrade.command()
@@ -24,8 +24,8 @@ def status(url: str, output: str) -> None:
 def finalize(url: str, output: str) -> None:
     """Let the new version write its new schema.
 
-    Do it once all replicas run the new version. Before, you can go back to the former
-    version; afterwards the cluster refuses it.
+    Do this once all replicas run the new version. Until then, you can go back to the
+    former version; afterwards the cluster refuses that version.
     """
     _print(ask(parse_urls(url), "POST", "/upgrade/finalize", has="written"), output)
 

@@ -40,8 +40,9 @@ REFRESH_S = 0.25
 def watch(name: str, command: str, url: str, output: str) -> None:
     """Show the instances of a service as they come and go.
 
-    Until ctrl-C. With --output json: a line for each change. COMMAND runs in a shell;
-    changes wait until it has ended, and then it runs once for all of them.
+    This runs until ctrl-C. With --output json, it prints a line for each change.
+    COMMAND runs in a shell. If changes arrive while it runs, it then runs once more for
+    all of them.
     """
     urls = parse_urls(url)
     authorization_for(urls)

@@ -235,7 +235,7 @@ def _take_respelled(
     """
     place = f"{shown}: {name}"
     if setting.name in reading.origins or setting.name in reading.failed:
-        reading.warnings.append(f"{place}: does not count beside {setting.name}")
+        reading.warnings.append(f"{place}: is ignored, as {setting.name} is set")
         return
     tried = _Reading(reading.home)
     tried.take(setting, value, f"file {shown}", place)

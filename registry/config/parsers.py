@@ -60,9 +60,7 @@ def parse_path(value: object) -> str:
         raise ValueError("must be the name of a file, and not its content")
     text = parse_text(value)
     if _WINDOWS_PATH.match(text):
-        raise ValueError(
-            "is a path of Windows, and the registry runs on another system"
-        )
+        raise ValueError("is a Windows path, but the registry does not run on Windows")
     return text
 
 
@@ -192,7 +190,7 @@ def _is_ipv6(host: str) -> bool:
 
 
 def _is_host(host: str) -> bool:
-    """Tell if it is a host name or an IPv4 address; no name ends in a number."""
+    """Tell if a text is a host name or an IPv4 address; no name ends in a number."""
     if not host.rstrip(".").rpartition(".")[2].isdigit():
         return bool(_HOST.fullmatch(host))
     try:

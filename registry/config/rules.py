@@ -56,7 +56,7 @@ def _shared_port_mistakes(config: Config, origins: Mapping[str, str]) -> list[st
     taken = {"HTTP": config.bind_address, "Raft": _raft_bind(config.cluster)}
     for protocol, own, why in (
         ("DNS", config.dns.bind_address, "DNS uses TCP, too"),
-        ("xDS", config.xds.bind_address, "gRPC needs one of its own, such as 18000"),
+        ("xDS", config.xds.bind_address, "gRPC needs its own port, such as 18000"),
     ):
         setting = _named(f"{protocol.lower()}.bind_address", origins)
         mistakes += [
@@ -113,7 +113,7 @@ def _node_id_mistakes(
     if cluster.node_id not in cluster.peers:
         return [
             f"{_named('cluster.node_id', origins)} = {cluster.node_id!r}"
-            f" is none of the peers ({ids})"
+            f" is not one of the peers ({ids})"
         ]
     return []
 
@@ -134,7 +134,7 @@ def _member_mistakes(cluster: ClusterSettings, origins: Mapping[str, str]) -> li
     if cluster.single and members > 1:
         mistakes.append(
             "SERVICE_REGISTRY_SINGLE is set, and SERVICE_REGISTRY_PEERS lists"
-            f" {members} members: which one is meant?"
+            f" {members} members: remove one of the two settings"
         )
     return mistakes
 
@@ -244,7 +244,7 @@ def find_doubts(config: Config, origins: Mapping[str, str]) -> list[str]:
         doubt("health_check.tls_ca_file", text)
     where = config.cluster.advertise
     if where and is_wildcard(urlsplit(where).hostname or ""):
-        text = "nobody can call that address; name the host of this replica"
+        text = "that address cannot be called; name the host of this replica"
         doubt("cluster.advertise", f"= {where}: {text}")
     for name in ("dns.zone", "dns.ttl_seconds"):
         is_changed = name in origins and value_of(config, name) != default_of(name)

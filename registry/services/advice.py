@@ -22,13 +22,13 @@ OTHER_CLUSTER = "other_cluster"
 COMPLAINTS = {
     "disk_failed": "its disk has failed",
     "disk_hangs": "its disk does not answer. If that lasts, the replica ends",
-    "files_missing": "files of its data directory were deleted while it runs, so what"
-    " it knows would not survive its restart",
+    "files_missing": "files in its data directory were deleted while it was running,"
+    " so its data would not survive a restart",
     "disk_low": "its disk is full, so it takes no writes",
     "inodes_low": "its disk has room, but hardly any inodes, so it can make no files"
     " and takes no writes",
-    "quota_low": "its disk has room, but refuses it to this replica, probably by a"
-    " quota. So it takes no writes",
+    "quota_low": "its disk has room, but this replica may not use it, probably because"
+    " of a quota. So it takes no writes",
     "disk_full": "it cannot write its log, since its disk or its quota is full. It only"
     " answers reads",
     "disk_read_only": "it cannot write its log, since its disk has become read-only. It"
@@ -36,36 +36,36 @@ COMPLAINTS = {
     "no_descriptors": "it cannot write its log, since no file descriptor is free. It"
     " only answers reads",
     "snapshots_failing": "it can make no snapshot of its catalog, so its log grows",
-    "connections_low": "clients hold nearly all connections that it allows, and it"
-    " refuses any beyond that",
+    "connections_low": "clients hold nearly all the connections that it allows; at the"
+    " limit it refuses new ones",
     "evictions_held": "many services went silent at once, so none of them is removed"
     " yet",
     "checks_late": "it cannot keep up with its health checks, so instances that fail"
     " stay listed for longer",
-    "checks_inconclusive": "it lacks something that it needs to check some instances,"
-    " so their status may be wrong",
-    "task_failing": "a background task fails and starts again, so health checks, the"
-    " end of leases or breakers may stand still",
+    "checks_inconclusive": "it cannot run some health checks, so the status of those"
+    " instances may be wrong",
+    "task_failing": "a background task keeps failing, so health checks, the expiry of"
+    " leases or breakers may have stopped",
     "log_lines_lost": "its stdout takes no lines, so its log is lost",
     "logs_not_shipped": "SAP HANA takes none of its log lines",
-    "log_login_refused": "SAP HANA refused its login, which it does not repeat, as the"
-    " account could be locked",
+    "log_login_refused": "SAP HANA refused its login. It does not try again, as that"
+    " could lock the account",
     "log_spool_failing": "it cannot store the log lines for SAP HANA on its disk",
     "tokens_file_invalid": "its tokens file has become invalid, so the former tokens"
     " stay in force",
     "tls_files_invalid": "its new certificate cannot be used, so the former one stays"
     " in force",
-    "raft_files_invalid": "its Raft key or certificate files cannot be used. What they"
-    " held before stays in force until it restarts",
+    "raft_files_invalid": "its Raft key or certificate files cannot be used. Their"
+    " former content stays in force until the replica restarts",
     "raft_files_unchecked": "no other replica could check its new Raft certificate or"
     " key yet, so the former one stays in force",
     "raft_certificate_refused": "the other replicas refuse its certificate, or will"
     " after the next restart",
     "http_certificate_refused": "clients refuse its certificate",
-    "http_certificate_ends": "its certificate for clients ends soon, or has ended; then"
-    " clients cannot connect",
-    "raft_certificate_ends": "its certificate for the other replicas ends soon, or has"
-    " ended; then they reject its connections",
+    "http_certificate_ends": "its certificate for clients expires soon, or has"
+    " expired; then clients cannot connect",
+    "raft_certificate_ends": "its certificate for the other replicas expires soon, or"
+    " has expired; then they reject its connections",
     "duplicate_id": "another running process uses the same node id",
     "member_list_differs": "its list of members differs from another replica's",
     "not_a_member": "it is not a member of the cluster, or one of its peers is not",
@@ -74,8 +74,8 @@ COMPLAINTS = {
     "wrong_id": "its node id is not the one that its peers expect",
     OTHER_CLUSTER: "its data directory is of another cluster, for example of the one"
     " before a restore",
-    "other_history": "it has acknowledged writes that the other replicas lost, and they"
-    " have some that it lacks. So it keeps its data and stands aside",
+    "other_history": "it has acknowledged writes that the other replicas lost, and"
+    " they have some that it lacks. So it keeps its data and stays out of the cluster",
     "rolled_back": "its disk went back in time, for example to an old image of the"
     " machine. It takes no part in elections before it has fetched what it lost",
     "newer_format": "a replica of an older version rejected its connection",
@@ -110,8 +110,8 @@ _NETWORK = "can the registry's machines reach {address}?"
 
 ADVICE = {
     # The cluster: found by comparing what its replicas say.
-    "not_founded": "it begins once all replicas run and reach each other. If some have"
-    " data, start them with it",
+    "not_founded": "the cluster begins once all replicas run and reach each other. If"
+    " some have data, start them with that data",
     "no_quorum": f"start {{replicas}} again, with the data that they had."
     f" {_LOST_DISKS}",
     "majority_lost": f"start one of them on the disk that it had. {_LOST_DISKS}",
@@ -122,11 +122,10 @@ ADVICE = {
     " it ended",
     "unreachable": "if it runs, check the network between the two, and its Raft port."
     " Otherwise start it again on its data directory. Its log tells why it ended",
-    "not_started": "start it, on the data that it had. Only if it never ran, take it"
-    " off the list by `registry member remove {node_id}`",
+    "not_started": "start it, on the data that it had. Only if it never ran, remove it"
+    " with `registry member remove {node_id}`",
     "not_yet_started": "start it, on its data if it ever had some. If it will never"
-    " run, put another one in its place in SERVICE_REGISTRY_PEERS of all, and restart"
-    " them",
+    " run, replace it in SERVICE_REGISTRY_PEERS of all replicas, and restart them",
     "out_of_reach": f"ask again soon if it was just replaced: {_FORMER_ADDRESS}."
     f" Otherwise {_OTHER_URL}",
     "no_answer": "look at its load, and at its open files (/proc/PID/fd): without a"
@@ -135,22 +134,22 @@ ADVICE = {
     "no_address": _OTHER_URL,
     "outdated_name": f"wait if it was just replaced: {_FORMER_ADDRESS}. Otherwise"
     " correct that name, or SERVICE_REGISTRY_ADVERTISE",
-    "bad_certificate": "put a valid one for that name at"
-    " SERVICE_REGISTRY_TLS_CERT_FILE there; no restart is needed",
+    "bad_certificate": "put a valid certificate for that host name into its"
+    " SERVICE_REGISTRY_TLS_CERT_FILE; no restart is needed",
     "not_authenticated": "give all replicas the same key file, or certificates of one"
     " CA",
-    "certificate_refused": "put one that they accept at"
+    "certificate_refused": "put a certificate that they accept into"
     " SERVICE_REGISTRY_RAFT_TLS_CERT_FILE of {node_id}, with all intermediate"
-    " certificates, or its authority into SERVICE_REGISTRY_RAFT_TLS_CA_FILE of {by};"
-    " no restart is needed",
+    " certificates. Or add its certificate authority to"
+    " SERVICE_REGISTRY_RAFT_TLS_CA_FILE of {by}; no restart is needed",
     "refuses_certificates": "correct SERVICE_REGISTRY_RAFT_TLS_CA_FILE of {node_id}, or"
     " its clock; no restart is needed",
-    "no_link": "check the Raft port there, and SERVICE_REGISTRY_PEERS",
+    "no_link": "check the Raft port of the second replica, and SERVICE_REGISTRY_PEERS",
     "not_caught_up": "ask another replica, or wait: this one answers no reads before it"
     " has caught up",
     "locked_out": "correct the key or certificate that is named above; waiting does not"
     " help. Until then, ask another replica",
-    "behind": "its disk, its processor or its network is too slow",
+    "behind": "check whether its disk, its processor or its network is too slow",
     "leader_silent": "check the network between this replica and the others;"
     " `registry doctor` says which of them it cannot reach",
     "disk_nearly_full": f"{_MAKE_ROOM}. Below 64 MiB it takes no writes",
@@ -158,18 +157,20 @@ ADVICE = {
     " data directory. Below 100 free inodes it takes no writes",
     "slow_disk": "find the other programs that write there, or give the data directory"
     " a disk of its own",
-    "clock_skew": "set them with NTP: times in logs and histories are misleading",
+    "clock_skew": "set the clocks with NTP; until then, times in logs and histories"
+    " mislead",
     "mixed_versions": "finish the upgrade: new features wait until it is finalized",
     "members_unknown": "start the missing replica. The rest happens by itself: there is"
     " no upgrade to finalize. If it will never run, `registry member remove` it",
     "upgrade_pending": "run `registry upgrade finalize` once all replicas have the new"
     " version and you need no way back",
-    "clusters_differ": "keep the data of the one that has the catalog: after a restore"
-    f" or `registry recover`, where you ran that. For the other, {_EMPTY_IT}",
+    "clusters_differ": "keep the data of the replica that has the catalog: after a"
+    " restore or `registry recover`, that is where you ran it. For the other replica,"
+    f" {_EMPTY_IT}",
     "clusters_not_compared": "empty no disk yet. Let `registry doctor` ask all of them"
     " first: then it says which data to keep",
-    "histories_differ": "empty no disk yet. Save what each side has, and choose the one"
-    " that goes on: docs/operations.md#choose-between-two-histories",
+    "histories_differ": "empty no disk yet. Save what each side has, and choose the"
+    " side to keep: docs/operations.md#choose-between-two-histories",
     "restored_apart": "keep {keep}, and empty the others, which then join it: {empty}",
     "restored_beside": "`registry services` shows what the running cluster has. If it"
     " began with empty disks and lacks the catalog, keep {node_id}: stop {others},"
@@ -178,26 +179,27 @@ ADVICE = {
     "restores_differ": "run `registry snapshot save --stale --url URL FILE` for each:"
     " it says what a replica holds, and keeps a copy. If {keep} has what you need,"
     " empty the others, which then join it: {empty}",
-    "two_clusters": "name only the replicas of one cluster with --url. If they were to"
-    " be one, give each an id of its own, and all the same SERVICE_REGISTRY_PEERS",
+    "two_clusters": "name only the replicas of one cluster with --url. If they should"
+    " form one cluster, give each its own node id, and all the same"
+    " SERVICE_REGISTRY_PEERS",
     "raft_key_in_use": "keep the key. The log of {node_id} says why the certificate was"
     " not accepted: `A peer is connected by the Raft key only`",
     "raft_key_missed": "give each of them a certificate. Until then, put the key back"
-    " where it is gone; nothing restarts for that",
+    " on the replicas that lack it; no restart is needed",
     "raft_switch_pending": "give them certificates, too. Keep the key until the doctor"
     " asks to remove it",
     "raft_key_left": "delete the file of that key; in Kubernetes, the secret"
     " service-registry-raft. No restart is needed",
-    "not_reported": "upgrade it if its version is older; otherwise its log says what is"
-    " wrong with its disk",
-    "even_voters": "add one with `registry member add`, or remove one",
+    "not_reported": "upgrade the replica if its version is older; otherwise its log"
+    " says what is wrong with its disk",
+    "even_voters": "add a replica with `registry member add`, or remove one",
     "stray_address": "correct --url or SERVICE_REGISTRY_URL. If a replica should be"
     " there, start it, and add it with `registry member add`",
     "slow_answer": "ask again; if it stays slow, look at its load and its network",
-    "open_http": "see docs/security.md, or let only your services reach it",
-    "secrets_in_snapshots": "give backups a token of their own, which takes snapshots"
-    " from the others: `registry token create tokens.toml --name backup --backup`."
-    " docs/backups.md#the-token-for-backups has the steps",
+    "open_http": "see docs/security.md, or let only your services reach that port",
+    "secrets_in_snapshots": "give backups a token of their own; the other tokens then"
+    " lose access to snapshots: `registry token create tokens.toml --name backup"
+    " --backup`. docs/backups.md#the-token-for-backups has the steps",
     "secrets_without_tokens": "set up tokens, one of them with --backup"
     " (docs/security.md), or keep secrets out of checks",
     # One replica: its own complaints.
@@ -233,12 +235,12 @@ ADVICE = {
     "logs_not_shipped": "run `registry hana check` on that machine: it says why. The"
     " last 64 MiB of them wait on its disk",
     "log_login_refused": "correct HANA_PASSWORD, or unlock the account. Then run"
-    " `registry hana check` on that machine: its success lets the replica go on",
+    " `registry hana check` on that machine: if it succeeds, the replica logs in again",
     "log_spool_failing": "check the disk of its data directory",
-    "tokens_file_invalid": "correct the file before it restarts",
-    "tls_files_invalid": "correct the files before it restarts",
-    "raft_files_invalid": "correct the files before it restarts; its log then says"
-    " `Changed Raft key or certificate is in force`",
+    "tokens_file_invalid": "correct the file before the replica restarts",
+    "tls_files_invalid": "correct the files before the replica restarts",
+    "raft_files_invalid": "correct the files before the replica restarts; its log then"
+    " says `Changed Raft key or certificate is in force`",
     "raft_files_unchecked": "ask again once it is connected to another replica",
     "raft_certificate_refused": f"{_NEW_CERTIFICATE}"
     " (SERVICE_REGISTRY_RAFT_TLS_CERT_FILE). Or add its authority to the CA files of"
@@ -262,8 +264,8 @@ ADVICE = {
     " joins the others; or go on with its data by `registry recover --data-dir DIR`,"
     ' and empty the others. See docs/operations.md, "Choose between two histories"',
     "rolled_back": "wait: it recovers by itself within seconds once the others run. So"
-    " start those that are down, each on the disk that it had; on an empty one only if"
-    " that is lost for good. Until then, empty no disk",
+    " start those that are down, each on the disk that it had; use an empty disk only"
+    " if the old one is lost for good. Until then, empty no disk",
     "newer_format": "upgrade the other replicas",
     "older_version": "upgrade it",
     "bad_hello": "run the same version on all replicas",
@@ -318,27 +320,27 @@ ADVICE = {
     "check_failed": "{path} must answer {expected}: is the path right, and does the"
     " service work?",
     # An instance with named checks.
-    "maintenance": "its service has begun a maintenance, and should end it; so does"
-    " `registry undrain {id}`",
+    "maintenance": "its service has begun a maintenance and should end it; or end it"
+    " yourself with `registry undrain {id}`",
     "first_report_missing": "it is listed when its service reports that this check"
     " passes: does the service send its reports, and do they reach the registry?",
     "report_missing": "its service must report this check at least every {ttl_s:g} s:"
     " is it still running, and can it reach the registry? One passing report is enough",
     "reported_failing": "the service itself reported that this check fails: see its"
     " log. One passing report is enough",
-    "last_word": "the service, or the tool that registers it, has said so, and that"
-    " holds until it says otherwise: see its log",
+    "last_word": "the service, or the tool that registers it, reported this status,"
+    " which holds until its next report: see its log",
     "check_warning": "a warning does not take it off the list; see its log",
     "check_tls": "does {address} speak TLS, with a certificate for the check's server"
     " name or else its host? health_check.tls_ca_file names the authorities",
-    "failed_too_long": "its registration asked to be ended when this check fails for so"
-    " long: repair the service, and let it register again",
+    "failed_too_long": "the registration asked to be removed if this check fails for"
+    " that long: repair the service, and let it register again",
     # A refused request, by the code of the error. Others: `CORRECT_THE_REQUEST`.
     "not_replicated": "send it again",
     "overloaded": "send it again a little later",
     "outcome_unknown": "send it again, with the same service_id",
     "client_gone": "let the client wait for the answer; an election can take seconds",
-    "not_drained": "nothing: it was not drained",
+    "not_drained": "nothing to do: the instance was not drained",
     "unknown_service_id": "register again",
     "unknown_check": "register again, with this check",
     "registration_changed": "send it again",

@@ -39,7 +39,7 @@ def cluster_findings(
     for member in (one for one in lost if one not in apart):
         why = f": {member.trouble}" if member.trouble else ""
         if member.connected:
-            why = f", though it is connected, for {member.contact_age_s or 0:.0f} s"
+            why = f": it is connected, but silent for {member.contact_age_s or 0:.0f} s"
         text = f"{member.node_id} does not answer {me}{why}"
         yield from _about(member.node_id, finding("unreachable", text))
     for member in heard:

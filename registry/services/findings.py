@@ -160,7 +160,7 @@ def _gone(end: Transition) -> Finding:
 def _refused(refusals: tuple[Refusal, ...]) -> Finding:
     newest = refusals[0]
     text = (
-        f"{len(refusals)} refused here, the last at {_time(newest.at_ms)}:"
+        f"requests refused here: {len(refusals)}, the last at {_time(newest.at_ms)}:"
         f" {newest.request} from {newest.peer}: {newest.detail}"
     )
     advice = ADVICE.get(newest.code, CORRECT_THE_REQUEST)

@@ -204,7 +204,7 @@ def test_logs_that_are_deleted_under_all_replicas_are_reported_and_survived(
         )
         said = CliRunner().invoke(root, ["doctor", "--url", cluster.urls[0]])
         assert said.exit_code == 1
-        assert "files of its data directory were deleted" in said.output
+        assert "files in its data directory were deleted" in said.output
 
         for replica, folder in zip(cluster, folders, strict=True):
             wait_until(

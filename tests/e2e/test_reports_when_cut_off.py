@@ -15,7 +15,7 @@ from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 
-OLD = "since when no leader was heard"
+OLD = "no leader has been heard since then"
 
 
 def run(urls: str, *arguments: str) -> Result:
@@ -62,4 +62,4 @@ def test_replicas_that_do_not_know_each_other_are_no_cluster(
     said = run(",".join(one.url for one in singles), "doctor")
 
     assert said.exit_code == 1
-    assert "these replicas are of 2 clusters" in said.output
+    assert "these replicas belong to 2 clusters" in said.output

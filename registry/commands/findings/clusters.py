@@ -53,7 +53,7 @@ def clusters(state: ClusterState) -> Iterator[Finding]:
         text = "a replica has data of another cluster, so it is refused by"
         yield finding(OTHER_CLUSTER, f"{text} {in_words(by)}")
     elif len(ids) > 1 and not reported:
-        text = f"these replicas are of {len(ids)} clusters: {listed(sorted(ids))}"
+        text = f"these replicas belong to {len(ids)} clusters: {listed(sorted(ids))}"
         yield finding("two_clusters", text)
 
 
@@ -176,6 +176,6 @@ def _commands(node_ids: list[str]) -> str:
         )
     return (
         f"on {in_words(node_ids)} only: `systemctl stop service-registry && rm -rf"
-        " /var/lib/service-registry/* && systemctl start service-registry` (or what"
-        " stops it, its own data directory, and what starts it)"
+        " /var/lib/service-registry/* && systemctl start service-registry` (adapt the"
+        " commands and the data directory to your installation)"
     )

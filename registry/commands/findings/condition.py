@@ -149,7 +149,7 @@ def versions(state: ClusterState) -> Iterator[Finding]:
     elif len(ids) > 1 or not state.is_complete:
         return  # The others may have another version.
     elif state.leader and 0 < written < understood:
-        text = "all replicas are upgraded, but new features wait: it is not finalized"
+        text = "all replicas are upgraded, but new features wait until you finalize"
         yield finding("upgrade_pending", text)
 
 
@@ -159,5 +159,5 @@ def even_voters(state: ClusterState) -> Iterator[Finding]:
         voters = sum(member.votes for member in status.members)
         if status.node_id == state.leader and voters and voters % 2 == 0:
             spare = voters // 2 - 1
-            text = f"{voters} replicas vote: {spare or 'none'} may fail, as with"
-            yield finding("even_voters", f"{text} {voters - 1}")
+            text = f"{voters} replicas vote: {spare or 'none'} may fail, no more than"
+            yield finding("even_voters", f"{text} with {voters - 1} replicas")

@@ -33,19 +33,19 @@ DISK_WAS_EMPTY = "this disk was empty"
 LACKING = {
     FILE_SETTING: (
         "no token that they know",
-        f"{FILE_SETTING} names the file of one, which may be /dev/stdin",
+        f"set {FILE_SETTING} to a token file, which may be /dev/stdin",
     ),
     CA_SETTING: (
-        "no authority for its certificate",
-        f"{CA_SETTING} names the file of one",
+        "no certificate authority that we could verify them with",
+        f"set {CA_SETTING} to the file of their certificate authority",
     ),
     URL_SETTING: (
         "no https address for our token",
-        f"{URL_SETTING} can name one",
+        f"put their https addresses into {URL_SETTING}",
     ),
     CERTIFICATE_SETTING: (
         "no certificate that they accept from clients",
-        "run `registry doctor` beside each of them, where it needs none",
+        "run `registry doctor` on each one's machine, where it needs no certificate",
     ),
 }
 
@@ -66,7 +66,7 @@ def no_leader(state: ClusterState) -> Iterator[Finding]:
         yield finding("no_quorum", text, replicas=listed(down))
     elif empty and running - len(empty) < needed:
         text = f"{listed(empty)} came back with empty disks: the replicas that have"
-        yield finding("majority_lost", f"{text} all writes are no majority")
+        yield finding("majority_lost", f"{text} all writes are no longer a majority")
     elif not conflicts_of(state) and not may_have_leader(state):
         yield rules.NO_LEADER
 

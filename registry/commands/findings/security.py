@@ -66,7 +66,7 @@ def certificates(state: ClusterState) -> Iterator[Finding]:
         if "raft_certificate_refused" in codes or is_expired:
             continue  # The owner complains itself: see `complaints`.
         text = f"{owner}: its certificate for the other replicas is refused by {by}:"
-        text = f"{text} {why}. Open connections stay, but there are no new ones"
+        text = f"{text} {why}. Open connections stay, but new ones fail"
         yield finding("certificate_refused", text, node_id=owner, by=by)
 
 
@@ -95,12 +95,12 @@ def raft_security(state: ClusterState) -> Iterator[Finding]:
     others = [n for n in with_key if n not in certified]
     without_key = [n for n in certified if n not in with_key]
     if without_key and others:
-        text = f"{listed(others)}: only the shared Raft key, which is gone on"
-        text = f"{text} {listed(without_key)}. They get no new connection"
+        text = f"{listed(others)} can use only the shared Raft key, but it was removed"
+        text = f"{text} from {listed(without_key)}. New connections between them fail"
         yield finding("raft_key_missed", text)
     elif certified and others:
         text = "the replicas change from the shared Raft key to certificates. Without"
-        yield finding("raft_switch_pending", f"{text} one: {listed(others)}")
+        yield finding("raft_switch_pending", f"{text} a certificate: {listed(others)}")
     is_valid = not any("raft_files_invalid" in s.degraded for s in state.statuses)
     is_over = is_valid and state.is_complete and len(certified) == len(state.replicas)
     if is_over and with_key and {how for _, _, how in links} <= {CERTIFICATE}:

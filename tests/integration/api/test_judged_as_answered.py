@@ -172,7 +172,7 @@ async def test_why_hides_what_the_tokens_of_others_permit() -> None:
         return [refusal["detail"] for refusal in refusals]
 
     assert details(ops) == [refused.json["detail"]]
-    assert details(guest) == ["The token does not cover this"]
+    assert details(guest) == ["The token does not permit this request"]
     assert b"shop" not in guest.body
 
 

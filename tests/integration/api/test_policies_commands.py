@@ -80,7 +80,7 @@ async def test_a_policy_is_shown_with_its_defaults_marked() -> None:
         got = await at.get(PATH)
 
     assert before.output.splitlines()[0] == "web: all defaults"
-    assert after.output.splitlines()[0].startswith("web: its own, of 20")
+    assert after.output.splitlines()[0].startswith("web: its own policy, set at 20")
     lines = {line.split()[0]: line.split()[1:] for line in after.output.splitlines()}
     assert lines["breaker.open_ms"] == ["1000", "set"]
     assert lines["breaker.window.size"] == ["30000", "default"]

@@ -302,7 +302,7 @@ def test_an_old_list_is_not_shown_as_fresh() -> None:
     assert "former" not in better.stdout
     assert better.stderr == ""
     assert "former" in only.stdout
-    assert "as of 61 s ago, since when no leader was heard" in only.stderr
+    assert "as of 61 s ago: no leader has been heard since then" in only.stderr
     assert better.exit_code == only.exit_code == 0
 
 

@@ -136,7 +136,7 @@ def test_without_any_status_each_reason_is_shown() -> None:
 
     assert (result.exit_code, watched.exit_code) == (3, 3)
     assert "nothing listens there" in result.output
-    assert "SERVICE_REGISTRY_TOKEN_FILE names the file of one" in result.output
+    assert "set SERVICE_REGISTRY_TOKEN_FILE to a token file" in result.output
     assert "it is not a service registry" in result.output
 
 
@@ -169,7 +169,7 @@ def test_single_replicas_of_the_same_name_are_not_taken_for_one() -> None:
 
     assert alone.output.startswith("the cluster is well: 1 of 1 replicas answer")
     assert both.exit_code == 1
-    assert "these replicas are of 2 clusters" in both.output
+    assert "these replicas belong to 2 clusters" in both.output
 
 
 def test_every_named_address_is_checked() -> None:

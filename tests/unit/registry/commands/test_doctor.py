@@ -109,7 +109,7 @@ FINDINGS = [
     (
         "bad_certificate",
         {"c": "its certificate is not trusted here"},
-        "put a valid one",
+        "put a valid certificate",
     ),
     ("not_authenticated", {"a": members(c=NO_KEY)}, "the same key file"),
     (
@@ -289,7 +289,7 @@ def test_replica_that_a_new_cluster_waits_for_is_not_to_be_removed_from_it() -> 
 
     assert [one.code for one in found] == ["not_founded", "not_yet_started"]
     assert found[1].text == "c does not answer: host3:8101: connection refused"
-    assert "in its place in SERVICE_REGISTRY_PEERS" in found[1].advice
+    assert "replace it in SERVICE_REGISTRY_PEERS" in found[1].advice
 
 
 def test_replica_that_restarted_alone_answers_no_reads() -> None:

@@ -25,5 +25,5 @@ def test_failover_panic_and_trial_calls_are_explained() -> None:
         {"service": "dr", "failover_from": "web\x1b", "panic": True, "trial": True}
     )
 
-    assert said[0] == "of dr: web\\x1b has no instance left to pick"
+    assert said[0] == "failover to dr: web\\x1b has no instance left to pick"
     assert [line.partition(":")[0] for line in said[1:]] == ["panic", "a trial call"]

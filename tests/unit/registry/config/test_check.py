@@ -92,7 +92,7 @@ def test_a_key_and_certificates_may_both_be_given(tmp_path: Path) -> None:
             {"SERVICE_REGISTRY_PEERS": LOCAL_PEERS},
             "NODE_ID is missing: which of the peers (a, b, c)",
         ),
-        (MEMBER | {"SERVICE_REGISTRY_NODE_ID": "d"}, "= 'd' is none of the peers"),
+        (MEMBER | {"SERVICE_REGISTRY_NODE_ID": "d"}, "= 'd' is not one of the peers"),
         (
             MEMBER | {"SERVICE_REGISTRY_PEERS": "a=localhost:1,b=localhost:2"},
             "lists 2 members; it must be 1, 3 or 5: an even number survives no more",
@@ -134,12 +134,12 @@ def test_a_key_and_certificates_may_both_be_given(tmp_path: Path) -> None:
             MEMBER | {"SERVICE_REGISTRY_BIND": "127.0.0.1:8101"},
             "cannot share port 8101",
         ),
-        ({"SERVICE_REGISTRY_XDS_BIND": "8100"}, "gRPC needs one of its own"),
+        ({"SERVICE_REGISTRY_XDS_BIND": "8100"}, "gRPC needs its own port"),
         (
             {"SERVICE_REGISTRY_XDS_BIND": "8600", "SERVICE_REGISTRY_DNS_BIND": "8600"},
             "and DNS (0.0.0.0:8600) cannot share",
         ),
-        (MEMBER | {"SERVICE_REGISTRY_SINGLE": "1"}, "which one is meant?"),
+        (MEMBER | {"SERVICE_REGISTRY_SINGLE": "1"}, "remove one of the two settings"),
         ({"HANA_ODATA_URL": "https://h"}, "HANA_USERNAME and HANA_PASSWORD"),
     ],
 )

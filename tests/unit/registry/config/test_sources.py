@@ -309,13 +309,13 @@ def test_other_spelling_of_a_key_never_stops_a_replica(tmp_path: Path) -> None:
     assert loaded.config.bind_address == ("h", 2)
     assert loaded.config.log_level == "info"
     assert len(loaded.warnings) == 5
-    assert "bindAddress: does not count beside bind_address" in str(loaded.warnings)
+    assert "bindAddress: is ignored, as bind_address is set" in str(loaded.warnings)
 
 
 def test_an_address_that_nobody_can_call_is_a_warning(tmp_path: Path) -> None:
     env = {"SERVICE_REGISTRY_ADVERTISE": "http://0.0.0.0:8100"}
 
-    assert "nobody can call" in load_in(tmp_path, env).warnings[0]
+    assert "cannot be called" in load_in(tmp_path, env).warnings[0]
 
 
 FIRST_USE = """

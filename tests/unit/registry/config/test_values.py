@@ -180,7 +180,7 @@ def test_paths_begin_at_home_like_in_a_shell() -> None:
     for path, home in (("~you/data", "/home/me"), ("~/data", "")):
         with pytest.raises(ValueError, match="write the path in full"):
             in_home(path, home)
-    with pytest.raises(ValueError, match="path of Windows"):
+    with pytest.raises(ValueError, match="a Windows path"):
         parse_path("C:\\data")
     with pytest.raises(ValueError, match="and not its content"):
         parse_path("-----BEGIN PRIVATE KEY-----\nMII")

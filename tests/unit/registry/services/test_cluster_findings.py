@@ -51,7 +51,7 @@ def test_a_lost_replica_is_named_with_the_reason() -> None:
 
 def test_a_replica_that_hangs_is_lost_though_its_connection_stands() -> None:
     (one,) = found(but(WELL, "b", contact_age_s=6.0))
-    assert one.text == "b does not answer a, though it is connected, for 6 s"
+    assert one.text == "b does not answer a: it is connected, but silent for 6 s"
 
 
 def test_a_replica_with_another_history_is_not_called_unreachable() -> None:
