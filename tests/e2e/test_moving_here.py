@@ -36,6 +36,8 @@ SETTINGS = {
     "HEALTH_CHECK_FAILURES": "2",
 }
 END_S = 60.0
+# For made-up addresses, to which no request may go.
+NO_PROBE = ("--health-endpoint", "")
 
 
 @pytest.fixture(scope="module")
@@ -86,7 +88,7 @@ def test_services_move_to_this_registry_without_downtime(
     with log.open("wb") as output, Heartbeats(dns, ids, every_s=0.5) as beats:
         with heard():
             following = subprocess.Popen(
-                command(here, earlier, "--follow", "--health-endpoint", ""),
+                command(here, earlier, "--follow", *NO_PROBE),
                 cwd=TOP,
                 env=environment({}),
                 stdout=output,
@@ -147,7 +149,7 @@ def test_metadata_is_copied_and_losses_are_reported(
         "labelled", "10.0.0.1", 80, metadata=metadata, health_endpoint=""
     )
     odd = earlier.register("odd", LOOPBACK, 0)
-    code, told_of = copy(here, earlier)
+    code, told_of = copy(here, earlier, *NO_PROBE)
 
     (copied,), (refused,) = told_of["copied"], told_of["refused"]
     assert code == 1
@@ -162,10 +164,10 @@ def test_deregistered_instance_is_not_copied_again(
 ) -> None:
     url = here.urls[0]
     service_id = earlier.register("over", "10.0.0.1", 80, health_endpoint="")
-    copy(here, earlier)
+    copy(here, earlier, *NO_PROBE)
     assert heartbeat(url, service_id).status == 200
     ask(url, f"/deregister/{service_id}", method="DELETE")
-    code, told_of = copy(here, earlier)
+    code, told_of = copy(here, earlier, *NO_PROBE)
 
     assert code == 0
     assert [each["service_id"] for each in told_of["ended"]] == [service_id]

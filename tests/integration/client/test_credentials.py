@@ -187,7 +187,9 @@ async def test_import_does_not_send_the_token_to_the_earlier_registry(
     there.router.add_route("*", "/{path:.*}", answer)
     async with TestServer(there) as source, running(gate=gate_of("ops")) as harness:
         url = str(source.make_url("")).rstrip("/")
-        result = await asyncio.to_thread(run, harness.url, "import", url)
+        result = await asyncio.to_thread(
+            run, harness.url, "import", url, "--health-endpoint", ""
+        )
 
         assert harness.cases.machine.catalog.instances == 1
     assert result.exit_code == 0, result.output
