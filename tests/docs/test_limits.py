@@ -10,7 +10,7 @@ from cluster.raft import compaction, disk_room, node
 from registry import errors
 from registry.catalog import limits
 from registry.client.asking import transport
-from registry.commands.importing import earlier, eureka, kind, sides
+from registry.commands.importing import eureka, kind
 from registry.errors import CatalogFull, RegistryError, TooManyRequests, TooManyWatchers
 from registry.health import scheduler
 from registry.health.leases import heartbeats
@@ -185,9 +185,9 @@ BOUNDS = {
     f"{rejections.MAX_REASON_CHARS:,}",
     "instances of one side": f"{kind.MAX_INSTANCES:,}; "
     f"{_size(transport.MAX_ANSWER_BYTES)}",
-    "time for an answer": f"{sides.ANSWER_S:g} s; {eureka.LIST_S:g} s",
-    "requests at once: to this": f"{earlier.CONCURRENT_REQUESTS}; "
-    f"{earlier.CONCURRENT_QUESTIONS}",
+    "time for an answer": f"{kind.ANSWER_S:g} s; {eureka.LIST_S:g} s",
+    "requests at once: to this": f"{kind.CONCURRENT_REQUESTS}; "
+    f"{kind.CONCURRENT_QUESTIONS}",
     "checks at once": f"{scheduler.MAX_AT_ONCE:,} (an eighth of the open files "
     "allowed, if that is less)",
     "body of an answer": f"{_size(http.MAX_BODY_BYTES)}; {http.MAX_REDIRECTS}",

@@ -1,6 +1,10 @@
 """`registry import`: copies the registrations of another registry, and follows them.
 
-``command`` and ``source`` read the command line. ``earlier`` and ``moving`` are for the
-earlier registry. ``following`` runs ``mirror`` and ``exports`` for a ``kind`` of
-source, ``eureka`` or ``consul``, which sends its requests through ``sides``.
+command, source   read the command line
+connecting        finds out what the source is, and builds the run for it
+following         the loop: read the source, compare, renew
+kind              what the loop needs from a source; `earlier`, `eureka` and
+                  `consul` implement it, the last two through `sides`
+mirror, moving    the rules for copies: marked ones, and the earlier registry's
+exports           `--both-ways`
 """

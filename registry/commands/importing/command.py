@@ -27,9 +27,8 @@ from registry.commands.replicas import authorization_for, parse_urls, target_opt
 
 if TYPE_CHECKING:
     from registry.commands.importing.kind import News
-    from registry.commands.importing.moving import Arrival
 
-# Of more services, only those with a note get a line.
+# In a larger batch, only services with a note get a line.
 MAX_LINES = 50
 RESULTS = {
     "copied": "copied",
@@ -38,7 +37,7 @@ RESULTS = {
     "refused": "NOT COPIED",
     "left": "has left",
 }
-# Only a Eureka or Consul server has these.
+# Only imports from Eureka and Consul have these results.
 MORE_RESULTS = {
     "moved": "moved here",
     "exported": "registered at the source",
@@ -48,12 +47,12 @@ MORE_RESULTS = {
 
 @click.command(name="import")
 @click.argument("earlier", metavar=ARGUMENT)
-@click.option("--follow", is_flag=True, help="Go on until ctrl-C, after the switch.")
+@click.option("--follow", is_flag=True, help="Keep the copies up to date until ctrl-C.")
 @click.option(
     "--from",
     "kind",
     type=click.Choice([EARLIER, EUREKA, CONSUL], case_sensitive=False),
-    help="What runs there. By default its URL or its answers tell.",
+    help="The kind of source. By default it is detected from its URL or answers.",
 )
 @click.option(
     "--both-ways",
@@ -61,13 +60,13 @@ MORE_RESULTS = {
     help="With --follow: also register our instances at Eureka or Consul.",
 )
 @click.option(
-    "--ca-file", default="", help="The authorities of the source's certificate (PEM)."
+    "--ca-file", default="", help="Certificate authorities for the source (PEM)."
 )
 @click.option(
     "--health-endpoint",
     default="/health",
     show_default=True,
-    help="Check path for services without a known one, if they answer there.",
+    help="Health check path for copied services that have none, if they answer there.",
 )
 @target_options
 def import_(
@@ -83,12 +82,13 @@ def import_(
 ) -> None:
     """Copy the services of Eureka, Consul or the earlier registry.
 
-    They keep their ids, so their heartbeats can go on here. With --follow, services
-    that come and leave there do so here, too. If the source cannot be reached, or has
-    lost its list, no service ends. Ends with 1 if something could not be copied.
+    The copies keep their ids, so the services can send their heartbeats here. With
+    --follow, services that register or leave at the source do so here, too. If the
+    source cannot be reached, or has lost its list, no service is removed. The exit
+    code is 1 if something could not be copied.
 
-    Eureka's login belongs into its URL, and Consul's token into CONSUL_HTTP_TOKEN or
-    the file CONSUL_HTTP_TOKEN_FILE.
+    Put Eureka's login into its URL, and Consul's token into CONSUL_HTTP_TOKEN or into
+    the file that CONSUL_HTTP_TOKEN_FILE names.
     """
     source, urls = parse_source(earlier, kind or ""), parse_urls(url)
     if source.root in urls:
@@ -99,8 +99,7 @@ def import_(
     own_tls = named_authorities(urls)
     # Imported here, as they bring aiohttp, which other commands do not need.
     from registry.client import RegistryError, Unavailable
-    from registry.commands.importing import following
-    from registry.commands.importing.moving import move
+    from registry.commands.importing import connecting
 
     def warn(text: str) -> None:
         say(f"registry: {text}", err=True)
@@ -108,45 +107,35 @@ def import_(
     if source.peers:
         warn(f"only {source.name} is asked, as Eureka's peers have the same list")
     if not source.kind:
-        # The earlier registry has neither, so they must not count as the mistake.
+        # A silent source must be reported as silent, not as a wrong use of a login or
+        # of --both-ways, which the earlier registry does not take.
         silent = EUREKA if source.login or both_ways else EARLIER
-        kind = asyncio.run(following.recognise(source, tls, silent))
+        kind = asyncio.run(connecting.recognise(source, tls, silent))
         source = replace(source, kind=kind)
-    if source.kind == EARLIER:  # It takes no login.
-        source = parse_source(earlier, EARLIER)
+    if source.kind == EARLIER:
+        source = parse_source(earlier, EARLIER)  # Refuses a login.
+        if both_ways:
+            raise failures.WrongSetting(
+                "--both-ways is for Eureka and Consul: name one with --from"
+            )
     elif source.kind == CONSUL and source.login:
         raise failures.WrongSetting(f"Consul's token belongs into {TOKEN_SETTING}")
     results = RESULTS if source.kind == EARLIER else RESULTS | MORE_RESULTS
     report = partial(_print_json, results) if output == "json" else _print_lines
-    if source.kind != EARLIER:
-        options = following.Options(
-            source=source,
-            tls=tls,
-            urls=urls,
-            token=token,
-            own_tls=own_tls,
-            is_followed=follow,
-            is_both_ways=both_ways,
-        )
-        work = following.follow(options, report, warn)
-    elif both_ways:
-        raise failures.WrongSetting(
-            "--both-ways is for Eureka and Consul: name one with --from"
-        )
-    else:
-        work = move(
-            *(source.url, urls, token),
-            health_endpoint=health_endpoint,
-            is_followed=follow,
-            report=report,
-            warn=warn,
-            tls=tls,
-            own_tls=own_tls,
-        )
+    options = connecting.Options(
+        source=source,
+        tls=tls,
+        urls=urls,
+        token=token,
+        own_tls=own_tls,
+        is_followed=follow,
+        is_both_ways=both_ways,
+        health_endpoint=health_endpoint,
+    )
     try:
-        refused = asyncio.run(work)
+        refused = asyncio.run(connecting.follow(options, report, warn))
     except KeyboardInterrupt:
-        if not follow:  # It is incomplete.
+        if not follow:  # The copy is incomplete.
             raise
         return
     except Unavailable as error:
@@ -157,7 +146,7 @@ def import_(
         raise failures.CommandFailed(f"{refused} could not be copied")
 
 
-def _print_lines(news: "Sequence[Arrival | News]") -> None:
+def _print_lines(news: "Sequence[News]") -> None:
     """Print a line for each service, and the number of each result."""
     if not news:
         say("nothing is registered there")
@@ -174,7 +163,7 @@ def _print_lines(news: "Sequence[Arrival | News]") -> None:
     say(", ".join(f"{count} {word}" for word, count in counts.items()))
 
 
-def _print_json(results: Iterable[str], news: "Sequence[Arrival | News]") -> None:
+def _print_json(results: Iterable[str], news: "Sequence[News]") -> None:
     """Print one line of JSON with the services by result."""
     document: dict[str, list[dict[str, object]]] = {result: [] for result in results}
     for one in news:

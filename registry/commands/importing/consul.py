@@ -24,24 +24,27 @@ from registry.addresses import canonical_host, is_wildcard
 from registry.catalog.limits import MAX_OUTPUT_LENGTH
 from registry.catalog.named_checks import NOT_REPORTED, no_report_for
 from registry.client import Refused
-from registry.commands.importing.earlier import (
+from registry.commands.importing.kind import (
     CONCURRENT_QUESTIONS,
+    MAX_INSTANCES,
     NOT_FOUND,
+    Key,
+    Listing,
+    Record,
     for_each,
 )
-from registry.commands.importing.kind import MAX_INSTANCES, Entry, Key, Listing
-from registry.commands.importing.sides import Side
+from registry.commands.importing.sides import DENIED, ApiKind, Side
 from registry.commands.importing.source import TOKEN_SETTING
 from registry.model import COPY_MARK, EXPORT_MARK
 from registry.protocols.consul.writing.ids import plain_id
 
 API = "Consul"
-# Of the checks of a copy. Its service's own reports must fit into it, too.
+# The TTL of a copy's checks. It must also cover the gaps in the service's own reports.
 TTL_S = 300.0
-# A copy that nobody reports on ends so long after its checks have failed.
+# A copy that nobody reports on ends this long after its checks have failed.
 REMOVE_AFTER_S = 3600.0
 SAID = "at the source"
-# The notes of a copy's checks: of those that its service reports, and of the others.
+# The notes on a copy's checks: for checks that its service reports, and for the others.
 REPORTED = "Reported by `registry import` until the service does it"
 STANDS_IN = "Stands in for a check at the source of `registry import`"
 PASSING, WARNING, CRITICAL = "passing", "warning", "critical"
@@ -53,7 +56,7 @@ NO_SERVERS = (
 
 _OUR_OUTPUTS = (SAID, NOT_REPORTED, no_report_for(TTL_S))
 _MAINTENANCE = "_service_maintenance:"
-# Our own `/v1/` shows a drain or a breaker so.
+# Our own `/v1/` shows a drain or a breaker as a check with this prefix.
 _OUR_STATUS = "_registry_status:"
 # Consul's servers. They are not copied, as the replicas take their place.
 _SERVERS = "consul"
@@ -104,14 +107,14 @@ class _Health(msgspec.Struct, rename="pascal"):
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """A check of a service, or all that concern its node."""
+    """A check of a service, or the summary of its node's checks."""
 
     id: str
     name: str
     status: str
     # False if Consul's agent finds the result.
     is_reported: bool
-    # An output often has the time of day. It is copied with the next renewal.
+    # Not compared, as it often has the time of day. The next renewal copies it.
     output: str = field(compare=False)
 
 
@@ -122,139 +125,127 @@ class Details:
     # As `agent/service/register` takes it, without checks and marks.
     service: dict[str, Any]
     checks: tuple[Check, ...]
-    # Its reason; None if there is none.
+    # The reason for the maintenance; None outside maintenance.
     maintenance: str | None
-    # The address of the client that its copy belongs to.
+    # The address of the client that the copy belongs to.
     origin: str = field(compare=False)
 
 
-class Consul:
-    """See ``Kind``."""
+class Consul(ApiKind[Details]):
+    """Consul as a source. Call ``read_here`` before any write."""
 
-    def __init__(
-        self, there: Side, here: Side, source: str, *, lists_servers: bool
-    ) -> None:
-        """``source`` names the source in the marks of copies.
+    # The ids that services have registered here themselves.
+    _own_ids: set[str]
+    # A copy stays with the client in whose name it was made.
+    _origins: dict[Key, str]
 
-        ``lists_servers`` is False for a registry like ours, which has no service
-        `consul`.
-        """
-        self._lists_servers = lists_servers
-        self._there, self._here, self._source = there, here, source
-        # The ids that services have registered here themselves.
-        self._own_ids: set[str] = set()
-        # A copy stays with the client in whose name it was made.
-        self._origins: dict[Key, str] = {}
+    def advice(self, status: int) -> str:
+        return f"its token belongs into {TOKEN_SETTING}" if status in DENIED else ""
 
-    async def read_source(self) -> Listing[Details]:
-        """See Kind."""
-        listing = await _read(self._there, is_source=True)
+    async def _list_source(self) -> Listing[Details]:
+        listing = await _read(self.there, is_source=True)
         # Consul does not tell a client without a token that it has left something out.
-        if self._lists_servers and not listing.witnesses and not listing.gaps:
+        # A registry like ours has no service `consul` to show that.
+        if not self.is_like_ours and not listing.witnesses and not listing.gaps:
             listing.gaps.append(NO_SERVERS)
-        # Nodes may share an address, but then one's service would replace the other's.
-        entries = listing.entries
-        uses = Counter((e.details.origin, e.service_id) for e in entries.values())
-        for key, entry in entries.items():
-            if uses[entry.details.origin, entry.service_id] > 1:
-                details = replace(entry.details, origin=_made_up_address(key))
-                entries[key] = replace(entry, details=details)
+        # Nodes may share an address, but then their services would replace each other.
+        records = listing.records
+        uses = Counter((e.details.origin, e.service_id) for e in records.values())
+        for key, record in records.items():
+            if uses[record.details.origin, record.service_id] > 1:
+                details = replace(record.details, origin=_made_up_address(key))
+                records[key] = replace(record, details=details)
         return listing
 
     async def read_here(self) -> Listing[Details]:
-        """See Kind."""
-        listing = await _read(self._here, is_source=False)
-        entries = listing.entries.values()
-        self._own_ids = {one.service_id for one in entries if not one.copy_mark}
-        self._origins = {e.key: e.details.origin for e in entries if e.copy_mark}
+        listing = await _read(self.here, is_source=False)
+        records = listing.records.values()
+        self._own_ids = {one.service_id for one in records if not one.copy_mark}
+        self._origins = {e.key: e.details.origin for e in records if e.copy_mark}
         return listing
 
-    def is_from_source(self, copy: Entry[Details]) -> bool:
-        """See Kind."""
-        return copy.copy_mark.partition(" ")[0] == self._source
+    def is_from_source(self, copy: Record[Details]) -> bool:
+        return copy.copy_mark.partition(" ")[0] == self.source.name
 
-    async def find(self, entry: Entry[Details]) -> Entry[Details] | None:
-        """See Kind. A service that was restarted here may have another port."""
-        found = await self._with_id(entry)
-        if found is None or found.key == entry.key:
+    async def find(self, record: Record[Details]) -> Record[Details] | None:
+        """A service that was restarted here may have another port."""
+        found = await self._with_id(record)
+        if found is None or found.key == record.key:
             return found
-        if found.copy_mark or found.host != entry.host:
+        if found.copy_mark or found.host != record.host:
             return None
-        if found.name != entry.name:
+        if found.name != record.name:
             raise Refused(f"the id belongs to {found.name} on that host here")
         return found
 
-    async def _with_id(self, entry: Entry[Details]) -> Entry[Details] | None:
-        """Return what the entry's id means to its node; it may be of another node."""
-        path = f"/v1/agent/health/service/id/{_quoted(entry.service_id)}"
-        headers = _as(self._origins.get(entry.key, entry.details.origin))
-        reply = await self._here.ask("GET", path, headers=headers, also=_FOUND_OR_NOT)
+    async def _with_id(self, record: Record[Details]) -> Record[Details] | None:
+        """Look up the id as the record's node would. The result may be another's."""
+        path = f"/v1/agent/health/service/id/{_quoted(record.service_id)}"
+        headers = _as(self._origins.get(record.key, record.details.origin))
+        reply = await self.here.ask("GET", path, headers=headers, also=_FOUND_OR_NOT)
         if reply.status == NOT_FOUND:
             return None
-        return _entry(reply.decoded(_Health, API), is_source=False)
+        return _record(reply.decoded(_Health, API), is_source=False)
 
-    async def write(self, entry: Entry[Details], copy: Entry[Details] | None) -> int:
-        """See Kind."""
+    async def write(self, record: Record[Details], copy: Record[Details] | None) -> int:
         if copy is None:
-            await self._refuse_to_replace(entry)
-        details, origin = entry.details, (copy or entry).details.origin
-        # To register again makes REMOVE_AFTER_S begin again.
+            await self._refuse_to_replace(record)
+        details, origin = record.details, (copy or record).details.origin
+        # Registering again restarts REMOVE_AFTER_S.
         is_failing = any(check.status == CRITICAL for check in details.checks)
         if copy is None or is_failing or _defined(copy.details) != _defined(details):
             await self._register_copy(details, origin, is_new=copy is None)
         if details.maintenance != (copy and copy.details.maintenance):
-            await self._set_maintenance(entry, details.maintenance, origin)
+            await self._set_maintenance(record, details.maintenance, origin)
         await self._report(details.checks, origin)
         return 0
 
     async def _register_copy(
         self, details: Details, origin: str, *, is_new: bool
     ) -> None:
-        meta = details.service["Meta"] | {COPY_MARK: f"{self._source} {origin}"}
+        meta = details.service["Meta"] | {COPY_MARK: f"{self.source.name} {origin}"}
         more = {"DeregisterCriticalServiceAfter": f"{REMOVE_AFTER_S:g}s"}
         if is_new and details.maintenance is not None:
-            more["Status"] = CRITICAL  # It must not be listed until that is set.
+            more["Status"] = CRITICAL  # Not listed before the maintenance is set.
         checks = [_definition(check) | more for check in details.checks]
         await self._register(details.service | {"Meta": meta, "Checks": checks}, origin)
 
-    async def _refuse_to_replace(self, entry: Entry[Details]) -> None:
+    async def _refuse_to_replace(self, record: Record[Details]) -> None:
         """A registration without checks gives way to any other with its id."""
-        if entry.service_id not in self._own_ids:
+        if record.service_id not in self._own_ids:
             return
-        path = f"/instances/{_quoted(plain_id(entry.service_id))}"
-        reply = await self._here.ask("GET", path, also=(NOT_FOUND,))
+        path = f"/instances/{_quoted(plain_id(record.service_id))}"
+        reply = await self.here.ask("GET", path, also=(NOT_FOUND,))
         holder = reply.decoded(dict[str, Any], "a service registry")
-        is_there = holder.get("service_name") == entry.name and "lease" in holder
+        is_there = holder.get("service_name") == record.name and "lease" in holder
         if is_there and not holder.get("checks"):
             raise Refused(
                 f"it would replace the instance at {holder.get('host')}, which has this"
                 " id here and no check"
             )
 
-    async def renew(self, entry: Entry[Details], copy: Entry[Details]) -> int:
-        """See Kind."""
-        if any(check.status == CRITICAL for check in entry.details.checks):
-            return await self.write(entry, copy)
-        await self._report(entry.details.checks, copy.details.origin)
+    async def renew(self, record: Record[Details], copy: Record[Details]) -> int:
+        if any(check.status == CRITICAL for check in record.details.checks):
+            return await self.write(record, copy)
+        await self._report(record.details.checks, copy.details.origin)
         return 0
 
-    async def remove(self, copy: Entry[Details]) -> None:
-        """See Kind. Without a copy, its id could mean another node's service."""
+    async def remove(self, copy: Record[Details]) -> None:
+        """Look first: if the copy is gone, its id may mean another node's service."""
         found = await self.find(copy)
         if found is None or not found.copy_mark:
             return
         path = f"/v1/agent/service/deregister/{_quoted(copy.service_id)}"
         headers = _as(found.details.origin)
-        await self._here.ask("PUT", path, headers=headers, also=(NOT_FOUND,))
+        await self.here.ask("PUT", path, headers=headers, also=(NOT_FOUND,))
 
-    async def release(self, entry: Entry[Details], *, is_listed: bool) -> str:
-        """See Kind."""
-        found = await self._with_id(entry)
-        if found is None or found.name != entry.name:
+    async def release(self, record: Record[Details], *, is_listed: bool) -> str:
+        found = await self._with_id(record)
+        if found is None or found.name != record.name:
             return ""
         if not found.copy_mark:
-            return await self._end_maintenance(entry, found, is_listed=is_listed)
-        if found.key != entry.key:
+            return await self._end_maintenance(record, found, is_listed=is_listed)
+        if found.key != record.key:
             return ""
         if not found.is_claimed:  # Its service has registered from another address.
             await self.remove(found)
@@ -263,53 +254,51 @@ class Consul:
         kept = [_definition(c) | {"Notes": ""} for c in checks if c.is_reported]
         body = found.details.service | {"Checks": kept}
         await self._register(body, found.details.origin)
-        node_check = _node_check_id(entry.service_id)
+        node_check = _node_check_id(record.service_id)
         lost = [c.id for c in checks if not c.is_reported and c.id != node_check]
         return f"without {', '.join(lost)} until it registers again" if lost else ""
 
     async def _end_maintenance(
-        self, entry: Entry[Details], own: Entry[Details], *, is_listed: bool
+        self, record: Record[Details], own: Record[Details], *, is_listed: bool
     ) -> str:
-        """End what a registration has inherited, if the source has ended it."""
-        reason = entry.details.maintenance
-        if reason is None or own.details.maintenance is None or own.key != entry.key:
+        """End a maintenance that came from the copy, if the source has ended it."""
+        reason = record.details.maintenance
+        if reason is None or own.details.maintenance is None or own.key != record.key:
             return ""
         if not is_listed:  # At the source it has ended with the registration.
-            for origin in (entry.details.origin, own.host):
+            for origin in (record.details.origin, own.host):
                 with suppress(Refused):
                     await self._set_maintenance(own, None, origin)
                     return ""
         return "it is still in maintenance, as at the source"
 
     async def _register(self, body: dict[str, Any], origin: str) -> None:
-        path = "/v1/agent/service/register?replace-existing-checks=true"
-        await self._here.ask("PUT", path, body, headers=_as(origin))
+        await self._put("service/register?replace-existing-checks=true", origin, body)
 
     async def _set_maintenance(
-        self, entry: Entry[Details], reason: str | None, origin: str
+        self, record: Record[Details], reason: str | None, origin: str
     ) -> None:
         query = "false" if reason is None else f"true&reason={_quoted(reason)}"
-        path = f"/v1/agent/service/maintenance/{_quoted(entry.service_id)}"
-        await self._here.ask("PUT", f"{path}?enable={query}", headers=_as(origin))
+        path = f"service/maintenance/{_quoted(record.service_id)}?enable={query}"
+        await self._put(path, origin)
 
     async def _report(self, checks: Iterable[Check], origin: str) -> None:
         for check in checks:
             output = f"{SAID}: {check.output}" if check.output else SAID
-            await self._here.ask(
-                "PUT",
-                f"/v1/agent/check/update/{_quoted(check.id)}",
-                {"Status": check.status, "Output": output},
-                headers=_as(origin),
-            )
+            body = {"Status": check.status, "Output": output}
+            await self._put(f"check/update/{_quoted(check.id)}", origin, body)
 
-    def export_key(self, entry: Entry[Details]) -> Key:
-        """A node of its own: an agent removes from its node what it does not know."""
-        host = re.sub("[^A-Za-z0-9]", "-", entry.host)[:40]
-        return (f"registry-{host}-{_digest(entry.key).hex()[:12]}",)
+    async def _put(self, path: str, origin: str, body: object = None) -> None:
+        """Write to our agent API in the name of the client at ``origin``."""
+        await self.here.ask("PUT", f"/v1/agent/{path}", body, headers=_as(origin))
 
-    async def export(self, entry: Entry[Details], mark: str) -> None:
-        """See Kind."""
-        (node,), details = self.export_key(entry), entry.details
+    def export_key(self, record: Record[Details]) -> Key:
+        """Use a new node, as an agent removes unknown services from its own node."""
+        host = re.sub("[^A-Za-z0-9]", "-", record.host)[:40]
+        return (f"registry-{host}-{_digest(record.key).hex()[:12]}",)
+
+    async def export(self, record: Record[Details], mark: str) -> None:
+        (node,), details = self.export_key(record), record.details
         service = dict(details.service)
         service["Service"] = service.pop("Name")
         service["Meta"] = _allowed(service["Meta"]) | {EXPORT_MARK: mark}
@@ -319,21 +308,25 @@ class Consul:
         status = _worst(check.status for check in details.checks)
         check = {
             "Node": node,
-            "ServiceID": entry.service_id,
-            "CheckID": f"{EXPORT_MARK}:{entry.service_id}",
+            "ServiceID": record.service_id,
+            "CheckID": f"{EXPORT_MARK}:{record.service_id}",
             "Name": "Status in the registry",
             "Status": status if details.maintenance is None else CRITICAL,
         }
-        body = {"Node": node, "Address": entry.host, "Service": service, "Check": check}
-        await self._there.ask("PUT", "/v1/catalog/register", body)
+        body = {
+            "Node": node,
+            "Address": record.host,
+            "Service": service,
+            "Check": check,
+        }
+        await self.there.ask("PUT", "/v1/catalog/register", body)
 
     async def renew_export(self, key: Key, *, is_listed: bool) -> bool:
         """What is in Consul's catalog needs no renewal."""
         return is_listed
 
     async def withdraw(self, key: Key) -> None:
-        """See Kind."""
-        await self._there.ask("PUT", "/v1/catalog/deregister", {"Node": key[0]})
+        await self.there.ask("PUT", "/v1/catalog/deregister", {"Node": key[0]})
 
 
 async def _read(side: Side, *, is_source: bool) -> Listing[Details]:
@@ -347,11 +340,11 @@ async def _read(side: Side, *, is_source: bool) -> Listing[Details]:
 
     async def read_service(name: str) -> None:
         found = await get(f"/v1/health/service/{_quoted(name)}", list[_Health] | None)
-        entries = [_entry(health, is_source=is_source) for health in found or ()]
+        records = [_record(health, is_source=is_source) for health in found or ()]
         if is_source and name == _SERVERS:
-            listing.witnesses += [entry.stamp for entry in entries]
+            listing.witnesses += [record.stamp for record in records]
         else:
-            listing.add(entries)
+            listing.add(records)
 
     names = await get("/v1/catalog/services", dict[str, list[str] | None])
     if len(names) > MAX_INSTANCES:
@@ -360,7 +353,7 @@ async def _read(side: Side, *, is_source: bool) -> Listing[Details]:
     return listing
 
 
-def _entry(health: _Health, *, is_source: bool) -> Entry[Details]:
+def _record(health: _Health, *, is_source: bool) -> Record[Details]:
     service, node = health.service, health.node
     has_address = service.address and not is_wildcard(service.address)
     host = canonical_host(service.address if has_address else node.address)
@@ -387,7 +380,7 @@ def _entry(health: _Health, *, is_source: bool) -> Entry[Details]:
         maintenance=maintenance[0].notes[:MAX_OUTPUT_LENGTH] if maintenance else None,
         origin=next(filter(_is_ip_address, origins), "") or _made_up_address(key),
     )
-    return Entry(
+    return Record(
         key=(node.node,) if is_source and export_mark else key,
         address=(service.service, host, str(service.port)) if service.port else key,
         name=service.service,
@@ -408,7 +401,7 @@ def _entry(health: _Health, *, is_source: bool) -> Entry[Details]:
 
 
 def _checks(service_id: str, shown: list[_Check]) -> tuple[Check, ...]:
-    """Return a service's own checks, and one for its node if that is needed.
+    """Return a service's own checks, and a check for its node if needed.
 
     Without any check, a copy would outlive its instance.
     """
@@ -436,12 +429,15 @@ def _defined(details: Details) -> object:
 
 
 def _node_check_id(service_id: str) -> str:
-    """A registration with checks of its own drops a former one with such an id."""
+    """A check with this id is dropped when the service registers its own checks."""
     return f"service:{service_id}:0"
 
 
 def _definition(check: Check) -> dict[str, str]:
-    """A check that began as passing would have no output, as after a bare report."""
+    """A reported check starts as critical.
+
+    As passing it would have no output, which looks like a report from its service.
+    """
     return {
         "CheckID": check.id,
         "Name": check.name,

@@ -1,104 +1,90 @@
-"""Reads the registry that services move away from, and notices when they leave it.
+"""Reads the earlier registry for `registry import`.
 
-``Earlier`` asks it, ``services_in`` and ``found_in`` understand its answers, and
-``Sightings`` decides which services have left, and which are only missing in a list.
+``Earlier`` sends the requests; ``services_in`` and ``found_in`` parse the answers.
 """
 
-import asyncio
-from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator
+from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
-from typing import TypeVar
 from urllib.parse import quote
 
 import msgspec
 
-from registry.client import Refused, RegistryError, Unavailable
+from registry.client import Refused, RegistryError
 from registry.client.asking.asker import Asker
 from registry.client.asking.transport import ReplicaResponse, Transport
+from registry.commands.importing.kind import (
+    ANSWER_S,
+    CONCURRENT_QUESTIONS,
+    FIRST_ANSWER_S,
+    NOT_FOUND,
+    PATIENCE_S,
+    Kind,
+    Listing,
+    Record,
+    for_each,
+)
 from registry.texts.spelling import Names
 
-# For the first question, so that a wrong address is reported soon.
-FIRST_ANSWER_S = 3.0
-ANSWER_S = 10.0
-# Few, as the earlier registry still serves its platform.
-CONCURRENT_QUESTIONS = 8
-CONCURRENT_REQUESTS = 32
-NOT_FOUND = 404
-# Two heartbeats of the clients in its documentation.
+# Two heartbeat intervals of the clients in the earlier registry's documentation.
 FRESH_S = 60.0
 # Fields of an instance, beside its address, that a registration takes.
-DETAILS = (
-    "health_endpoint", "check", "metadata", "tags", "zone", "weight", "version",
-)  # fmt: skip
+FIELDS = ("health_endpoint", "check", "metadata", "tags", "zone", "weight", "version")
 # Other programs write the same fields as serviceId or lastHeartbeat.
-_FIELDS = Names(
-    ("service_id", "host", "port", "status", "last_heartbeat", *DETAILS),
+_SPELLINGS = Names(
+    ("service_id", "host", "port", "status", "last_heartbeat", *FIELDS),
     also={"id": "service_id"},
 )
 _HEALTHY = ("healthy", "up", "passing")
 # Unix times from here on are in milliseconds: as seconds, this is the year 5138.
 _FIRST_MS = 1e11
 
-T = TypeVar("T")
 
+@dataclass(frozen=True, slots=True)
+class Details:
+    """What the earlier registry shows of a registration, beside its address."""
 
-async def for_each(
-    items: Iterable[T],
-    work: Callable[[T], Awaitable[None]],
-    *,
-    at_once: int = CONCURRENT_REQUESTS,
-) -> None:
-    """Do the work for each item, for ``at_once`` of them at a time.
-
-    The first error ends it, and is raised without a group around it.
-    """
-    remaining = iter(items)
-
-    async def worker() -> None:
-        for item in remaining:
-            await work(item)
-
-    try:
-        async with asyncio.TaskGroup() as group:
-            for _ in range(at_once):
-                group.create_task(worker())
-    except BaseExceptionGroup as errors:
-        raise errors.exceptions[0] from None
-
-
-class Found(msgspec.Struct, frozen=True):
-    """One registration at the earlier registry."""
-
-    name: str
-    service_id: str
-    host: str
-    # As it was received; the registry that it is copied to checks it.
-    port: object
+    # Those of FIELDS that are set.
+    fields: dict[str, object]
     is_healthy: bool
-    last_heartbeat: str
-    # Its last heartbeat was shortly before the answer, by the clock there. If it
-    # disappears now, it was deregistered, and has not expired.
+    # The last heartbeat was shortly before the answer, by the clock there. If the
+    # registration disappears now, it was deregistered, and has not expired.
     is_fresh: bool
-    details: dict[str, object]
-    # A list shows only their results, so they cannot be copied.
-    has_named_checks: bool = False
+    # A list shows only the results of named checks, so they cannot be copied.
+    has_named_checks: bool
 
 
-class Earlier:
-    """The registry that services move away from."""
+class Earlier(Kind[Details]):
+    """The earlier registry as a source."""
+
+    has_stamps = False
+    gives_up_here = False
+    handles_sigterm = False
+    silence = (
+        f"the earlier registry has not answered for {PATIENCE_S / 60:.0f} minutes;"
+        " copied services now depend on their own heartbeats and checks"
+    )
 
     def __init__(self, url: str, transport: Transport) -> None:
         self._first_asker, self._asker = (
             Asker([url], transport, timeout_s=timeout_s, reads_ca_setting=False)
             for timeout_s in (FIRST_ANSWER_S, ANSWER_S)
         )
+        # How many registrations the last list had.
+        self._listed = 0
 
-    async def read(self) -> dict[str, Found]:
-        """Return all that it lists, by service id. Raises Refused or Unavailable."""
-        found: dict[str, Found] = {}
+    async def read_source(self) -> Listing[Details]:
+        """Replaced registrations are not copied, but their ids count as witnesses."""
+        found = await self._read()
+        self._listed = len(found)
+        records = {one.key: one for one in without_replaced(found.values())}
+        replaced = [one.service_id for one in found.values() if one.key not in records]
+        return Listing(records, witnesses=replaced)
+
+    async def _read(self) -> dict[str, Record[Details]]:
+        found: dict[str, Record[Details]] = {}
         to_ask: list[str] = []
         after = ""
         while True:  # A registry like ours answers in pages.
@@ -106,12 +92,11 @@ class Earlier:
             asker = self._asker if after else self._first_asker
             answer, document = await _get(asker, path)
             with _as_refusal(answer):
-                services = [*services_in(document)]
-            for name, instances in services:
-                if instances is None:
-                    to_ask.append(name)
-                else:
-                    found |= _found(answer, name, instances)
+                for name, instances in services_in(document):
+                    if instances is None:
+                        to_ask.append(name)
+                    else:
+                        found |= found_in(name, instances, answer.date)
             following = document.get("next") if isinstance(document, dict) else None
             if not isinstance(following, str) or following <= after:
                 break
@@ -124,24 +109,22 @@ class Earlier:
             except Refused as error:
                 if error.status != NOT_FOUND:
                     raise
-                return  # It has lost its last instance meanwhile.
-            found.update(_found(answer, name, instances_in(document)))
+                return  # The service has lost its last instance meanwhile.
+            with _as_refusal(answer):
+                found.update(found_in(name, instances_in(document) or [], answer.date))
 
         await for_each(dict.fromkeys(to_ask), ask, at_once=CONCURRENT_QUESTIONS)
         return found
 
     async def lists_all(self, listed: int) -> bool:
-        """Tell if it has no other registrations than those that it lists."""
+        """True if the source says that it has at most ``listed`` registrations."""
         registered = await self._registered()
         return registered is not None and registered <= listed
 
-    async def hidden(self, listed: int) -> int:
-        """Return how many registrations it has beside those that it lists.
-
-        Those are unhealthy, as far as we know. 0 if it does not say how many it has.
-        """
+    async def count_hidden(self) -> int:
+        """The earlier registry counts unhealthy instances, but may not list them."""
         try:
-            return max(0, (await self._registered() or 0) - listed)
+            return max(0, (await self._registered() or 0) - self._listed)
         except RegistryError:
             return 0
 
@@ -153,19 +136,9 @@ class Earlier:
 
 
 async def _get(asker: Asker, path: str) -> tuple[ReplicaResponse, object]:
-    try:
-        answer = await asker.read(path)
-    except Unavailable as error:
-        raise Unavailable(f"the source: {error}") from None
+    answer = await asker.read(path)
     with _as_refusal(answer):
         return answer, msgspec.json.decode(answer.body)
-
-
-def _found(
-    answer: ReplicaResponse, name: str, instances: list[object] | None
-) -> dict[str, Found]:
-    with _as_refusal(answer):
-        return found_in(name, instances or [], answer.date)
 
 
 @contextmanager
@@ -178,11 +151,11 @@ def _as_refusal(answer: ReplicaResponse) -> Iterator[None]:
         raise Refused(detail) from None
 
 
-# -- its answers
+# -- parsing the answers
 
 
 def services_in(document: object) -> Iterator[tuple[str, list[object] | None]]:
-    """Return the services in a list, with their instances; None if it has none.
+    """Return the services in a list, each with its instances, or None if not shown.
 
     The documentation of the earlier registry shows the answer of
     ``GET /services/{name}``, but not that of ``GET /services``. So any shape is
@@ -195,16 +168,16 @@ def services_in(document: object) -> Iterator[tuple[str, list[object] | None]]:
     >>> list(services_in([{"name": "a", "host": "h"}, {"name": "a", "host": "i"}]))
     [('a', [{'name': 'a', 'host': 'h'}]), ('a', [{'name': 'a', 'host': 'i'}])]
 
-    Raises ValueError if it is not a list of services.
+    Raises ValueError if the document is not a list of services.
     """
     listed = document.get("services") if isinstance(document, dict) else document
     if isinstance(listed, dict):
         listed = [{"name": name, "instances": of} for name, of in listed.items()]
     if not isinstance(listed, list):
         raise ValueError("no list of services")
-    for entry in listed:
+    for item in listed:
         fields: dict[str, object]
-        fields = entry if isinstance(entry, dict) else {"name": entry}
+        fields = item if isinstance(item, dict) else {"name": item}
         name = fields.get("service_name") or fields.get("name")
         if not isinstance(name, str):
             raise ValueError("a service without a name")
@@ -217,30 +190,34 @@ def instances_in(document: object) -> list[object] | None:
     return listed if isinstance(listed, list) else None
 
 
-def found_in(name: str, instances: list[object], date: str) -> dict[str, Found]:
-    """Return the registrations by id; ``date`` is that header of the answer.
+def found_in(
+    name: str, instances: list[object], date: str
+) -> dict[str, Record[Details]]:
+    """Return the registrations by id; ``date`` is the answer's `Date` header.
 
-    Raises ValueError if one has no id or host.
+    Raises ValueError if an instance has no id or host.
     """
     found = {}
     for fields in instances:
         if not isinstance(fields, dict):
             raise ValueError(f"an instance of {name} that is not an object")
-        fields = {_FIELDS.meant(key) or key: v for key, v in fields.items()} | fields
+        fields = {_SPELLINGS.meant(key) or key: v for key, v in fields.items()} | fields
         service_id, host = fields.get("service_id"), fields.get("host")
         if not isinstance(service_id, str) or not isinstance(host, str):
             raise ValueError(f"an instance of {name} without service_id or host")
-        last_heartbeat = str(fields.get("last_heartbeat") or "")
-        found[service_id] = Found(
+        details = Details(
+            {k: fields[k] for k in FIELDS if fields.get(k) is not None},
+            is_healthy=str(fields.get("status") or "healthy").lower() in _HEALTHY,
+            is_fresh=_is_fresh(str(fields.get("last_heartbeat") or ""), date),
+            has_named_checks=bool(fields.get("checks")),
+        )
+        found[service_id] = Record(
+            key=(service_id,),
             name=name,
             service_id=service_id,
             host=host,
             port=fields.get("port"),
-            is_healthy=str(fields.get("status") or "healthy").lower() in _HEALTHY,
-            last_heartbeat=last_heartbeat,
-            is_fresh=_is_fresh(last_heartbeat, date),
-            details={k: fields[k] for k in DETAILS if fields.get(k) is not None},
-            has_named_checks=bool(fields.get("checks")),
+            details=details,
         )
     return found
 
@@ -269,71 +246,17 @@ def _time(text: str) -> datetime:
         raise ValueError("no time") from None
 
 
-def without_replaced(found: dict[str, Found]) -> list[Found]:
-    """Leave out entries whose address another service has taken over.
+def without_replaced(found: Collection[Record[Details]]) -> list[Record[Details]]:
+    """Leave out registrations whose address another service has taken over.
 
-    Such an entry is dead, but stays listed until it expires. Here it could take the
-    address back (``registration.exclusive_address``).
+    Such a registration is dead, but stays listed until it expires. Its copy could take
+    the address back (``registration.exclusive_address``).
     """
-    owning = (one for one in found.values() if one.is_fresh and one.port != 0)
+    owning = (one for one in found if one.details.is_fresh and one.port != 0)
     owners = {(one.host, one.port): one.name for one in owning}
     return [
         one
-        for one in found.values()
-        if one.is_fresh or owners.get((one.host, one.port), one.name) == one.name
+        for one in found
+        if one.details.is_fresh
+        or owners.get((one.host, one.port), one.name) == one.name
     ]
-
-
-# -- services that leave
-
-
-@dataclass(slots=True)
-class _Sighting:
-    """The first and the last list that an id was in, by number."""
-
-    first: int
-    last: int
-
-
-class Sightings:
-    """Decides from a series of lists which services have left the earlier registry.
-
-    It keeps its services in memory. After a restart it lists none, or the few that have
-    registered again, and no service may be ended for that. So a missing service has
-    left only if there is a witness: a service that was listed before the missing one
-    was last seen, and is still listed. There was no restart in between, as that would
-    have removed the witness, too.
-    """
-
-    def __init__(self) -> None:
-        self._seen: dict[str, _Sighting] = {}
-        self._number = 0
-
-    def add(self, listed: Collection[str]) -> list[str]:
-        """Add a whole list of ids; return the ids that have left, each once.
-
-        >>> sightings = Sightings()
-        >>> [sightings.add(ids) for ids in ("ab", "abc", "a", "a")]
-        [[], [], [], ['b', 'c']]
-        >>> [sightings.add(ids) for ids in ("", "x", "x", "x")]
-        [[], [], [], []]
-
-        A list is read in parts, and the registry may restart between them. So a service
-        must be missing in two lists, and the witness be in the second one.
-        """
-        self._number += 1
-        witness_since = self._number
-        for service_id in listed:
-            sighting = self._seen.setdefault(
-                service_id, _Sighting(self._number, self._number)
-            )
-            sighting.last = self._number
-            witness_since = min(witness_since, sighting.first)
-        left = [
-            service_id
-            for service_id, sighting in self._seen.items()
-            if witness_since < sighting.last < self._number - 1
-        ]
-        for service_id in left:
-            del self._seen[service_id]
-        return left

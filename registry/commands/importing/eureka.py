@@ -1,9 +1,10 @@
 """Eureka's API for `registry import`.
 
 A copy is the source's own document of the instance, with a mark in its metadata. The
-time of its last heartbeat tells whether anybody but the import renews it.
+time of its last heartbeat tells whether its service renews it, too.
 """
 
+from contextlib import suppress
 from dataclasses import dataclass
 from email.utils import parsedate_to_datetime
 from typing import Any
@@ -12,27 +13,28 @@ from urllib.parse import quote
 import msgspec
 
 from registry.client import Refused, RegistryError
-from registry.commands.importing.earlier import NOT_FOUND
-from registry.commands.importing.kind import Entry, Key, Listing
-from registry.commands.importing.moving import PATIENCE_S
-from registry.commands.importing.sides import Reply, Side
+from registry.commands.importing.kind import NOT_FOUND, PATIENCE_S, Key, Listing, Record
+from registry.commands.importing.sides import DENIED, ApiKind, Reply, Side
+from registry.commands.importing.source import Source
 from registry.model import COPY_MARK, EXPORT_MARK
 
 API = "Eureka"
 HERE = "/eureka"
-# One answer has all instances.
+# The time-out for the list, which has all instances in one answer.
 LIST_S = 30.0
 # Eureka's defaults.
 LEASE_S, RENEWAL_S = 90, 30
-# So an instance of ours never takes the place of its own registration at the source.
+# With this suffix, an export never replaces its service's registration at the source.
 EXPORT_SUFFIX = ":registry"
 # An override with UP shows in the status, and is not kept here.
 _NO_OVERRIDE = (None, "UNKNOWN", "UP")
 # Our own `/eureka/` shows this lease for a registration without one.
 _ENDLESS_S = 2**31 - 1
+_NO_LOGIN = 401
 
-# What a server writes itself. `lastDirtyTimestamp` is copied: if a copy is out of date
-# when its service moves, the heartbeat has another one, and the client registers again.
+# Fields that a server writes itself. `lastDirtyTimestamp` is copied: if a copy is out
+# of date when its service moves, the heartbeat's value differs, and the client
+# registers again.
 _NOT_COPIED = (
     "actionType", "isCoordinatingDiscoveryServer", "lastUpdatedTimestamp",
     "overriddenStatus", "overriddenstatus",
@@ -93,139 +95,144 @@ class Details:
     override: str
 
 
-class Eureka:
-    """See ``Kind``."""
+async def api_path(root: Side, source: Source) -> str:
+    """Find the API: Spring's server has it at `/eureka`, Netflix's at `/eureka/v2`."""
+    named = source.url.removeprefix(source.root).removesuffix("/apps")
+    paths = [named, f"{named}/v2"] if named else ["/eureka", "/eureka/v2", ""]
+    with suppress(RegistryError):  # The first read reports the error.
+        for path in paths:
+            reply = await root.ask("GET", f"{path}/apps/delta", also=(NOT_FOUND,))
+            if reply.status != NOT_FOUND:
+                return path
+    return paths[0]
 
-    def __init__(
-        self, there: Side, here: Side, source: str, *, shows_heartbeats: bool
-    ) -> None:
-        """``source`` names the source in the marks of copies.
 
-        ``shows_heartbeats`` is False for a registry like ours, where a heartbeat does
-        not change the list.
-        """
-        self._there, self._here, self._source = there, here, source
-        self._shows_heartbeats = shows_heartbeats
+class Eureka(ApiKind[Details]):
+    """Eureka as a source."""
 
-    async def read_source(self) -> Listing[Details]:
-        """See Kind. It leaves out instances that are dead, but still listed.
+    def advice(self, status: int) -> str:
+        """No sample URL is shown, as its login would be redacted."""
+        if status not in DENIED:
+            return ""
+        advice = "write its user and password into the URL, as in defaultZone"
+        if self.source.login:
+            advice = "check the user and the password in the URL"
+        if status == _NO_LOGIN:
+            return advice
+        return (
+            f"{advice}. A server that was just started without peers refuses all reads"
+            " for some minutes"
+        )
+
+    async def _list_source(self) -> Listing[Details]:
+        """Leave out instances that are dead, but still listed.
 
         In self-preservation, Eureka keeps them for good. And a service whose id changes
         with each start has its former ids at its address.
         """
-        reply = await self._there.listing("/apps/", within_s=LIST_S)
+        reply = await self.there.listing("/apps/", within_s=LIST_S)
         listing = _listing(reply)
-        time_s = _server_time_s(reply) if self._shows_heartbeats else 0.0
-        newest: dict[Key, Entry[Details]] = {}
-        for entry in sorted(listing.entries.values(), key=lambda one: int(one.stamp)):
-            silent_s = time_s - entry.heartbeat / 1000 if entry.heartbeat else 0.0
-            if entry.export_mark:
-                newest[entry.key] = entry
-            elif silent_s < entry.lease_s + PATIENCE_S:
-                newest[entry.address] = entry
-        listing.entries = {entry.key: entry for entry in newest.values()}
+        # In a registry like ours, a heartbeat does not change the list.
+        time_s = 0.0 if self.is_like_ours else _server_time_s(reply)
+        newest: dict[Key, Record[Details]] = {}
+        for record in sorted(listing.records.values(), key=lambda one: int(one.stamp)):
+            silent_s = time_s - record.heartbeat / 1000 if record.heartbeat else 0.0
+            if record.export_mark:
+                newest[record.key] = record
+            elif silent_s < record.lease_s + PATIENCE_S:
+                newest[record.address] = record
+        listing.records = {record.key: record for record in newest.values()}
         return listing
 
     async def read_here(self) -> Listing[Details]:
-        """See Kind."""
-        return _listing(await self._here.listing(f"{HERE}/apps/", within_s=LIST_S))
+        return _listing(await self.here.listing(f"{HERE}/apps/", within_s=LIST_S))
 
-    def is_from_source(self, copy: Entry[Details]) -> bool:
-        """See Kind."""
-        return copy.copy_mark == self._source
+    def is_from_source(self, copy: Record[Details]) -> bool:
+        return copy.copy_mark == self.source.name
 
-    async def find(self, entry: Entry[Details]) -> Entry[Details] | None:
-        """See Kind."""
-        reply = await self._here.ask("GET", HERE + _path(entry.key), also=(NOT_FOUND,))
+    async def find(self, record: Record[Details]) -> Record[Details] | None:
+        reply = await self.here.ask("GET", HERE + _path(record.key), also=(NOT_FOUND,))
         if reply.status == NOT_FOUND:
             return None
-        return _entry(reply.decoded(_One, API).instance)
+        return _record(reply.decoded(_One, API).instance)
 
-    async def write(self, entry: Entry[Details], copy: Entry[Details] | None) -> int:
-        """See Kind."""
-        instance, override = _registered(entry.details), entry.details.override
-        await self._register(entry.key, _marked(instance, COPY_MARK, self._source))
+    async def write(self, record: Record[Details], copy: Record[Details] | None) -> int:
+        instance, override = _registered(record.details), record.details.override
+        await self._register(record.key, _marked(instance, COPY_MARK, self.source.name))
         # A registration leaves an override as it is.
         if copy is not None and copy.details.override not in ("", override):
-            path = f"{HERE}{_path(entry.key)}/status"
+            path = f"{HERE}{_path(record.key)}/status"
             if override:
-                await self._here.ask("PUT", f"{path}?value={quote(override, safe='')}")
+                await self.here.ask("PUT", f"{path}?value={quote(override, safe='')}")
             else:
-                await self._here.ask("DELETE", path)
-        return await self._heartbeat_of(entry)
+                await self.here.ask("DELETE", path)
+        return await self._heartbeat_of(record)
 
-    async def renew(self, entry: Entry[Details], copy: Entry[Details]) -> int:
-        """See Kind."""
-        await self._here.ask("PUT", HERE + _path(entry.key), also=(NOT_FOUND,))
-        return await self._heartbeat_of(entry)
+    async def renew(self, record: Record[Details], copy: Record[Details]) -> int:
+        await self.here.ask("PUT", HERE + _path(record.key), also=(NOT_FOUND,))
+        return await self._heartbeat_of(record)
 
-    async def _heartbeat_of(self, entry: Entry[Details]) -> int:
-        copy = await self.find(entry)
+    async def _heartbeat_of(self, record: Record[Details]) -> int:
+        copy = await self.find(record)
         return 0 if copy is None else copy.heartbeat
 
-    async def remove(self, copy: Entry[Details]) -> None:
-        """See Kind."""
-        await self._here.ask("DELETE", HERE + _path(copy.key), also=(NOT_FOUND,))
+    async def remove(self, copy: Record[Details]) -> None:
+        await self.here.ask("DELETE", HERE + _path(copy.key), also=(NOT_FOUND,))
 
-    async def release(self, entry: Entry[Details], *, is_listed: bool) -> str:
-        """See Kind."""
-        found = await self.find(entry)
+    async def release(self, record: Record[Details], *, is_listed: bool) -> str:
+        found = await self.find(record)
         if found is None:
             return ""
         if found.copy_mark:  # Its service may have added to the metadata.
             metadata = {"metadata": found.details.instance["metadata"]}
-            await self._register(entry.key, _registered(entry.details) | metadata)
-        override = entry.details.override
+            await self._register(record.key, _registered(record.details) | metadata)
+        override = record.details.override
         if not override or found.details.override != override:
             return ""
-        if found.copy_mark or (is_listed and await self._is_at_source(entry)):
+        if found.copy_mark or (is_listed and await self._is_at_source(record)):
             return f"it still has the override {override}, as at the source"
         # At the source, the override has ended with the registration.
-        path = f"{HERE}{_path(entry.key)}/status"
-        await self._here.ask("DELETE", path, also=(NOT_FOUND,))
+        path = f"{HERE}{_path(record.key)}/status"
+        await self.here.ask("DELETE", path, also=(NOT_FOUND,))
         return ""
 
-    async def _is_at_source(self, entry: Entry[Details]) -> bool:
-        """Ask past the source's cache, which may be older than a restart."""
+    async def _is_at_source(self, record: Record[Details]) -> bool:
+        """Bypass the source's cache, which may be older than a restart."""
         try:
-            reply = await self._there.ask("GET", _path(entry.key), also=(NOT_FOUND,))
+            reply = await self.there.ask("GET", _path(record.key), also=(NOT_FOUND,))
         except RegistryError:
             return True
         return reply.status != NOT_FOUND
 
     async def _register(self, key: Key, instance: Document) -> None:
-        await self._here.ask("POST", HERE + _path(key[:1]), {"instance": instance})
+        await self.here.ask("POST", HERE + _path(key[:1]), {"instance": instance})
 
-    def export_key(self, entry: Entry[Details]) -> Key:
-        """See Kind."""
-        app, instance_id = entry.key
+    def export_key(self, record: Record[Details]) -> Key:
+        app, instance_id = record.key
         return app, instance_id + EXPORT_SUFFIX
 
-    async def export(self, entry: Entry[Details], mark: str) -> None:
-        """See Kind."""
-        app, instance_id = self.export_key(entry)
-        instance = _marked(entry.details.instance, EXPORT_MARK, mark) | {
+    async def export(self, record: Record[Details], mark: str) -> None:
+        app, instance_id = self.export_key(record)
+        instance = _marked(record.details.instance, EXPORT_MARK, mark) | {
             "instanceId": instance_id,
             "leaseInfo": {
                 "renewalIntervalInSecs": RENEWAL_S,
                 "durationInSecs": LEASE_S,
             },
         }
-        # Eureka would ignore a registration with an older one.
+        # Eureka would ignore a registration with an older timestamp.
         instance.pop("lastDirtyTimestamp", None)
-        # It also ignores a registration's change between this status and UP.
+        # Eureka also ignores a registration that changes between this status and UP.
         if instance.get("status") == "OUT_OF_SERVICE":
             instance["status"] = "DOWN"
-        await self._there.ask("POST", _path((app,)), {"instance": instance})
+        await self.there.ask("POST", _path((app,)), {"instance": instance})
 
     async def renew_export(self, key: Key, *, is_listed: bool) -> bool:
-        """See Kind."""
-        reply = await self._there.ask("PUT", _path(key), also=(NOT_FOUND,))
+        reply = await self.there.ask("PUT", _path(key), also=(NOT_FOUND,))
         return reply.status != NOT_FOUND
 
     async def withdraw(self, key: Key) -> None:
-        """See Kind."""
-        await self._there.ask("DELETE", _path(key), also=(NOT_FOUND,))
+        await self.there.ask("DELETE", _path(key), also=(NOT_FOUND,))
 
 
 def _listing(reply: Reply) -> Listing[Details]:
@@ -235,15 +242,15 @@ def _listing(reply: Reply) -> Listing[Details]:
         instances = application.instance or []
         for instance in instances if isinstance(instances, list) else [instances]:
             try:
-                entry = _entry(instance)
+                record = _record(instance)
             except Refused as error:
                 listing.gaps.append(error.detail)
             else:
-                listing.add([entry])
+                listing.add([record])
     return listing
 
 
-def _entry(document: Document) -> Entry[Details]:
+def _record(document: Document) -> Record[Details]:
     """Raises Refused."""
     try:
         read = msgspec.convert(document, _Instance, strict=False)
@@ -269,7 +276,7 @@ def _entry(document: Document) -> Entry[Details]:
     }
     override = read.overridden_status or read.overriddenstatus
     port, secure_port = _number(read.port), _number(read.secure_port)
-    return Entry(
+    return Record(
         key=(app, instance_id),
         address=(app, read.host_name.lower(), str(port), str(secure_port)),
         name=app,

@@ -1,40 +1,42 @@
 """`--both-ways`: lists the instances of this registry at the source, too.
 
-Each gets a place there that no registration of a service has (``Kind.export_key``), and
-a mark with the id of our cluster. Nothing else is written or removed.
+Each export has a key that no service's own registration has (``export_key``), and a
+mark with the id of our cluster. Nothing else is written or removed at the source.
 """
 
 from dataclasses import dataclass
 from typing import Generic
 
-from registry.client import Refused
-from registry.commands.importing.earlier import CONCURRENT_QUESTIONS, for_each
+from registry.client import Refused, RegistryError, Unavailable
 from registry.commands.importing.kind import (
+    CONCURRENT_QUESTIONS,
     EXPORTED,
+    REFUSED,
     WITHDRAWN,
     Clock,
     D,
-    Entry,
     Key,
-    Kind,
     Listing,
+    MarkingKind,
     News,
+    Record,
     Report,
+    for_each,
+    reporting,
 )
-from registry.commands.importing.moving import REFUSED
 
-# Also after a refusal, and to find that the source has lost an instance.
+# A refused export is tried again, and a lost one is noticed, at the same interval.
 RENEW_EVERY_S = 30.0
 
 
 @dataclass(slots=True)
 class _Export(Generic[D]):
-    entry: Entry[D]
+    record: Record[D]
     due_s: float = 0.0
     # Empty before the source has answered.
     result: str = ""
     note: str = ""
-    # False while it is certain that the source does not have it.
+    # False while it is certain that the source does not have the export.
     may_be_there: bool = False
 
 
@@ -42,13 +44,14 @@ class Exports(Generic[D]):
     """What the import has registered at the source. Its methods raise RegistryError."""
 
     def __init__(
-        self, kind: Kind[D], cluster_id: str, report: Report, clock: Clock
+        self, kind: MarkingKind[D], cluster_id: str, report: Report, clock: Clock
     ) -> None:
         self._now_s = clock
         self._kind = kind
         self._mark = cluster_id
         self._report = report
         self._exports: dict[Key, _Export[D]] = {}
+        self._news: list[News] = []
         self._has_looked = False
 
     @property
@@ -57,75 +60,73 @@ class Exports(Generic[D]):
         return sum(export.result == REFUSED for export in self._exports.values())
 
     async def update(self, there: Listing[D], here: Listing[D]) -> None:
-        """Repeat there what has changed here, and renew what is due."""
-        if not self._has_looked:  # An earlier run may have been killed.
+        """Repeat at the source what has changed here, and renew what is due."""
+        if not self._has_looked:  # A former run may have been killed.
             self._has_looked = True
-            for key, entry in there.entries.items():
-                if entry.export_mark == self._mark:
-                    self._exports[key] = _Export(entry, may_be_there=True)
+            for key, record in there.records.items():
+                if record.export_mark == self._mark:
+                    self._exports[key] = _Export(record, may_be_there=True)
         wanted = {
-            self._kind.export_key(entry): entry
-            for entry in here.entries.values()
-            if not entry.copy_mark and not entry.export_mark
+            self._kind.export_key(record): record
+            for record in here.records.values()
+            if not record.copy_mark and not record.export_mark
         }
-        news: list[News] = []
 
         async def settle(key: Key) -> None:
-            entry = wanted[key]
-            export = self._exports.setdefault(key, _Export(entry))
-            is_same = export.entry.details == entry.details
+            record = wanted[key]
+            export = self._exports.setdefault(key, _Export(record))
+            is_same = export.record.details == record.details
             if is_same and self._now_s() < export.due_s:
                 return
             result, note = EXPORTED, ""
             try:
-                await self._send(export, entry, there.entries.get(key))
+                await self._send(export, record, there.records.get(key))
             except Refused as error:
                 result, note = REFUSED, f"to the source: {error.detail}"
             if (result, note) != (export.result, export.note):
-                news.append(News(entry, result, note))
-            export.entry, export.result, export.note = entry, result, note
+                self._news.append(News(record, result, note))
+            export.record, export.result, export.note = record, result, note
             export.due_s = self._now_s() + RENEW_EVERY_S
 
-        try:
+        with reporting(self._news, self._report):
             await for_each(wanted, settle, at_once=CONCURRENT_QUESTIONS)
-            await self._withdraw([k for k in self._exports if k not in wanted], news)
-        finally:
-            if news:
-                self._report(news)
+            await self._withdraw([k for k in self._exports if k not in wanted])
 
     async def withdraw_all(self) -> None:
-        """Remove all: nothing there would notice when one of them dies."""
-        news: list[News] = []
+        """Remove all exports, as the source would not notice when an instance dies."""
         try:
-            await self._withdraw(list(self._exports), news)
-        finally:
-            if news:
-                self._report(news)
+            with reporting(self._news, self._report):
+                await self._withdraw(list(self._exports))
+        except RegistryError as error:
+            raise Unavailable(
+                "some of our instances are still registered at the source"
+                f" ({error}): run this command again, then stop it with ctrl-C"
+            ) from None
 
     async def _send(
-        self, export: _Export[D], entry: Entry[D], listed: Entry[D] | None
+        self, export: _Export[D], record: Record[D], listed: Record[D] | None
     ) -> None:
-        key, is_listed = self._kind.export_key(entry), listed is not None
+        key, is_listed = self._kind.export_key(record), listed is not None
         if listed is not None and listed.export_mark != self._mark:
             export.may_be_there = False
             raise Refused(f"another registration has the place {' '.join(key)}")
-        is_kept = export.result == EXPORTED and export.entry.details == entry.details
+        is_kept = export.result == EXPORTED and export.record.details == record.details
         if is_kept and await self._kind.renew_export(key, is_listed=is_listed):
             return
         # The command may end before the answer comes.
         was_there, export.may_be_there = export.may_be_there, True
         try:
-            await self._kind.export(entry, self._mark)
+            await self._kind.export(record, self._mark)
         except Refused:
             export.may_be_there = was_there
             raise
 
-    async def _withdraw(self, keys: list[Key], news: list[News]) -> None:
+    async def _withdraw(self, keys: list[Key]) -> None:
         async def withdraw(key: Key) -> None:
             export = self._exports[key]
             if export.may_be_there:
                 await self._kind.withdraw(key)
-                news.append(News(export.entry, WITHDRAWN))
+                self._news.append(News(export.record, WITHDRAWN))
             del self._exports[key]
 
         await for_each(keys, withdraw, at_once=CONCURRENT_QUESTIONS)

@@ -1,47 +1,61 @@
-"""What `registry import` must know of Eureka or Consul, and what both have in common.
+"""The contract between the loop of `registry import` and a kind of source.
 
-Both sides speak the same API, so one class reads and writes both. A key in the metadata
-marks what the import has made. A service's own registration lacks it, so the command
-needs no memory between its runs.
+A ``Kind`` gives complete lists, and its properties say how the loop treats it. A
+``MarkingKind`` can also write copies, with a key in their metadata as a mark. A
+service's own registration lacks the mark, so the command needs no memory between runs.
 """
 
-from collections.abc import Callable, Iterable
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any, Generic, Protocol, TypeVar
 
 from registry.client import Refused
 
-# Of one side.
+# For each side.
 MAX_INSTANCES = 100_000
+# The time-out of the first request, so that a wrong address is reported soon.
+FIRST_ANSWER_S = 3.0
+ANSWER_S = 10.0
+# At the source: few, as it still serves its platform.
+CONCURRENT_QUESTIONS = 8
+CONCURRENT_REQUESTS = 32
+# How long a side may be silent, or an instance be missing at the source.
+PATIENCE_S = 600.0
+NOT_FOUND = 404
 
-# What became of an instance, beside the results of `moving`.
+# What became of an instance.
+COPIED, KNOWN, ENDED, REFUSED, LEFT = "copied", "known", "ended", "refused", "left"
 MOVED, EXPORTED, WITHDRAWN = "moved", "exported", "withdrawn"
 
-# The same for an instance on both sides.
+# Identifies an instance on both sides.
 Key = tuple[str, ...]
 D = TypeVar("D")
+T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Entry(Generic[D]):
-    """One instance on one side."""
+class Record(Generic[D]):
+    """One instance, as one side lists it."""
 
     key: Key
-    # Entries with the same one are one instance here, whatever their ids.
-    address: Key
+    # Records with the same address are one instance here, whatever their ids.
+    address: Key = ()
     name: str
     service_id: str
     host: str
-    port: int
-    # All that is mirrored, in the terms of its API. If it differs, it is written again.
+    # The earlier registry's is not checked before it is copied.
+    port: object
+    # All that is copied, in the source's terms. A change rewrites a marked copy.
     details: D
-    # It differs after the instance was registered anew, as after a server's restart.
+    # Changes when the instance registers again, as after a restart of the source.
     stamp: str = ""
     copy_mark: str = ""
     export_mark: str = ""
-    # How long a copy lives without a renewal.
-    lease_s: float
-    # The time of its last heartbeat, if the API shows one.
+    # How long a marked copy lives without a renewal.
+    lease_s: float = 0.0
+    # The time of the last heartbeat, if the API shows it.
     heartbeat: int = 0
     # True for a copy that has a report from its service.
     is_claimed: bool = False
@@ -51,16 +65,16 @@ class Entry(Generic[D]):
 class Listing(Generic[D]):
     """All instances of one side."""
 
-    entries: dict[Key, Entry[D]] = field(default_factory=dict)
-    # What else is listed, and would have another key or stamp after a restart.
+    records: dict[Key, Record[D]] = field(default_factory=dict)
+    # Other things in the list that a restart of the source would change or remove.
     witnesses: list[str] = field(default_factory=list)
-    # What cannot be copied although it is there, in a sentence each.
+    # What is there but cannot be copied, in a sentence each.
     gaps: list[str] = field(default_factory=list)
 
-    def add(self, entries: Iterable[Entry[D]]) -> None:
+    def add(self, records: Iterable[Record[D]]) -> None:
         """Raises Refused if there are too many."""
-        self.entries.update((entry.key, entry) for entry in entries)
-        if len(self.entries) > MAX_INSTANCES:
+        self.records.update((record.key, record) for record in records)
+        if len(self.records) > MAX_INSTANCES:
             raise Refused(f"an import takes at most {MAX_INSTANCES} instances")
 
 
@@ -68,54 +82,118 @@ class Listing(Generic[D]):
 class News:
     """An instance, and what became of it."""
 
-    found: Entry[Any]
+    found: Record[Any]
     result: str
     note: str = ""
 
 
 Report = Callable[[list[News]], None]
+Warn = Callable[[str], None]
 # Returns seconds.
 Clock = Callable[[], float]
 
 
 class Kind(Protocol[D]):
-    """The API of a source. All methods raise Refused or Unavailable."""
+    """A kind of source. Its methods raise Refused or Unavailable."""
+
+    # True if a record's stamp shows a restart of the source. Otherwise only a second
+    # list shows that there was none, so the loop reads that list at once.
+    has_stamps: bool = True
+    # True: the loop gives up when this registry has failed for PATIENCE_S. False: it
+    # never does, and it applies new lists even while renewals fail.
+    gives_up_here: bool = True
+    # True if SIGTERM ends the loop as ctrl-C does, and not at once.
+    handles_sigterm: bool = True
+    # The error after PATIENCE_S without an answer from the source.
+    silence: str = f"the source has not answered for {PATIENCE_S / 60:.0f} minutes"
+    # True while the source's address leads to this registry.
+    leads_here: bool = False
 
     async def read_source(self) -> Listing[D]:
-        """Return what the source lists."""
+        """Return all that the source lists. An error is never an empty list."""
 
     async def read_here(self) -> Listing[D]:
-        """Return what this registry lists."""
+        """Return what this registry lists, if the copies are compared with it."""
+        return Listing()
 
-    def is_from_source(self, copy: Entry[D]) -> bool:
+    async def count_hidden(self) -> int:
+        """Return how many instances the source admits to have beyond its last list."""
+        return 0
+
+    def advice(self, status: int) -> str:
+        """Return what the user can do if the source refuses with this status."""
+        return ""
+
+
+class MarkingKind(Kind[D], Protocol[D]):
+    """A kind whose API both sides speak, so that one class reads and writes both."""
+
+    def is_from_source(self, copy: Record[D]) -> bool:
         """False for a copy that an import from another source has made."""
 
-    async def find(self, entry: Entry[D]) -> Entry[D] | None:
-        """Return what stands for an instance here now, past all caches."""
+    async def find(self, record: Record[D]) -> Record[D] | None:
+        """Return what stands for an instance here now, bypassing all caches."""
 
-    async def write(self, entry: Entry[D], copy: Entry[D] | None) -> int:
-        """Make or replace the copy of an entry; return its ``heartbeat``."""
+    async def write(self, record: Record[D], copy: Record[D] | None) -> int:
+        """Make or replace the copy of a record; return the copy's ``heartbeat``."""
 
-    async def renew(self, entry: Entry[D], copy: Entry[D]) -> int:
-        """Renew the lease of its copy; return the new ``heartbeat``."""
+    async def renew(self, record: Record[D], copy: Record[D]) -> int:
+        """Renew the lease of a copy; return its new ``heartbeat``."""
 
-    async def remove(self, copy: Entry[D]) -> None:
+    async def remove(self, copy: Record[D]) -> None:
         """End a copy."""
 
-    async def release(self, entry: Entry[D], *, is_listed: bool) -> str:
-        """Take away what is ours of an instance that has moved; return a note.
+    async def release(self, record: Record[D], *, is_listed: bool) -> str:
+        """Remove what the import added to an instance that has moved; return a note.
 
-        ``entry`` was copied last. ``is_listed``: the source still has it.
+        ``record`` was copied last. ``is_listed``: the source still has the instance.
         """
 
-    def export_key(self, entry: Entry[D]) -> Key:
+    def export_key(self, record: Record[D]) -> Key:
         """Return the key that an instance of this registry gets at the source."""
 
-    async def export(self, entry: Entry[D], mark: str) -> None:
+    async def export(self, record: Record[D], mark: str) -> None:
         """Register an instance of this registry at the source, or update it."""
 
     async def renew_export(self, key: Key, *, is_listed: bool) -> bool:
-        """Keep it alive there; False if it must be registered again."""
+        """Keep an export alive; False if it must be registered again."""
 
     async def withdraw(self, key: Key) -> None:
-        """End it there."""
+        """Remove an export from the source."""
+
+
+async def for_each(
+    items: Iterable[T],
+    work: Callable[[T], Awaitable[None]],
+    *,
+    at_once: int = CONCURRENT_REQUESTS,
+) -> None:
+    """Do the work for each item, for ``at_once`` of them at a time.
+
+    The first error cancels the rest, and is raised without a group around it.
+    """
+    remaining = iter(items)
+
+    async def worker() -> None:
+        for item in remaining:
+            await work(item)
+
+    try:
+        async with asyncio.TaskGroup() as group:
+            for _ in range(at_once):
+                group.create_task(worker())
+    except BaseExceptionGroup as errors:
+        raise errors.exceptions[0] from None
+
+
+@contextmanager
+def reporting(
+    news: list[News], report: Report, *, even_if_empty: bool = False
+) -> Iterator[None]:
+    """Report and clear ``news`` at the end of a block, also after an error."""
+    try:
+        yield
+    finally:
+        if news or even_if_empty:
+            report(news.copy())
+            news.clear()

@@ -1,78 +1,128 @@
-"""Keeps copies of the instances of a Eureka or Consul server, until each has moved.
+"""Keeps copies of a source's instances, until each has moved here.
 
-    listed there -> COPIED -+- its service registers, or reports, here -> MOVED
-                            +- it is deregistered here                 -> ENDED
-                            +- the source has ended it                 -> LEFT
-
-Lists only say where to look. Before each write the copy is read again, so that what a
-service has just registered is neither replaced nor ended. What has moved or ended is
-copied again only if it is missing here and registers anew at the source.
+``Sightings`` decides which instances have left the source. ``Mirror`` is what the loop
+drives. ``MarkedMirror`` has the rules for marked copies, and ``moving`` has those for
+the earlier registry.
 """
 
-from collections.abc import Iterable
+from abc import ABC, abstractmethod
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from typing import Generic
 
 from registry.client import Refused
-from registry.commands.importing.earlier import Sightings, for_each
 from registry.commands.importing.kind import (
-    MOVED,
-    Clock,
-    D,
-    Entry,
-    Key,
-    Kind,
-    Listing,
-    News,
-    Report,
-)
-from registry.commands.importing.moving import (
     COPIED,
     ENDED,
     KNOWN,
     LEFT,
+    MOVED,
     PATIENCE_S,
     REFUSED,
-    RENEWALS_PER_LEASE,
-    RETRY_REFUSED_S,
+    Clock,
+    D,
+    Key,
+    Listing,
+    MarkingKind,
+    News,
+    Record,
+    Report,
+    for_each,
+    reporting,
 )
 
-_NEW = ""
+RETRY_REFUSED_S = 30.0
+RENEWALS_PER_LEASE = 3
+# The result of an instance before the first try to copy it.
+NEW = ""
 
 
 @dataclass(slots=True)
-class _Known(Generic[D]):
+class _Sighting:
+    """The first and the last list that an id was in, by number."""
+
+    first: int
+    last: int
+
+
+class Sightings:
+    """Decides from a series of lists which services have left the source.
+
+    A source may keep its services in memory. After a restart it lists none, or the few
+    that have registered again, and no service may be ended for that. So a missing
+    service has left only if there is a witness: a service that was listed before the
+    missing one was last seen, and is still listed. There was no restart in between, as
+    that would have removed the witness, too.
+    """
+
+    def __init__(self) -> None:
+        self._seen: dict[str, _Sighting] = {}
+        self._number = 0
+
+    def add(self, listed: Collection[str]) -> list[str]:
+        """Add a whole list of ids; return the ids that have left, each once.
+
+        >>> sightings = Sightings()
+        >>> [sightings.add(ids) for ids in ("ab", "abc", "a", "a")]
+        [[], [], [], ['b', 'c']]
+        >>> [sightings.add(ids) for ids in ("", "x", "x", "x")]
+        [[], [], [], []]
+
+        A list is read in parts, and the source may restart between them. So a service
+        must be missing in two lists, and the witness must be in the second list.
+        """
+        self._number += 1
+        witness_since = self._number
+        for service_id in listed:
+            sighting = self._seen.setdefault(
+                service_id, _Sighting(self._number, self._number)
+            )
+            sighting.last = self._number
+            witness_since = min(witness_since, sighting.first)
+        left = [
+            service_id
+            for service_id, sighting in self._seen.items()
+            if witness_since < sighting.last < self._number - 1
+        ]
+        for service_id in left:
+            del self._seen[service_id]
+        return left
+
+
+@dataclass(slots=True)
+class Tracked(Generic[D]):
     """An instance of the source, and what became of it here."""
 
-    entry: Entry[D]
+    record: Record[D]
     # When the source listed it last.
     seen_s: float
-    result: str = _NEW
+    result: str = NEW
     note: str = ""
-    is_listed: bool = True
-    # The source has ended it. One that is only missing there is still renewed.
-    has_left: bool = False
-    # What its copy was made from; None if this run has made none.
-    written: Entry[D] | None = None
-    renewed_s: float = 0.0
-    # That of its copy after our last write. Another one comes from the service.
+    # What the copy was made from; None unless this run keeps a copy alive.
+    written: Record[D] | None = None
+    # The copy's heartbeat after our last write. Any other comes from the service.
     heartbeat: int | None = None
-    # Of the entry, when it was last seen to have moved or ended.
-    stamp: str = ""
-    # When it is renewed next, or a refused one is tried again.
+    # When the copy is renewed next, or a refused copy is tried again.
     due_s: float = 0.0
-    # A copy of an earlier run may have moved: its service gets the time to show it.
+
+    # Only marked copies use the rest.
+    is_listed: bool = True
+    # The source has ended the instance. If it is only missing, it is still renewed.
+    has_left: bool = False
+    renewed_s: float = 0.0
+    # The record's stamp when the instance was last seen to have moved or ended.
+    stamp: str = ""
+    # A copy from a former run may have moved: its service gets time to show that.
     spared_until_s: float = 0.0
 
 
-class Mirror(Generic[D]):
+class Mirror(ABC, Generic[D]):
     """The copies of one source. Its methods raise RegistryError."""
 
-    def __init__(self, kind: Kind[D], report: Report, clock: Clock) -> None:
+    def __init__(self, report: Report, clock: Clock) -> None:
         self._now_s = clock
-        self._kind = kind
         self._report = report
-        self._known: dict[Key, _Known[D]] = {}
+        self._tracked: dict[Key, Tracked[D]] = {}
         self._sightings = Sightings()
         self._news: list[News] = []
         self._has_looked = False
@@ -80,181 +130,228 @@ class Mirror(Generic[D]):
     @property
     def refused(self) -> int:
         """How many instances could not be copied."""
-        return sum(known.result == REFUSED for known in self._known.values())
+        return sum(tracked.result == REFUSED for tracked in self._tracked.values())
 
-    @property
-    def copies(self) -> list[Entry[D]]:
-        """The instances that have not moved yet."""
-        return [k.entry for k in self._known.values() if k.result == COPIED]
-
+    @abstractmethod
     async def look(self, there: Listing[D], here: Listing[D]) -> None:
-        """Repeat here what has changed there."""
-        self._take(there, here)
-        if not self._has_looked and not any(k.is_listed for k in self._known.values()):
-            self._report([])
-        self._has_looked = True
-        own = {one.address: one for one in here.entries.values() if not one.copy_mark}
-        pairs = [
-            (known, here.entries.get(key) or own.get(known.entry.address))
-            for key, known in self._known.items()
-        ]
-        await self._settle_all(pair for pair in pairs if self._needs_work(*pair))
+        """Repeat here what has changed at the source."""
 
     async def renew(self) -> None:
         """Keep the copies alive, whether the source answers or not."""
         time_s = self._now_s()
-        due = [
-            (known, None)
-            for known in self._known.values()
-            if known.written is not None and known.due_s <= time_s
+        due = [t for t in self._tracked.values() if t.written and t.due_s <= time_s]
+        with reporting(self._news, self._report):
+            await for_each(due, self._renew)
+
+    def outlook(self) -> str:
+        """Return a warning about the copies when the command ends; may be empty."""
+        return ""
+
+    @abstractmethod
+    async def _renew(self, tracked: Tracked[D]) -> None:
+        """Renew the lease of a copy, if that is still the job of the import."""
+
+    def _track(self, record: Record[D]) -> Tracked[D]:
+        """Note that the source lists an instance now."""
+        time_s = self._now_s()
+        tracked = self._tracked.setdefault(record.key, Tracked(record, time_s))
+        tracked.record, tracked.seen_s, tracked.has_left = record, time_s, False
+        return tracked
+
+    def _become(self, tracked: Tracked[D], result: str, note: str = "") -> None:
+        if (tracked.result, tracked.note) != (result, note):
+            tracked.result, tracked.note = result, note
+            self._news.append(News(tracked.record, result, note))
+
+
+class MarkedMirror(Mirror[D]):
+    """Copies that have a mark, and follow each change at the source.
+
+        listed there -> COPIED -+- its service registers, or reports, here -> MOVED
+                                +- it is deregistered here                 -> ENDED
+                                +- the source has ended it                 -> LEFT
+
+    Lists only say where to look. Before each write the copy is read again, so that a
+    registration that a service has just made is neither replaced nor ended. An instance
+    that has moved or ended is copied again only if it is missing here and registers
+    again at the source.
+    """
+
+    def __init__(self, kind: MarkingKind[D], report: Report, clock: Clock) -> None:
+        super().__init__(report, clock)
+        self._kind = kind
+
+    def outlook(self) -> str:
+        leases_s = [
+            t.record.lease_s for t in self._tracked.values() if t.result == COPIED
         ]
-        await self._settle_all(due)
+        if not leases_s:
+            return ""
+        return (
+            f"{len(leases_s)} not moved yet: without this command, a copy is listed"
+            f" for at most {max(leases_s):g} s more, unless its service reports here"
+        )
+
+    async def look(self, there: Listing[D], here: Listing[D]) -> None:
+        self._take(there, here)
+        if not self._has_looked and not any(
+            t.is_listed for t in self._tracked.values()
+        ):
+            self._report([])
+        self._has_looked = True
+        own = {one.address: one for one in here.records.values() if not one.copy_mark}
+        pairs = [
+            (tracked, here.records.get(key) or own.get(tracked.record.address))
+            for key, tracked in self._tracked.items()
+        ]
+        work = (pair for pair in pairs if self._needs_work(*pair))
+        with reporting(self._news, self._report):
+            await for_each(work, lambda pair: self._try_to_settle(*pair))
+
+    async def _renew(self, tracked: Tracked[D]) -> None:
+        await self._try_to_settle(tracked, None)
 
     def _take(self, there: Listing[D], here: Listing[D]) -> None:
         time_s = self._now_s()
-        listed = [*map(_sighted, there.entries.values()), *there.witnesses]
+        listed = [*map(_sighted, there.records.values()), *there.witnesses]
         if not self._has_looked:
-            # A stamp shows a restart, so those of the first list can be witnesses.
+            # Count the first list twice, so that its instances are witnesses at once.
+            # That is safe, as a restart while it was read would change their stamps.
             self._sightings.add(listed)
-            self._adopt(e for k, e in here.entries.items() if k not in there.entries)
+            self._adopt(e for k, e in here.records.items() if k not in there.records)
         left = set(self._sightings.add(listed))
-        for key, entry in there.entries.items():
-            if not entry.export_mark:
-                known = self._known.setdefault(key, _Known(entry, time_s))
-                known.entry, known.seen_s, known.has_left = entry, time_s, False
-        for key, known in list(self._known.items()):
-            known.is_listed = key in there.entries
-            if known.is_listed:
+        for record in there.records.values():
+            if not record.export_mark:
+                self._track(record)
+        for key, tracked in list(self._tracked.items()):
+            tracked.is_listed = key in there.records
+            if tracked.is_listed:
                 continue
-            if _sighted(known.entry) in left or time_s - known.seen_s >= PATIENCE_S:
-                known.has_left = True
-            if known.has_left and known.written is None:
-                del self._known[key]
+            if (
+                _sighted(tracked.record) in left
+                or time_s - tracked.seen_s >= PATIENCE_S
+            ):
+                tracked.has_left = True
+            if tracked.has_left and tracked.written is None:
+                del self._tracked[key]
 
-    def _adopt(self, unlisted: Iterable[Entry[D]]) -> None:
-        """Watch the copies of an earlier run that the source no longer lists.
+    def _adopt(self, unlisted: Iterable[Record[D]]) -> None:
+        """Watch the copies from a former run that the source no longer lists.
 
         They move, or their leases end. Nothing tells whether the source was restarted.
         """
         for copy in unlisted:
             if copy.copy_mark and self._kind.is_from_source(copy):
-                self._known[copy.key] = _Known(
+                self._tracked[copy.key] = Tracked(
                     *(copy, self._now_s(), COPIED),
                     has_left=True,
                     written=copy,
                     spared_until_s=self._now_s() + PATIENCE_S,
                 )
 
-    def _needs_work(self, known: _Known[D], local: Entry[D] | None) -> bool:
-        if known.result in (MOVED, ENDED):
+    def _needs_work(self, tracked: Tracked[D], local: Record[D] | None) -> bool:
+        if tracked.result in (MOVED, ENDED):
             if local is not None:
-                known.stamp = known.entry.stamp
-            elif known.is_listed and known.stamp != known.entry.stamp:
-                known.result = _NEW
-            return known.result == _NEW
+                tracked.stamp = tracked.record.stamp
+            elif tracked.is_listed and tracked.stamp != tracked.record.stamp:
+                tracked.result = NEW
+            return tracked.result == NEW
         if local is not None and (local.is_claimed or not local.copy_mark):
             return True
-        if known.result == REFUSED and self._now_s() < known.due_s:
+        if tracked.result == REFUSED and self._now_s() < tracked.due_s:
             return False
-        if known.written is None:
-            return known.is_listed
-        is_changed = known.entry.details != known.written.details
-        return local is None or is_changed or self._may_remove(known)
+        if tracked.written is None:
+            return tracked.is_listed
+        is_changed = tracked.record.details != tracked.written.details
+        return local is None or is_changed or self._may_remove(tracked)
 
-    def _may_remove(self, known: _Known[D]) -> bool:
-        return known.has_left and known.spared_until_s <= self._now_s()
+    def _may_remove(self, tracked: Tracked[D]) -> bool:
+        return tracked.has_left and tracked.spared_until_s <= self._now_s()
 
-    async def _settle_all(
-        self, work: Iterable[tuple[_Known[D], Entry[D] | None]]
+    async def _try_to_settle(
+        self, tracked: Tracked[D], local: Record[D] | None
     ) -> None:
-        async def settle(item: tuple[_Known[D], Entry[D] | None]) -> None:
-            known, listed_here = item
-            try:
-                await self._settle(known, listed_here)
-            except Refused as error:
-                known.due_s = self._now_s() + RETRY_REFUSED_S
-                self._become(known, REFUSED, error.detail)
-
         try:
-            await for_each(work, settle)
-        finally:
-            news, self._news = self._news, []
-            if news:
-                self._report(news)
+            await self._settle(tracked, local)
+        except Refused as error:
+            tracked.due_s = self._now_s() + RETRY_REFUSED_S
+            self._become(tracked, REFUSED, error.detail)
 
-    async def _settle(self, known: _Known[D], listed_here: Entry[D] | None) -> None:
-        copy = await self._kind.find(known.entry)
-        if listed_here is not None and listed_here.key != known.entry.key:
+    async def _settle(self, tracked: Tracked[D], local: Record[D] | None) -> None:
+        """``local`` is what our last list has under the same key or address."""
+        copy = await self._kind.find(tracked.record)
+        if local is not None and local.key != tracked.record.key:
             # Its service has registered under another id, which may hide the copy.
-            if (former := copy or known.written) and (copy is None or copy.copy_mark):
+            if (former := copy or tracked.written) and (copy is None or copy.copy_mark):
                 await self._kind.remove(former)
-            self._let_go(known, MOVED, "")
-        elif any(one is not None and not one.copy_mark for one in (copy, listed_here)):
-            await self._release(known)
+            self._let_go(tracked, MOVED, "")
+        elif any(one is not None and not one.copy_mark for one in (copy, local)):
+            await self._release(tracked)
         elif copy is None:
-            await self._settle_missing(known)
-        elif copy.is_claimed or known.heartbeat not in (None, copy.heartbeat):
-            await self._release(known)
-        elif self._may_remove(known):
+            await self._settle_missing(tracked)
+        elif copy.is_claimed or tracked.heartbeat not in (None, copy.heartbeat):
+            await self._release(tracked)
+        elif self._may_remove(tracked):
             await self._kind.remove(copy)
-            self._forget(known)
-        elif known.has_left:
-            known.heartbeat = copy.heartbeat
-            known.due_s = self._now_s() + copy.lease_s / RENEWALS_PER_LEASE
-        elif known.written is None or known.written.details != known.entry.details:
-            await self._write(known, copy)
-        elif known.due_s <= self._now_s():
-            self._renewed(known, await self._kind.renew(known.entry, copy))
+            self._forget(tracked)
+        elif tracked.has_left:
+            tracked.heartbeat = copy.heartbeat
+            tracked.due_s = self._now_s() + copy.lease_s / RENEWALS_PER_LEASE
+        elif (
+            tracked.written is None or tracked.written.details != tracked.record.details
+        ):
+            await self._write(tracked, copy)
+        elif tracked.due_s <= self._now_s():
+            self._renewed(tracked, await self._kind.renew(tracked.record, copy))
 
-    async def _settle_missing(self, known: _Known[D]) -> None:
-        written = known.written
-        if not known.is_listed:
-            self._forget(known)
+    async def _settle_missing(self, tracked: Tracked[D]) -> None:
+        written = tracked.written
+        if not tracked.is_listed:
+            self._forget(tracked)
         elif (
             written is None
-            or written.stamp != known.entry.stamp
-            or self._now_s() - known.renewed_s >= written.lease_s
+            or written.stamp != tracked.record.stamp
+            or self._now_s() - tracked.renewed_s >= written.lease_s
         ):
-            await self._write(known, None)
+            await self._write(tracked, None)
         else:
-            self._let_go(known, ENDED, "it was ended here")
+            self._let_go(tracked, ENDED, "it was ended here")
 
-    async def _write(self, known: _Known[D], copy: Entry[D] | None) -> None:
-        entry, is_adopted = known.entry, copy is not None and known.result == _NEW
-        self._renewed(known, await self._kind.write(entry, copy))
+    async def _write(self, tracked: Tracked[D], copy: Record[D] | None) -> None:
+        record, is_adopted = tracked.record, copy is not None and tracked.result == NEW
+        self._renewed(tracked, await self._kind.write(record, copy))
         if is_adopted:
-            known.result = COPIED
-            known.spared_until_s = self._now_s() + (
-                entry.lease_s if known.heartbeat else 0.0
+            tracked.result = COPIED
+            tracked.spared_until_s = self._now_s() + (
+                record.lease_s if tracked.heartbeat else 0.0
             )
-            self._news.append(News(entry, KNOWN))
-        self._become(known, COPIED)
+            self._news.append(News(record, KNOWN))
+        self._become(tracked, COPIED)
 
-    def _renewed(self, known: _Known[D], heartbeat: int) -> None:
-        known.written, known.heartbeat = known.entry, heartbeat
-        known.renewed_s = self._now_s()
-        known.due_s = known.renewed_s + known.entry.lease_s / RENEWALS_PER_LEASE
-        if known.result == REFUSED:
-            self._become(known, COPIED)
+    def _renewed(self, tracked: Tracked[D], heartbeat: int) -> None:
+        tracked.written, tracked.heartbeat = tracked.record, heartbeat
+        tracked.renewed_s = self._now_s()
+        tracked.due_s = tracked.renewed_s + tracked.record.lease_s / RENEWALS_PER_LEASE
+        if tracked.result == REFUSED:
+            self._become(tracked, COPIED)
 
-    async def _release(self, known: _Known[D]) -> None:
-        entry = known.written or known.entry
-        note = await self._kind.release(entry, is_listed=known.is_listed)
-        self._let_go(known, MOVED, note)
+    async def _release(self, tracked: Tracked[D]) -> None:
+        record = tracked.written or tracked.record
+        note = await self._kind.release(record, is_listed=tracked.is_listed)
+        self._let_go(tracked, MOVED, note)
 
-    def _let_go(self, known: _Known[D], result: str, note: str) -> None:
-        known.written, known.heartbeat, known.stamp = None, None, known.entry.stamp
-        self._become(known, result, note)
+    def _let_go(self, tracked: Tracked[D], result: str, note: str) -> None:
+        tracked.written, tracked.heartbeat, tracked.stamp = (
+            None,
+            None,
+            tracked.record.stamp,
+        )
+        self._become(tracked, result, note)
 
-    def _forget(self, known: _Known[D]) -> None:
-        del self._known[known.entry.key]
-        self._become(known, LEFT)
-
-    def _become(self, known: _Known[D], result: str, note: str = "") -> None:
-        if (known.result, known.note) != (result, note):
-            known.result, known.note = result, note
-            self._news.append(News(known.entry, result, note))
+    def _forget(self, tracked: Tracked[D]) -> None:
+        del self._tracked[tracked.record.key]
+        self._become(tracked, LEFT)
 
 
-def _sighted(entry: Entry[D]) -> str:
-    return repr((entry.key, entry.stamp))
+def _sighted(record: Record[D]) -> str:
+    return repr((record.key, record.stamp))

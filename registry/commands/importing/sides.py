@@ -1,38 +1,45 @@
-"""Requests of `registry import` in Eureka's or Consul's API, to one of its two sides.
-
-Each side has its own connections, credentials and authorities, and no redirect is
-followed. So no secret reaches the other side.
-"""
+"""What Eureka and Consul share as sources: requests in their API, to either side."""
 
 import asyncio
-import ssl
-from collections.abc import Callable, Container, Mapping, Sequence
-from dataclasses import dataclass
-from typing import TypeVar
+from abc import abstractmethod
+from collections.abc import Container, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import Self
 
 import aiohttp
 import msgspec
 from yarl import URL
 
-from registry.client import Refused, Unavailable
+from registry.client import Refused, RegistryError, Unavailable
 from registry.client.asking.asker import STALE_MS, TRY_ANOTHER, now_s
 from registry.client.asking.reasons import reason
-from registry.client.asking.transport import FAILURES, IDLE_S, MAX_ANSWER_BYTES
-from registry.commands.importing.earlier import CONCURRENT_REQUESTS
-from registry.commands.importing.moving import AGENT
+from registry.client.asking.transport import FAILURES, MAX_ANSWER_BYTES, HttpTransport
+from registry.commands.importing.kind import (
+    ANSWER_S,
+    FIRST_ANSWER_S,
+    D,
+    Listing,
+    MarkingKind,
+    T,
+)
+from registry.commands.importing.source import ConsulToken, Login, Source
 from registry.texts.visible import visible
 
 CONNECT_S = 3.0
-ANSWER_S = 10.0
 # Between two rounds over the addresses of a side.
 PAUSE_S = 0.5
 MAX_SHOWN_CHARS = 300
 OK = range(200, 300)
+DENIED = (401, 403)
 # Consul answers 500 both when it refuses a write and when it has no leader.
 _SERVER_ERROR = 500
 _CANNOT_WRITE = (b"leader", b"Consul servers", b"connection")
 
-T = TypeVar("T")
+
+class _Cluster(msgspec.Struct):
+    cluster_id: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +65,16 @@ class Reply:
         is_old = age.isdecimal() and float(age) >= STALE_MS
         return is_old or self.headers.get("X-Consul-KnownLeader") == "false"
 
+    @property
+    def is_our_refusal(self) -> bool:
+        """True for a problem document of a registry like ours."""
+        is_problem = "problem+json" in self.headers.get("Content-Type", "")
+        return is_problem and b'"code"' in self.body
+
+    def cluster_id(self) -> str:
+        """Read the answer to `GET /cluster`. Raises Refused."""
+        return self.decoded(_Cluster, "a service registry").cluster_id
+
     def decoded(self, shape: type[T], api: str) -> T:
         """Return the body. Raises Refused if it has another shape."""
         try:
@@ -68,106 +85,31 @@ class Reply:
             ) from None
 
 
-class Side:
-    """The source, or the replicas of this registry."""
+class ApiTransport(HttpTransport):
+    """The client's transport, with requests in the APIs of Eureka and Consul."""
 
-    def __init__(
-        self,
-        urls: Sequence[str],
-        credentials: Callable[[str], Mapping[str, str]] = lambda _: {},
-        *,
-        tls: ssl.SSLContext | None = None,
-        retries_s: float = 0.0,
-        secrets: Sequence[str] = (),
-        is_ours: bool = False,
-    ) -> None:
-        """``credentials`` gives the headers for an address. ``secrets`` stay hidden.
+    async def __aenter__(self) -> Self:
+        return self
 
-        A request that no address can answer is repeated for ``retries_s``.
-        """
-        self._urls = list(urls)
-        self._credentials = credentials
-        self._retries_s = retries_s
-        self._secrets = secrets
-        self._is_ours = is_ours
-        self._session = aiohttp.ClientSession(
-            connector=aiohttp.TCPConnector(
-                limit=2 * CONCURRENT_REQUESTS, keepalive_timeout=IDLE_S, ssl=tls or True
-            ),
-            cookie_jar=aiohttp.DummyCookieJar(),
-            headers={"Accept": "application/json", **AGENT},
-        )
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
 
-    async def aclose(self) -> None:
-        """Close all connections."""
-        await self._session.close()
-
-    async def ask(
-        self,
-        method: str,
-        path: str,
-        body: object = None,
-        *,
-        headers: Mapping[str, str] | None = None,
-        also: Container[int] = (),
-        within_s: float = ANSWER_S,
-    ) -> Reply:
-        """Return an answer with a status of success, or one of ``also``.
-
-        Raises Refused or Unavailable. The request may be sent several times.
-        """
-        deadline_s = now_s() + self._retries_s
-        reasons: dict[str, str] = {}
-        while True:
-            for url in list(self._urls):
-                try:
-                    reply = await self._send(url, method, path, body, headers, within_s)
-                except FAILURES as error:
-                    why = reason(error, url, reads_ca_setting=self._is_ours)
-                    reasons[url] = self._shown(why)
-                    continue
-                is_busy = _is_busy(method, reply)
-                if reply.status in also and (reply.is_json or not is_busy):
-                    return self._from(url, reply)
-                if reply.status in OK:
-                    return self._from(url, reply)
-                if not is_busy:
-                    detail = f"{reply.url} {self._problem(reply)}"
-                    raise Refused(detail, status=reply.status)
-                reasons[url] = self._problem(reply)
-            if now_s() + PAUSE_S >= deadline_s:
-                raise Unavailable("; ".join(map(": ".join, reasons.items())))
-            await asyncio.sleep(PAUSE_S)
-
-    async def listing(self, path: str, *, within_s: float = ANSWER_S) -> Reply:
-        """GET a list. Raises Unavailable, too, if it may be old."""
-        for _ in range(len(self._urls)):
-            reply = await self.ask("GET", path, within_s=within_s)
-            if not reply.is_leaderless:
-                return reply
-            self._urls.sort(key=reply.address.__eq__)
-        raise Unavailable(f"{reply.address}: it has no leader")
-
-    def _from(self, url: str, reply: Reply) -> Reply:
-        """Stay with an address that answers: only there our own writes are certain."""
-        self._urls.sort(key=url.__ne__)
-        return reply
-
-    async def _send(
+    async def send(
         self,
         url: str,
         method: str,
         path: str,
         body: object,
-        headers: Mapping[str, str] | None,
+        headers: dict[str, str],
         within_s: float,
     ) -> Reply:
-        sent = {**self._credentials(url), **(headers or {})}
+        """Like ``exchange``, but with headers both ways, and the path sent as it is."""
+        sent = self._headers_to(url) | headers
         if body is not None:
             sent["Content-Type"] = "application/json"
-        async with self._session.request(
+        async with self._session("reads" if method == "GET" else "writes").request(
             method,
-            # An id such as ".." must stay as it is.
+            # An id such as ".." must not be resolved.
             URL(str(URL(url)).rstrip("/") + path, encoded=True),
             data=None if body is None else msgspec.json.encode(body),
             headers=sent,
@@ -184,6 +126,83 @@ class Side:
             where = url + path.partition("?")[0]
             return Reply(url, where, response.status, response.headers, bytes(content))
 
+
+@dataclass(slots=True)
+class Side:
+    """The source, or the replicas of this registry.
+
+    The client's ``Asker`` does not fit here: it expects our own API's answers.
+    """
+
+    # The address that answered last comes first: only there our writes are certain.
+    urls: list[str]
+    transport: ApiTransport
+    # For the source. The token for this registry comes from the transport.
+    credentials: Login | ConsulToken = field(default_factory=lambda: Login(""))
+    # How long a request is repeated if no address can answer it.
+    retries_s: float = 0.0
+    is_ours: bool = False
+
+    async def ask(
+        self,
+        method: str,
+        path: str,
+        body: object = None,
+        *,
+        headers: Mapping[str, str] | None = None,
+        also: Container[int] = (),
+        within_s: float = ANSWER_S,
+    ) -> Reply:
+        """Return an answer with a status of success, or one of ``also``.
+
+        Raises Refused or Unavailable. The request may be sent several times.
+        """
+        deadline_s = now_s() + self.retries_s
+        reasons: dict[str, str] = {}
+        while True:
+            for url in list(self.urls):
+                sent = {**self.credentials.header(), **(headers or {})}
+                try:
+                    reply = await self.transport.send(
+                        url, method, path, body, sent, within_s
+                    )
+                except FAILURES as error:
+                    why = reason(error, url, reads_ca_setting=self.is_ours)
+                    reasons[url] = self._shown(why)
+                    continue
+                is_busy = _is_busy(method, reply)
+                is_expected = reply.status in also and (reply.is_json or not is_busy)
+                if is_expected or reply.status in OK:
+                    self.urls.sort(key=url.__ne__)
+                    return reply
+                if not is_busy:
+                    detail = f"{reply.url} {self._problem(reply)}"
+                    raise Refused(detail, status=reply.status)
+                reasons[url] = self._problem(reply)
+            if now_s() + PAUSE_S >= deadline_s:
+                raise Unavailable("; ".join(map(": ".join, reasons.items())))
+            await asyncio.sleep(PAUSE_S)
+
+    async def listing(self, path: str, *, within_s: float = ANSWER_S) -> Reply:
+        """GET a list. Raises Unavailable, too, if the list may be out of date."""
+        for _ in range(len(self.urls)):
+            reply = await self.ask("GET", path, within_s=within_s)
+            if not reply.is_leaderless:
+                return reply
+            self.urls.sort(key=reply.address.__eq__)
+        raise Unavailable(f"{reply.address} has no leader")
+
+    async def cluster_id(self) -> str | None:
+        """Return the source's cluster id; None unless it is a registry like ours."""
+        ask = partial(self.ask, "GET", "/cluster", within_s=FIRST_ANSWER_S)
+        with suppress(RegistryError):
+            reply, secret = await ask(also=DENIED), self.credentials.secrets[-1]
+            # Our own API takes a token only in this header.
+            if reply.is_our_refusal and secret.isascii() and secret.isprintable():
+                reply = await ask(headers={"Authorization": f"Bearer {secret}"})
+            return reply.cluster_id()
+        return None
+
     def _problem(self, reply: Reply) -> str:
         text = reply.body.decode(errors="replace").strip()
         is_page = text.startswith("<")
@@ -191,10 +210,44 @@ class Side:
         return f"answered {reply.status}{said}"
 
     def _shown(self, text: str) -> str:
-        """Return a server's words for a message; they may repeat what it was sent."""
-        for secret in filter(None, self._secrets):
+        """Make a server's text safe to print: it may repeat a secret that we sent."""
+        for secret in filter(None, self.credentials.secrets):
             text = text.replace(secret, "***")
         return visible(" ".join(text[:MAX_SHOWN_CHARS].split()))
+
+
+@dataclass
+class ApiKind(MarkingKind[D]):
+    """Eureka or Consul. A registry like ours may stand in for either."""
+
+    source: Source
+    # The source's API, and the same server without the path of that API.
+    there: Side
+    root: Side
+    here: Side
+    own_cluster_id: str
+    is_like_ours: bool
+    # The source's cluster id at the last read; empty if it had none.
+    _last_id: str = ""
+
+    @abstractmethod
+    async def _list_source(self) -> Listing[D]:
+        """Return all that the source lists."""
+
+    async def read_source(self) -> Listing[D]:
+        """The source's name may have been switched to this registry meanwhile."""
+        there = await self._list_source()
+        cluster = await self.root.cluster_id() or ""
+        if not cluster and self._last_id and not self.leads_here:
+            raise Unavailable("it no longer shows its cluster id")
+        self._last_id, self.leads_here = cluster, cluster == self.own_cluster_id
+        if self.leads_here:
+            raise Unavailable("its address leads to this registry now")
+        if cluster:  # A registry like ours gets another id when it loses its list.
+            there.witnesses.append(cluster)
+            for key, record in there.records.items():
+                there.records[key] = replace(record, stamp=f"{cluster} {record.stamp}")
+        return there
 
 
 def _is_busy(method: str, reply: Reply) -> bool:

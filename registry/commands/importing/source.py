@@ -20,7 +20,7 @@ from registry.texts.text_files import decode
 
 EARLIER, EUREKA, CONSUL = "earlier", "eureka", "consul"
 ARGUMENT = "EARLIER_URL"
-# Consul's own.
+# Consul's own commands read the same settings.
 TOKEN_SETTING, TOKEN_FILE_SETTING = "CONSUL_HTTP_TOKEN", "CONSUL_HTTP_TOKEN_FILE"
 SAME_CLUSTER = "both are the same registry; --url names this one"
 
@@ -44,31 +44,26 @@ class Source:
     kind: str
     # "user:password", as in the URL but without escapes.
     login: str = field(default="", repr=False)
-    # How many more servers the user has named. They are not asked.
+    # How many more Eureka servers the user has named. They are not asked.
     peers: int = 0
 
     @property
     def name(self) -> str:
-        """How the marks of copies name it."""
+        """The source's name in the marks of copies."""
         return urlsplit(self.url).netloc
 
     @property
     def root(self) -> str:
-        """Its URL without the path of an API."""
+        """The URL without the path of an API."""
         ending = _ENDINGS.get(self.kind)
         return self.url if ending is None else self.url[: _start(ending, self.url)]
 
-    @property
-    def basic(self) -> str:
-        """The login as HTTP sends it."""
-        return b64encode(self.login.encode()).decode()
-
 
 def parse_source(text: str, kind: str) -> Source:
-    """Read the argument; ``kind`` is that of --from, or empty. Raises WrongSetting.
+    """Read the argument; ``kind`` is from --from, or empty. Raises WrongSetting.
 
-    Of a list of Eureka's servers, as in `defaultZone`, the first one is taken. Peers
-    differ in their times of registration, so a change would look like a restart.
+    From a list of Eureka's servers, as in `defaultZone`, the first is taken. Peers
+    differ in their times of registration, so switching would look like a restart.
     """
     first, *others = _NEXT_URL.split(text)
     if others and kind in ("", EUREKA):
@@ -112,6 +107,19 @@ def _start(ending: re.Pattern[str], url: str) -> int:
     return len(url) if found is None else found.start()
 
 
+class Login:
+    """The login for Eureka: "user:password", or empty."""
+
+    def __init__(self, login: str) -> None:
+        self._basic = b64encode(login.encode()).decode()
+        # No message may show these. The last is the password.
+        self.secrets = [self._basic, login.partition(":")[2]]
+
+    def header(self) -> dict[str, str]:
+        """Return the header for a request; it can be empty."""
+        return {"Authorization": f"Basic {self._basic}"} if self._basic else {}
+
+
 class ConsulToken:
     """The token for Consul. Its file is read for each request, as it may change."""
 
@@ -120,13 +128,13 @@ class ConsulToken:
         # As for Consul's own commands, the file comes first.
         self._file = os.environ.get(TOKEN_FILE_SETTING, "")
         self.text = self._read()
-        # Each that was used, so that no message shows one.
+        # No message may show these. The last is the current token.
         self.secrets = [self.text]
 
-    def header(self, _url: str) -> dict[str, str]:
+    def header(self) -> dict[str, str]:
         """Return the header for a request; it can be empty."""
         if self._file and Path(self._file).is_file():
-            with suppress(WrongSetting):  # It is being replaced.
+            with suppress(WrongSetting):  # The file is being replaced.
                 self.text = self._read()
             if self.text != self.secrets[-1]:
                 self.secrets[:] = [self.secrets[-1], self.text]
@@ -136,7 +144,7 @@ class ConsulToken:
         setting = TOKEN_FILE_SETTING if self._file else TOKEN_SETTING
         try:
             text = self._content() if self._file else os.environ.get(setting, "")
-        except OSError as error:  # Without the name, which may be the token.
+        except OSError as error:  # Hide the file's name, which may be the token.
             raise WrongSetting(f"{setting} cannot be read: {error.strerror}") from None
         except ValueError as error:
             raise WrongSetting(f"{setting}: {error}") from None

@@ -7,7 +7,8 @@ from typing import Any
 import orjson
 
 from registry.client.credentials import Authorization
-from registry.commands.importing.following import Options, Run, connected
+from registry.commands.importing.connecting import Options, connected
+from registry.commands.importing.following import Run
 from registry.commands.importing.kind import News
 from registry.commands.importing.source import CONSUL, Source
 from tests.support.api.consul import running_consul

@@ -4,28 +4,26 @@ import asyncio
 import doctest
 import json
 from email.utils import formatdate
+from types import ModuleType
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from registry.client import Unavailable
+from registry.client.asking.asker import now_s
 from registry.client.asking.transport import ReplicaResponse
-from registry.commands.importing import earlier
+from registry.commands.importing import earlier, mirror
 from registry.commands.importing.earlier import (
+    Details,
     Earlier,
-    Found,
-    Sightings,
     found_in,
     without_replaced,
 )
-from registry.commands.importing.moving import (
-    PATIENCE_S,
-    RETRY_REFUSED_S,
-    Arrival,
-    Arrivals,
-    Move,
-)
+from registry.commands.importing.following import Run
+from registry.commands.importing.kind import PATIENCE_S, Listing, News, Record
+from registry.commands.importing.mirror import RETRY_REFUSED_S, Sightings
+from registry.commands.importing.moving import EarlierMirror
 from tests.support.fakes.earlier_registry import EarlierRegistry
 from tests.support.simulation.virtual import virtually
 
@@ -45,6 +43,8 @@ class Transport:
         # When heartbeats came here.
         self.beats: list[float] = []
         self.refuses = False
+        # The status of all heartbeats here, if they are to fail.
+        self.heartbeat_error = 0
         self._index = 0
 
     async def exchange(
@@ -81,6 +81,11 @@ class Transport:
         service_id = path.rpartition("/")[2]
         if service_id not in self.renewed:
             return 404, {"code": "unknown_service_id"}
+        if method == "DELETE":
+            del self.renewed[service_id]
+            return 200, {}
+        if method == "POST" and self.heartbeat_error:
+            return self.heartbeat_error, {"code": "no", "detail": "no"}
         if method == "POST":
             self.beats.append(asyncio.get_running_loop().time())
             self.prove(service_id)
@@ -88,21 +93,36 @@ class Transport:
         return 200, {"service_name": "web", "status": "healthy", "lease": lease}
 
 
-def moving(transport: Transport, reported: list[Arrival]) -> Move:
-    """Return a move between them."""
-    arrivals = Arrivals([HERE], transport, health_endpoint="")
-    return Move(Earlier(EARLIER, transport), arrivals, reported.extend)
+def moving(
+    transport: Transport, reported: list[News], warnings: list[str] | None = None
+) -> Run[Details]:
+    """Return a run between them."""
+    source = Earlier(EARLIER, transport)
+    warn = ([] if warnings is None else warnings).append
+    copies = EarlierMirror(source, [HERE], transport, "", reported.extend, warn, now_s)
+    return Run(source, copies, warn, now_s)
+
+
+async def look(run: Run[Details]) -> None:
+    await run.read()
+    await run.copy()
+
+
+async def following(run: Run[Details]) -> asyncio.Task[int]:
+    """Return the task of a run that has made its first copies."""
+    task = asyncio.create_task(run.run(is_followed=True))
+    await asyncio.sleep(0.1)
+    return task
 
 
 @virtually
 async def test_services_are_kept_for_ten_minutes_without_the_other() -> None:
     transport, warnings = Transport(), list[str]()
     transport.earlier.register("web", "10.0.0.1", 80)
-    move = moving(transport, [])
-    await move.look()
+    task = await following(moving(transport, [], warnings))
     transport.earlier.is_silent = True
     with pytest.raises(Unavailable, match="10 minutes"):
-        await move.follow(warnings.append)
+        await task
 
     gaps = [
         after - at
@@ -118,30 +138,59 @@ async def test_service_with_own_heartbeats_is_not_renewed() -> None:
     transport = Transport()
     service_id = transport.earlier.register("web", "10.0.0.1", 80)
     move = moving(transport, [])
-    await move.look()
+    await look(move)
     transport.prove(service_id)
     for _ in range(3):
         await asyncio.sleep(TTL_S)
-        await move.renew()
+        await move.copy()
 
     assert transport.beats == []
 
 
 @virtually
 async def test_refused_service_is_retried_and_reported_once() -> None:
-    transport, reported = Transport(), list[Arrival]()
+    transport, reported = Transport(), list[News]()
     transport.earlier.register("web", "10.0.0.1", 80)
     transport.refuses = True
     move = moving(transport, reported)
     for _ in range(3):
-        await move.look()
+        await look(move)
         await asyncio.sleep(RETRY_REFUSED_S)
-    assert (len(reported), move.refused) == (1, 1)
+    assert (len(reported), move.missing) == (1, 1)
     transport.refuses = False
-    await move.look()
+    await look(move)
 
     assert [one.result for one in reported] == ["refused", "copied"]
-    assert move.refused == 0
+    assert move.missing == 0
+
+
+@virtually
+async def test_service_that_leaves_right_after_the_first_copy_is_ended() -> None:
+    transport, reported = Transport(), list[News]()
+    stays, leaves = (transport.earlier.register("web", "h", port) for port in (1, 2))
+    await following(moving(transport, reported))
+    await asyncio.sleep(0.5)
+    del transport.earlier.registered[leaves]
+    await asyncio.sleep(5.0)
+
+    assert list(transport.renewed) == [stays]
+    assert reported[-1].result == "left"
+
+
+@virtually
+async def test_refused_renewals_neither_end_the_run_nor_hold_up_new_services() -> None:
+    transport, warnings = Transport(), list[str]()
+    transport.earlier.register("web", "h", 1)
+    transport.heartbeat_error = 403
+    task = await following(moving(transport, [], warnings))
+    await asyncio.sleep(PATIENCE_S + 10)
+    late = transport.earlier.register("web", "h", 2)
+    await asyncio.sleep(5.0)
+
+    assert late in transport.renewed
+    assert warnings == ["this registry: no (no)"]
+    task.cancel()
+    assert await task == 0
 
 
 @pytest.mark.parametrize(
@@ -155,17 +204,25 @@ async def test_loss_of_named_checks_is_reported(
     status: str, result: str, note: str
 ) -> None:
     listed = {"id": "a", "host": "h", "port": 80, "status": status, "checks": [{}]}
-    arrivals = Arrivals([HERE], Transport(), health_endpoint="/health")
-    arrival = await arrivals.copy(found_in("web", [listed], "")["a"])
+    transport, reported = Transport(), list[News]()
+    source = Earlier(EARLIER, transport)
+    copies = EarlierMirror(
+        source, [HERE], transport, "/health", reported.extend, pytest.fail, now_s
+    )
+    await copies.look(Listing({("a",): found_in("web", [listed], "")["a"]}), Listing())
 
-    assert arrival.result == result
-    assert arrival.note.startswith(note)
+    (news,) = reported
+    assert news.result == result
+    assert news.note.startswith(note)
 
 
 def test_service_without_a_port_replaces_no_other() -> None:
-    old, new = (Found(n, n, "h", 0, True, "", n == "new", {}) for n in ("old", "new"))
+    fields, date = {"id": "a", "host": "h", "port": 0}, formatdate(1000, usegmt=True)
+    old = found_in("old", [fields], date)["a"]
+    new = found_in("new", [fields | {"last_heartbeat": 1000}], date)["a"]
 
-    assert without_replaced({"old": old, "new": new}) == [old, new]
+    assert new.details.is_fresh
+    assert without_replaced([old, new]) == [old, new]
 
 
 EVENTS = st.lists(
@@ -173,8 +230,9 @@ EVENTS = st.lists(
 )
 
 
-def test_examples_in_docstrings_are_true() -> None:
-    failed, tried = doctest.testmod(earlier)
+@pytest.mark.parametrize("module", [earlier, mirror])
+def test_examples_in_docstrings_are_true(module: ModuleType) -> None:
+    failed, tried = doctest.testmod(module)
     assert (failed, tried > 0) == (0, True)
 
 
@@ -230,25 +288,26 @@ def test_fields_may_be_spelled_as_in_other_languages(fields: dict[str, object]) 
     date = formatdate(1769126050, usegmt=True)
     found = found_in("web", [{"Host": "h", "port": 80, **fields}], date)["a"]
 
-    assert (found.host, found.is_healthy, found.is_fresh) == ("h", True, True)
+    assert (found.host, found.details.is_healthy, found.details.is_fresh) == (
+        "h",
+        True,
+        True,
+    )
     late = formatdate(1769126050 + 3600, usegmt=True)
-    assert not found_in("web", [{"host": "h", **fields}], late)["a"].is_fresh
+    assert not found_in("web", [{"host": "h", **fields}], late)["a"].details.is_fresh
 
 
 def test_entry_whose_address_was_taken_over_is_not_copied() -> None:
     date = "Fri, 18 Dec 2026 05:00:00 GMT"
 
-    def listed(name: str, service_id: str, heard: str) -> dict[str, Found]:
+    def listed(name: str, service_id: str, heard: str) -> Record[Details]:
         fields = {"service_id": service_id, "host": "10.0.0.1", "port": 80}
-        return found_in(name, [fields | {"last_heartbeat": heard}], date)
+        return found_in(name, [fields | {"last_heartbeat": heard}], date)[service_id]
 
     dead = listed("old", "1", "2026-12-18T04:56:00Z")
     alive = listed("new", "2", "2026-12-18T04:59:30Z")
     beside = listed("both", "3", "2026-12-18T04:59:31Z")
     alone = listed("old", "1", "2026-12-18T04:56:00Z")
 
-    assert [one.service_id for one in without_replaced(dead | alive | beside)] == [
-        "2",
-        "3",
-    ]
-    assert [one.service_id for one in without_replaced(alone)] == ["1"]
+    assert without_replaced([dead, alive, beside]) == [alive, beside]
+    assert without_replaced([alone]) == [alone]
