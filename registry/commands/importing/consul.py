@@ -30,7 +30,7 @@ from registry.commands.importing.kind import (
     NOT_FOUND,
     Key,
     Listing,
-    Record,
+    Registrant,
     for_each,
 )
 from registry.commands.importing.sides import DENIED, ApiKind, Side
@@ -164,10 +164,10 @@ class Consul(ApiKind[Details]):
         self._origins = {e.key: e.details.origin for e in records if e.copy_mark}
         return listing
 
-    def is_from_source(self, copy: Record[Details]) -> bool:
+    def is_from_source(self, copy: Registrant[Details]) -> bool:
         return copy.copy_mark.partition(" ")[0] == self.source.name
 
-    async def find(self, record: Record[Details]) -> Record[Details] | None:
+    async def find(self, record: Registrant[Details]) -> Registrant[Details] | None:
         """A service that was restarted here may have another port."""
         found = await self._with_id(record)
         if found is None or found.key == record.key:
@@ -178,7 +178,7 @@ class Consul(ApiKind[Details]):
             raise Refused(f"the id belongs to {found.name} on that host here")
         return found
 
-    async def _with_id(self, record: Record[Details]) -> Record[Details] | None:
+    async def _with_id(self, record: Registrant[Details]) -> Registrant[Details] | None:
         """Look up the id as the record's node would. The result may be another's."""
         path = f"/v1/agent/health/service/id/{_quoted(record.service_id)}"
         headers = _as(self._origins.get(record.key, record.details.origin))
@@ -187,7 +187,9 @@ class Consul(ApiKind[Details]):
             return None
         return _record(reply.decoded(_Health, API), is_source=False)
 
-    async def write(self, record: Record[Details], copy: Record[Details] | None) -> int:
+    async def write(
+        self, record: Registrant[Details], copy: Registrant[Details] | None
+    ) -> int:
         if copy is None:
             await self._refuse_to_replace(record)
         details, origin = record.details, (copy or record).details.origin
@@ -210,7 +212,7 @@ class Consul(ApiKind[Details]):
         checks = [_definition(check) | more for check in details.checks]
         await self._register(details.service | {"Meta": meta, "Checks": checks}, origin)
 
-    async def _refuse_to_replace(self, record: Record[Details]) -> None:
+    async def _refuse_to_replace(self, record: Registrant[Details]) -> None:
         """A registration without checks gives way to any other with its id."""
         if record.service_id not in self._own_ids:
             return
@@ -224,13 +226,15 @@ class Consul(ApiKind[Details]):
                 " id here and no check"
             )
 
-    async def renew(self, record: Record[Details], copy: Record[Details]) -> int:
+    async def renew(
+        self, record: Registrant[Details], copy: Registrant[Details]
+    ) -> int:
         if any(check.status == CRITICAL for check in record.details.checks):
             return await self.write(record, copy)
         await self._report(record.details.checks, copy.details.origin)
         return 0
 
-    async def remove(self, copy: Record[Details]) -> None:
+    async def remove(self, copy: Registrant[Details]) -> None:
         """Look first: if the copy is gone, its id may mean another node's service."""
         found = await self.find(copy)
         if found is None or not found.copy_mark:
@@ -239,7 +243,7 @@ class Consul(ApiKind[Details]):
         headers = _as(found.details.origin)
         await self.here.ask("PUT", path, headers=headers, also=(NOT_FOUND,))
 
-    async def release(self, record: Record[Details], *, is_listed: bool) -> str:
+    async def release(self, record: Registrant[Details], *, is_listed: bool) -> str:
         found = await self._with_id(record)
         if found is None or found.name != record.name:
             return ""
@@ -259,7 +263,7 @@ class Consul(ApiKind[Details]):
         return f"without {', '.join(lost)} until it registers again" if lost else ""
 
     async def _end_maintenance(
-        self, record: Record[Details], own: Record[Details], *, is_listed: bool
+        self, record: Registrant[Details], own: Registrant[Details], *, is_listed: bool
     ) -> str:
         """End a maintenance that came from the copy, if the source has ended it."""
         reason = record.details.maintenance
@@ -276,7 +280,7 @@ class Consul(ApiKind[Details]):
         await self._put("service/register?replace-existing-checks=true", origin, body)
 
     async def _set_maintenance(
-        self, record: Record[Details], reason: str | None, origin: str
+        self, record: Registrant[Details], reason: str | None, origin: str
     ) -> None:
         query = "false" if reason is None else f"true&reason={_quoted(reason)}"
         path = f"service/maintenance/{_quoted(record.service_id)}?enable={query}"
@@ -292,12 +296,12 @@ class Consul(ApiKind[Details]):
         """Write to our agent API in the name of the client at ``origin``."""
         await self.here.ask("PUT", f"/v1/agent/{path}", body, headers=_as(origin))
 
-    def export_key(self, record: Record[Details]) -> Key:
+    def export_key(self, record: Registrant[Details]) -> Key:
         """Use a new node, as an agent removes unknown services from its own node."""
         host = re.sub("[^A-Za-z0-9]", "-", record.host)[:40]
         return (f"registry-{host}-{_digest(record.key).hex()[:12]}",)
 
-    async def export(self, record: Record[Details], mark: str) -> None:
+    async def export(self, record: Registrant[Details], mark: str) -> None:
         (node,), details = self.export_key(record), record.details
         service = dict(details.service)
         service["Service"] = service.pop("Name")
@@ -353,7 +357,7 @@ async def _read(side: Side, *, is_source: bool) -> Listing[Details]:
     return listing
 
 
-def _record(health: _Health, *, is_source: bool) -> Record[Details]:
+def _record(health: _Health, *, is_source: bool) -> Registrant[Details]:
     service, node = health.service, health.node
     has_address = service.address and not is_wildcard(service.address)
     host = canonical_host(service.address if has_address else node.address)
@@ -380,7 +384,7 @@ def _record(health: _Health, *, is_source: bool) -> Record[Details]:
         maintenance=maintenance[0].notes[:MAX_OUTPUT_LENGTH] if maintenance else None,
         origin=next(filter(_is_ip_address, origins), "") or _made_up_address(key),
     )
-    return Record(
+    return Registrant(
         key=(node.node,) if is_source and export_mark else key,
         address=(service.service, host, str(service.port)) if service.port else key,
         name=service.service,

@@ -23,7 +23,7 @@ from registry.commands.importing.kind import (
     PATIENCE_S,
     Kind,
     Listing,
-    Record,
+    Registrant,
     for_each,
 )
 from registry.texts.spelling import Names
@@ -83,8 +83,8 @@ class Earlier(Kind[Details]):
         replaced = [one.service_id for one in found.values() if one.key not in records]
         return Listing(records, witnesses=replaced)
 
-    async def _read(self) -> dict[str, Record[Details]]:
-        found: dict[str, Record[Details]] = {}
+    async def _read(self) -> dict[str, Registrant[Details]]:
+        found: dict[str, Registrant[Details]] = {}
         to_ask: list[str] = []
         after = ""
         while True:  # A registry like ours answers in pages.
@@ -192,7 +192,7 @@ def instances_in(document: object) -> list[object] | None:
 
 def found_in(
     name: str, instances: list[object], date: str
-) -> dict[str, Record[Details]]:
+) -> dict[str, Registrant[Details]]:
     """Return the registrations by id; ``date`` is the answer's `Date` header.
 
     Raises ValueError if an instance has no id or host.
@@ -211,7 +211,7 @@ def found_in(
             is_fresh=_is_fresh(str(fields.get("last_heartbeat") or ""), date),
             has_named_checks=bool(fields.get("checks")),
         )
-        found[service_id] = Record(
+        found[service_id] = Registrant(
             key=(service_id,),
             name=name,
             service_id=service_id,
@@ -246,7 +246,9 @@ def _time(text: str) -> datetime:
         raise ValueError("no time") from None
 
 
-def without_replaced(found: Collection[Record[Details]]) -> list[Record[Details]]:
+def without_replaced(
+    found: Collection[Registrant[Details]],
+) -> list[Registrant[Details]]:
     """Leave out registrations whose address another service has taken over.
 
     Such a registration is dead, but stays listed until it expires. Its copy could take

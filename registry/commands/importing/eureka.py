@@ -13,7 +13,13 @@ from urllib.parse import quote
 import msgspec
 
 from registry.client import Refused, RegistryError
-from registry.commands.importing.kind import NOT_FOUND, PATIENCE_S, Key, Listing, Record
+from registry.commands.importing.kind import (
+    NOT_FOUND,
+    PATIENCE_S,
+    Key,
+    Listing,
+    Registrant,
+)
 from registry.commands.importing.sides import DENIED, ApiKind, Reply, Side
 from registry.commands.importing.source import Source
 from registry.model import COPY_MARK, EXPORT_MARK
@@ -134,7 +140,7 @@ class Eureka(ApiKind[Details]):
         listing = _listing(reply)
         # In a registry like ours, a heartbeat does not change the list.
         time_s = 0.0 if self.is_like_ours else _server_time_s(reply)
-        newest: dict[Key, Record[Details]] = {}
+        newest: dict[Key, Registrant[Details]] = {}
         for record in sorted(listing.records.values(), key=lambda one: int(one.stamp)):
             silent_s = time_s - record.heartbeat / 1000 if record.heartbeat else 0.0
             if record.export_mark:
@@ -147,16 +153,18 @@ class Eureka(ApiKind[Details]):
     async def read_here(self) -> Listing[Details]:
         return _listing(await self.here.listing(f"{HERE}/apps/", within_s=LIST_S))
 
-    def is_from_source(self, copy: Record[Details]) -> bool:
+    def is_from_source(self, copy: Registrant[Details]) -> bool:
         return copy.copy_mark == self.source.name
 
-    async def find(self, record: Record[Details]) -> Record[Details] | None:
+    async def find(self, record: Registrant[Details]) -> Registrant[Details] | None:
         reply = await self.here.ask("GET", HERE + _path(record.key), also=(NOT_FOUND,))
         if reply.status == NOT_FOUND:
             return None
         return _record(reply.decoded(_One, API).instance)
 
-    async def write(self, record: Record[Details], copy: Record[Details] | None) -> int:
+    async def write(
+        self, record: Registrant[Details], copy: Registrant[Details] | None
+    ) -> int:
         instance, override = _registered(record.details), record.details.override
         await self._register(record.key, _marked(instance, COPY_MARK, self.source.name))
         # A registration leaves an override as it is.
@@ -168,18 +176,20 @@ class Eureka(ApiKind[Details]):
                 await self.here.ask("DELETE", path)
         return await self._heartbeat_of(record)
 
-    async def renew(self, record: Record[Details], copy: Record[Details]) -> int:
+    async def renew(
+        self, record: Registrant[Details], copy: Registrant[Details]
+    ) -> int:
         await self.here.ask("PUT", HERE + _path(record.key), also=(NOT_FOUND,))
         return await self._heartbeat_of(record)
 
-    async def _heartbeat_of(self, record: Record[Details]) -> int:
+    async def _heartbeat_of(self, record: Registrant[Details]) -> int:
         copy = await self.find(record)
         return 0 if copy is None else copy.heartbeat
 
-    async def remove(self, copy: Record[Details]) -> None:
+    async def remove(self, copy: Registrant[Details]) -> None:
         await self.here.ask("DELETE", HERE + _path(copy.key), also=(NOT_FOUND,))
 
-    async def release(self, record: Record[Details], *, is_listed: bool) -> str:
+    async def release(self, record: Registrant[Details], *, is_listed: bool) -> str:
         found = await self.find(record)
         if found is None:
             return ""
@@ -196,7 +206,7 @@ class Eureka(ApiKind[Details]):
         await self.here.ask("DELETE", path, also=(NOT_FOUND,))
         return ""
 
-    async def _is_at_source(self, record: Record[Details]) -> bool:
+    async def _is_at_source(self, record: Registrant[Details]) -> bool:
         """Bypass the source's cache, which may be older than a restart."""
         try:
             reply = await self.there.ask("GET", _path(record.key), also=(NOT_FOUND,))
@@ -207,11 +217,11 @@ class Eureka(ApiKind[Details]):
     async def _register(self, key: Key, instance: Document) -> None:
         await self.here.ask("POST", HERE + _path(key[:1]), {"instance": instance})
 
-    def export_key(self, record: Record[Details]) -> Key:
+    def export_key(self, record: Registrant[Details]) -> Key:
         app, instance_id = record.key
         return app, instance_id + EXPORT_SUFFIX
 
-    async def export(self, record: Record[Details], mark: str) -> None:
+    async def export(self, record: Registrant[Details], mark: str) -> None:
         app, instance_id = self.export_key(record)
         instance = _marked(record.details.instance, EXPORT_MARK, mark) | {
             "instanceId": instance_id,
@@ -250,7 +260,7 @@ def _listing(reply: Reply) -> Listing[Details]:
     return listing
 
 
-def _record(document: Document) -> Record[Details]:
+def _record(document: Document) -> Registrant[Details]:
     """Raises Refused."""
     try:
         read = msgspec.convert(document, _Instance, strict=False)
@@ -276,7 +286,7 @@ def _record(document: Document) -> Record[Details]:
     }
     override = read.overridden_status or read.overriddenstatus
     port, secure_port = _number(read.port), _number(read.secure_port)
-    return Record(
+    return Registrant(
         key=(app, instance_id),
         address=(app, read.host_name.lower(), str(port), str(secure_port)),
         name=app,

@@ -19,7 +19,7 @@ from registry.commands.importing.kind import (
     Listing,
     MarkingKind,
     News,
-    Record,
+    Registrant,
     Report,
     for_each,
     reporting,
@@ -31,7 +31,7 @@ RENEW_EVERY_S = 30.0
 
 @dataclass(slots=True)
 class _Export(Generic[D]):
-    record: Record[D]
+    record: Registrant[D]
     due_s: float = 0.0
     # Empty before the source has answered.
     result: str = ""
@@ -104,7 +104,7 @@ class Exports(Generic[D]):
             ) from None
 
     async def _send(
-        self, export: _Export[D], record: Record[D], listed: Record[D] | None
+        self, export: _Export[D], record: Registrant[D], listed: Registrant[D] | None
     ) -> None:
         key, is_listed = self._kind.export_key(record), listed is not None
         if listed is not None and listed.export_mark != self._mark:

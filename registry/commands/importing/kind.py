@@ -36,11 +36,11 @@ T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Record(Generic[D]):
+class Registrant(Generic[D]):
     """One instance, as one side lists it."""
 
     key: Key
-    # Records with the same address are one instance here, whatever their ids.
+    # Two records with the same address are one instance here, whatever their ids.
     address: Key = ()
     name: str
     service_id: str
@@ -65,13 +65,13 @@ class Record(Generic[D]):
 class Listing(Generic[D]):
     """All instances of one side."""
 
-    records: dict[Key, Record[D]] = field(default_factory=dict)
+    records: dict[Key, Registrant[D]] = field(default_factory=dict)
     # Other things in the list that a restart of the source would change or remove.
     witnesses: list[str] = field(default_factory=list)
     # What is there but cannot be copied, in a sentence each.
     gaps: list[str] = field(default_factory=list)
 
-    def add(self, records: Iterable[Record[D]]) -> None:
+    def add(self, records: Iterable[Registrant[D]]) -> None:
         """Raises Refused if there are too many."""
         self.records.update((record.key, record) for record in records)
         if len(self.records) > MAX_INSTANCES:
@@ -82,7 +82,7 @@ class Listing(Generic[D]):
 class News:
     """An instance, and what became of it."""
 
-    found: Record[Any]
+    found: Registrant[Any]
     result: str
     note: str = ""
 
@@ -128,31 +128,31 @@ class Kind(Protocol[D]):
 class MarkingKind(Kind[D], Protocol[D]):
     """A kind whose API both sides speak, so that one class reads and writes both."""
 
-    def is_from_source(self, copy: Record[D]) -> bool:
+    def is_from_source(self, copy: Registrant[D]) -> bool:
         """False for a copy that an import from another source has made."""
 
-    async def find(self, record: Record[D]) -> Record[D] | None:
+    async def find(self, record: Registrant[D]) -> Registrant[D] | None:
         """Return what stands for an instance here now, bypassing all caches."""
 
-    async def write(self, record: Record[D], copy: Record[D] | None) -> int:
+    async def write(self, record: Registrant[D], copy: Registrant[D] | None) -> int:
         """Make or replace the copy of a record; return the copy's ``heartbeat``."""
 
-    async def renew(self, record: Record[D], copy: Record[D]) -> int:
+    async def renew(self, record: Registrant[D], copy: Registrant[D]) -> int:
         """Renew the lease of a copy; return its new ``heartbeat``."""
 
-    async def remove(self, copy: Record[D]) -> None:
+    async def remove(self, copy: Registrant[D]) -> None:
         """End a copy."""
 
-    async def release(self, record: Record[D], *, is_listed: bool) -> str:
+    async def release(self, record: Registrant[D], *, is_listed: bool) -> str:
         """Remove what the import added to an instance that has moved; return a note.
 
         ``record`` was copied last. ``is_listed``: the source still has the instance.
         """
 
-    def export_key(self, record: Record[D]) -> Key:
+    def export_key(self, record: Registrant[D]) -> Key:
         """Return the key that an instance of this registry gets at the source."""
 
-    async def export(self, record: Record[D], mark: str) -> None:
+    async def export(self, record: Registrant[D], mark: str) -> None:
         """Register an instance of this registry at the source, or update it."""
 
     async def renew_export(self, key: Key, *, is_listed: bool) -> bool:

@@ -25,7 +25,7 @@ from registry.commands.importing.kind import (
     Listing,
     MarkingKind,
     News,
-    Record,
+    Registrant,
     Report,
     for_each,
     reporting,
@@ -93,13 +93,13 @@ class Sightings:
 class Tracked(Generic[D]):
     """An instance of the source, and what became of it here."""
 
-    record: Record[D]
+    record: Registrant[D]
     # When the source listed it last.
     seen_s: float
     result: str = NEW
     note: str = ""
     # What the copy was made from; None unless this run keeps a copy alive.
-    written: Record[D] | None = None
+    written: Registrant[D] | None = None
     # The copy's heartbeat after our last write. Any other comes from the service.
     heartbeat: int | None = None
     # When the copy is renewed next, or a refused copy is tried again.
@@ -151,7 +151,7 @@ class Mirror(ABC, Generic[D]):
     async def _renew(self, tracked: Tracked[D]) -> None:
         """Renew the lease of a copy, if that is still the job of the import."""
 
-    def _track(self, record: Record[D]) -> Tracked[D]:
+    def _track(self, record: Registrant[D]) -> Tracked[D]:
         """Note that the source lists an instance now."""
         time_s = self._now_s()
         tracked = self._tracked.setdefault(record.key, Tracked(record, time_s))
@@ -227,18 +227,17 @@ class MarkedMirror(Mirror[D]):
             tracked.is_listed = key in there.records
             if tracked.is_listed:
                 continue
-            if (
-                _sighted(tracked.record) in left
-                or time_s - tracked.seen_s >= PATIENCE_S
-            ):
+            missing_s = time_s - tracked.seen_s
+            if _sighted(tracked.record) in left or missing_s >= PATIENCE_S:
                 tracked.has_left = True
             if tracked.has_left and tracked.written is None:
                 del self._tracked[key]
 
-    def _adopt(self, unlisted: Iterable[Record[D]]) -> None:
+    def _adopt(self, unlisted: Iterable[Registrant[D]]) -> None:
         """Watch the copies from a former run that the source no longer lists.
 
-        They move, or their leases end. Nothing tells whether the source was restarted.
+        Their services move here, or their leases end. They are not removed at once, as
+        the source may have been restarted.
         """
         for copy in unlisted:
             if copy.copy_mark and self._kind.is_from_source(copy):
@@ -249,7 +248,7 @@ class MarkedMirror(Mirror[D]):
                     spared_until_s=self._now_s() + PATIENCE_S,
                 )
 
-    def _needs_work(self, tracked: Tracked[D], local: Record[D] | None) -> bool:
+    def _needs_work(self, tracked: Tracked[D], local: Registrant[D] | None) -> bool:
         if tracked.result in (MOVED, ENDED):
             if local is not None:
                 tracked.stamp = tracked.record.stamp
@@ -269,7 +268,7 @@ class MarkedMirror(Mirror[D]):
         return tracked.has_left and tracked.spared_until_s <= self._now_s()
 
     async def _try_to_settle(
-        self, tracked: Tracked[D], local: Record[D] | None
+        self, tracked: Tracked[D], local: Registrant[D] | None
     ) -> None:
         try:
             await self._settle(tracked, local)
@@ -277,7 +276,7 @@ class MarkedMirror(Mirror[D]):
             tracked.due_s = self._now_s() + RETRY_REFUSED_S
             self._become(tracked, REFUSED, error.detail)
 
-    async def _settle(self, tracked: Tracked[D], local: Record[D] | None) -> None:
+    async def _settle(self, tracked: Tracked[D], local: Registrant[D] | None) -> None:
         """``local`` is what our last list has under the same key or address."""
         copy = await self._kind.find(tracked.record)
         if local is not None and local.key != tracked.record.key:
@@ -317,14 +316,13 @@ class MarkedMirror(Mirror[D]):
         else:
             self._let_go(tracked, ENDED, "it was ended here")
 
-    async def _write(self, tracked: Tracked[D], copy: Record[D] | None) -> None:
+    async def _write(self, tracked: Tracked[D], copy: Registrant[D] | None) -> None:
         record, is_adopted = tracked.record, copy is not None and tracked.result == NEW
         self._renewed(tracked, await self._kind.write(record, copy))
         if is_adopted:
             tracked.result = COPIED
-            tracked.spared_until_s = self._now_s() + (
-                record.lease_s if tracked.heartbeat else 0.0
-            )
+            spared_s = record.lease_s if tracked.heartbeat else 0.0
+            tracked.spared_until_s = self._now_s() + spared_s
             self._news.append(News(record, KNOWN))
         self._become(tracked, COPIED)
 
@@ -341,11 +339,8 @@ class MarkedMirror(Mirror[D]):
         self._let_go(tracked, MOVED, note)
 
     def _let_go(self, tracked: Tracked[D], result: str, note: str) -> None:
-        tracked.written, tracked.heartbeat, tracked.stamp = (
-            None,
-            None,
-            tracked.record.stamp,
-        )
+        tracked.written = tracked.heartbeat = None
+        tracked.stamp = tracked.record.stamp
         self._become(tracked, result, note)
 
     def _forget(self, tracked: Tracked[D]) -> None:
@@ -353,5 +348,5 @@ class MarkedMirror(Mirror[D]):
         self._become(tracked, LEFT)
 
 
-def _sighted(record: Record[D]) -> str:
+def _sighted(record: Registrant[D]) -> str:
     return repr((record.key, record.stamp))

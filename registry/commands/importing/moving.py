@@ -31,7 +31,7 @@ from registry.commands.importing.kind import (
     REFUSED,
     Clock,
     Listing,
-    Record,
+    Registrant,
     Report,
     Warn,
     for_each,
@@ -167,7 +167,7 @@ class EarlierMirror(Mirror[Details]):
             await self._send("DELETE", "deregister", tracked.record)
         self._become(tracked, LEFT)
 
-    async def _state(self, record: Record[Details]) -> _State | None:
+    async def _state(self, record: Registrant[Details]) -> _State | None:
         try:
             answer = await self._asker.read(_path("instances", record))
             return msgspec.json.decode(answer.body, type=_State)
@@ -176,11 +176,11 @@ class EarlierMirror(Mirror[Details]):
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
             raise Refused(f"no service registry is there: {error}") from None
 
-    async def _send(self, method: str, route: str, record: Record[Details]) -> int:
+    async def _send(self, method: str, route: str, record: Registrant[Details]) -> int:
         """Return the log index of the write."""
         return (await self._asker.write(method, _path(route, record))).index
 
-    async def _register(self, record: Record[Details]) -> tuple[int, str]:
+    async def _register(self, record: Registrant[Details]) -> tuple[int, str]:
         """Return the log index of the registration, and a note on what it lacks."""
         details, fields = record.details, dict(record.details.fields)
         notes = [WITHOUT_NAMED_CHECKS] if details.has_named_checks else []
@@ -215,7 +215,7 @@ class EarlierMirror(Mirror[Details]):
                 notes.append(f"without {field}: {error.detail}")
         raise Refused("unhealthy there, and without a check it would stay so here")
 
-    async def _can_be_checked(self, record: Record[Details]) -> bool:
+    async def _can_be_checked(self, record: Registrant[Details]) -> bool:
         """Probe the health endpoint; an unhealthy service must have a check there."""
         if not record.details.is_healthy or not isinstance(record.port, int):
             return True
@@ -229,7 +229,7 @@ class EarlierMirror(Mirror[Details]):
         return answer.status == 200
 
 
-def _path(route: str, record: Record[Details]) -> str:
+def _path(route: str, record: Registrant[Details]) -> str:
     return f"/{route}/{quote(record.service_id, safe='')}"
 
 

@@ -21,7 +21,7 @@ from registry.commands.importing.earlier import (
     without_replaced,
 )
 from registry.commands.importing.following import Run
-from registry.commands.importing.kind import PATIENCE_S, Listing, News, Record
+from registry.commands.importing.kind import PATIENCE_S, Listing, News, Registrant
 from registry.commands.importing.mirror import RETRY_REFUSED_S, Sightings
 from registry.commands.importing.moving import EarlierMirror
 from tests.support.fakes.earlier_registry import EarlierRegistry
@@ -67,7 +67,7 @@ class Transport:
         """See Transport."""
 
     def prove(self, service_id: str) -> None:
-        """Record a heartbeat."""
+        """Registrant a heartbeat."""
         self._index += 1
         self.renewed[service_id] = self._index
 
@@ -300,7 +300,7 @@ def test_fields_may_be_spelled_as_in_other_languages(fields: dict[str, object]) 
 def test_entry_whose_address_was_taken_over_is_not_copied() -> None:
     date = "Fri, 18 Dec 2026 05:00:00 GMT"
 
-    def listed(name: str, service_id: str, heard: str) -> Record[Details]:
+    def listed(name: str, service_id: str, heard: str) -> Registrant[Details]:
         fields = {"service_id": service_id, "host": "10.0.0.1", "port": 80}
         return found_in(name, [fields | {"last_heartbeat": heard}], date)[service_id]
 
