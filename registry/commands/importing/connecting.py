@@ -110,11 +110,14 @@ async def connected(
     async with (
         ApiTransport(AGENT, authorization=options.token, tls=options.own_tls) as here,
         ApiTransport(AGENT, tls=options.tls) as there,
+        ApiTransport(AGENT) as probes,
     ):
         if options.source.kind == EARLIER:
             earlier = Earlier(options.source.url, there)
             urls, endpoint = options.urls, options.health_endpoint
-            mirror = EarlierMirror(earlier, urls, here, endpoint, report, warn, clock)
+            mirror = EarlierMirror(
+                earlier, urls, here, probes, endpoint, report, warn, clock
+            )
             yield Run(earlier, mirror, warn, clock)
         else:
             kind, exports = await _api_kind(options, there, here), None

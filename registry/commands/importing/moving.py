@@ -77,16 +77,20 @@ class EarlierMirror(Mirror[Details]):
         earlier: Earlier,
         urls: list[str],
         transport: Transport,
+        probes: Transport,
         health_endpoint: str,
         report: Report,
         warn: Warn,
         clock: Clock,
     ) -> None:
-        """``health_endpoint`` is for services without a known one, if they answer."""
+        """``health_endpoint`` is for services without a known one, if they answer.
+
+        ``probes`` asks those services, so it must not send our token.
+        """
         super().__init__(report, clock)
         self._earlier = earlier
         self._asker = Asker(urls, transport, timeout_s=ANSWER_S)
-        self._transport = transport
+        self._probes = probes
         self._health_endpoint = health_endpoint
         self._warn = warn
 
@@ -221,7 +225,7 @@ class EarlierMirror(Mirror[Details]):
             return True
         url = f"http://{host_port(canonical_host(record.host), record.port)}"
         try:
-            answer = await self._transport.exchange(
+            answer = await self._probes.exchange(
                 url, "GET", self._health_endpoint, None, within_s=PROBE_S
             )
         except (*FAILURES, ValueError):

@@ -99,7 +99,9 @@ def moving(
     """Return a run between them."""
     source = Earlier(EARLIER, transport)
     warn = ([] if warnings is None else warnings).append
-    copies = EarlierMirror(source, [HERE], transport, "", reported.extend, warn, now_s)
+    copies = EarlierMirror(
+        source, [HERE], transport, transport, "", reported.extend, warn, now_s
+    )
     return Run(source, copies, warn, now_s)
 
 
@@ -207,7 +209,14 @@ async def test_loss_of_named_checks_is_reported(
     transport, reported = Transport(), list[News]()
     source = Earlier(EARLIER, transport)
     copies = EarlierMirror(
-        source, [HERE], transport, "/health", reported.extend, pytest.fail, now_s
+        source,
+        [HERE],
+        transport,
+        transport,
+        "/health",
+        reported.extend,
+        pytest.fail,
+        now_s,
     )
     await copies.look(Listing({("a",): found_in("web", [listed], "")["a"]}), Listing())
 
