@@ -33,7 +33,7 @@ def loss(lines: int) -> EventDict:
 
 
 class _Readable(str):
-    """A text that is visible already; Python would escape some letters once more."""
+    """A text that ``visible`` has escaped; ``repr`` must not escape it again."""
 
     __slots__ = ()
 
@@ -83,14 +83,7 @@ class LineRenderer:
         message = fields.pop("event", "")
         level = str(fields.pop("level", "info"))
         exception = _exception_text(fields.pop("exc_info", None))
-        line: dict[str, object] = {
-            "timestamp": _timestamp(time.time_ns() // 1_000_000),
-            "level": level,
-            "service": SERVICE,
-            "message": bounded(message),
-        }
-        if self._node_id:
-            line["node_id"] = self._node_id
+        line = self.known(level, bounded(message), time.time_ns() // 1_000_000, {})
         for key, value in list(fields.items())[:MAX_ITEMS]:
             name = _name(key)
             # A field of the event must not replace a common one.
@@ -100,7 +93,7 @@ class LineRenderer:
         return line
 
     def known(
-        self, level: str, message: str, at_ms: int, fields: dict[str, object]
+        self, level: str, message: object, at_ms: int, fields: dict[str, object]
     ) -> dict[str, object]:
         """Return a line with fields that need no check.
 
@@ -177,7 +170,7 @@ def _timestamp(at_ms: int) -> str:
     return f"{_second(at_ms // 1000)}.{at_ms % 1000:03}Z"
 
 
-# It keeps several seconds, because the clocks of the replicas differ.
+# The cache holds several seconds, because the clocks of the replicas differ.
 @lru_cache(16)
 def _second(at_s: int) -> str:
     return datetime.fromtimestamp(at_s, UTC).isoformat().removesuffix("+00:00")

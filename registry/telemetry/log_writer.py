@@ -2,11 +2,10 @@
 
 The event loop only adds lines to a queue. If the program that reads stdout hangs (a log
 shipper, a paused terminal), the replica goes on: lines that do not fit are dropped and
-counted, and one line reports the loss when the stream works again. So are lines that
-the stream refuses, as a file on a full disk does. Lines keep their order.
+counted, and one line reports the loss when the stream works again. The same goes for
+lines that the stream refuses, as a file on a full disk does. Lines keep their order.
 """
 
-import io
 import os
 import select
 import threading
@@ -19,7 +18,7 @@ MAX_LINES = 10_000
 MAX_BYTES = 8 * 1024 * 1024
 _BATCH_LINES = 256
 BURST_LINES = 8
-# For the report of a loss, as the next line may come only after hours.
+# How soon the report of a loss is retried, as the next line may come only after hours.
 _TRY_AGAIN_S = 10.0
 
 Write = Callable[[bytes], None]
@@ -88,7 +87,7 @@ class LineWriter:
 
     @property
     def is_losing(self) -> bool:
-        """True if lines were lost, and the stream has taken no report of it yet."""
+        """True if lines were lost, and the loss has not been reported yet."""
         return bool(self._dropped or self._refused)
 
     def flush(self, timeout_s: float) -> bool:
@@ -130,7 +129,8 @@ class LineWriter:
                     self._refused += count
                     self.dropped += count
                 if self._dropped and self._is_half_empty():
-                    self._tell_loss()
+                    line, self._dropped = self._loss(self._dropped), 0
+                    self._add(line)
                 self._changed.notify_all()
             # A full batch means that more lines wait already.
             if self._gather_s and BURST_LINES <= count < _BATCH_LINES:
@@ -150,11 +150,6 @@ class LineWriter:
     def _loss(self, lines: int) -> bytes:
         return self._dropped_line(lines).encode("utf-8", "backslashreplace") + b"\n"
 
-    def _tell_loss(self) -> None:
-        line = self._loss(self._dropped)
-        self._dropped = 0
-        self._add(line)
-
 
 def writing_to(stream: TextIO) -> Write:
     """Return a function that writes to the stream's descriptor, if it has one.
@@ -164,9 +159,9 @@ def writing_to(stream: TextIO) -> Write:
     """
     try:
         descriptor = stream.fileno()
-    except (OSError, ValueError, io.UnsupportedOperation):
+    except (OSError, ValueError):
         return lambda data: _write_text(stream, data)
-    return lambda data: _write_all(descriptor, data)
+    return lambda data: write_all(descriptor, data)
 
 
 def _write_text(stream: TextIO, data: bytes) -> None:
@@ -174,7 +169,8 @@ def _write_text(stream: TextIO, data: bytes) -> None:
     stream.flush()
 
 
-def _write_all(descriptor: int, data: bytes) -> None:
+def write_all(descriptor: int, data: bytes) -> None:
+    """Write all of ``data``. After an OSError a part of it may be written."""
     left = memoryview(data)
     while left:
         try:

@@ -23,8 +23,8 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_service_names": (GAUGE, "Services with at least one registration"),
         "registry_registrations": (GAUGE, "Registrations; several may share one address"
             " and count as one instance"),
-        "registry_registrations_bytes": (GAUGE, "Size of all registrations, as their"
-            " commands in the log"),
+        "registry_registrations_bytes": (GAUGE, "Size of all registrations, measured as"
+            " their commands in the Raft log"),
         "registry_registrations_gone": (GAUGE, "Expired registrations that a heartbeat"
             " would bring back"),
         "registry_addresses_drained": (GAUGE, "Drained addresses"),
@@ -41,60 +41,61 @@ GROUPS: dict[str, dict[str, Row]] = {
             "method route"),
         "registry_fast_answers_total": (COUNTER, "Requests answered by the fast path,"
             " without aiohttp"),
-        "registry_fast_duration_seconds": (HISTOGRAM, "The same time for the fast path;"
-            " only a sample of the requests is measured", "method route"),
+        "registry_fast_duration_seconds": (HISTOGRAM, "Time from a request to its"
+            " answer on the fast path; only a sample is measured", "method route"),
         "registry_refusals_total": (COUNTER, "Writes answered with an error, by error"
             " code", "code"),
         "registry_connections_refused_total": (COUNTER, "Connections closed at once"
             " because too many were open"),
         "registry_connections_cut_off_total": (COUNTER, "Connections closed because the"
             " client sent or read nothing"),
-        "registry_requests_waiting": (GAUGE, "Requests in the queue, as more arrive"
-            " than can be answered"),
+        "registry_requests_waiting": (GAUGE, "Requests waiting in the queue because the"
+            " replica is overloaded"),
         "registry_requests_shed_total": (COUNTER, "Requests answered with 503 after"
             " waiting too long in the queue", "kind"),
         "registry_watchers": (GAUGE, "Clients that wait for changes, by streams or"
             " blocking queries"),
-        "registry_consul_queries": (GAUGE, "Queries of Consul's clients whose answers"
-            " are kept up to date"),
-        "registry_consul_query_bytes": (GAUGE, "Memory of these answers"),
+        "registry_consul_queries": (GAUGE, "Consul queries whose answers are kept up to"
+            " date"),
+        "registry_consul_query_bytes": (GAUGE, "Memory used by the answers to Consul"
+            " queries"),
         "registry_host_names": (GAUGE, "Host names of instances that this replica"
             " resolves, for DNS and xDS"),
-        "registry_host_names_unresolved": (GAUGE, "Host names without an address: they"
-            " do not exist, or the name server is silent"),
-        "registry_xds_rejections_total": (COUNTER, "Configurations that clients of xDS"
+        "registry_host_names_unresolved": (GAUGE, "Host names that do not resolve: they"
+            " do not exist, or the name server does not answer"),
+        "registry_xds_rejections_total": (COUNTER, "Configurations that xDS clients"
             " rejected, over REST or gRPC", "type"),
-        "registry_watch_streams": (GAUGE, "Open streams of events"),
-        "registry_watch_events_total": (COUNTER, "Events sent to all streams together"),
+        "registry_watch_streams": (GAUGE, "Open event streams"),
+        "registry_watch_events_total": (COUNTER, "Events sent, over all event streams"),
         "registry_watch_resets_total": (COUNTER, "Streams that had to send the whole"
             " state again"),
         "registry_watch_cut_off_total": (COUNTER, "Streams closed because the client"
             " did not read them"),
     },
     "DNS, where it is served": {
-        "registry_dns_questions_total": (COUNTER, "Answered questions, by the rcode of"
-            " the answer", "rcode"),
-        "registry_dns_truncated_total": (COUNTER, "Answers that had no room for all"
-            " their records"),
-        "registry_dns_malformed_total": (COUNTER, "Packets that were dropped, as they"
-            " were no question"),
-        "registry_dns_connections": (GAUGE, "Open TCP connections"),
+        "registry_dns_questions_total": (COUNTER, "DNS queries answered, by response"
+            " code", "rcode"),
+        "registry_dns_truncated_total": (COUNTER, "DNS answers truncated because not"
+            " all records fit"),
+        "registry_dns_malformed_total": (COUNTER, "Packets dropped because they were"
+            " not DNS queries"),
+        "registry_dns_connections": (GAUGE, "Open TCP connections for DNS"),
         "registry_dns_connections_cut_off_total": (COUNTER, "TCP connections closed"
             " because they were idle, or to make room"),
-        "registry_dns_cache_bytes": (GAUGE, "Memory of the records that are kept"
-            " rendered"),
+        "registry_dns_cache_bytes": (GAUGE, "Memory used by the cache of rendered DNS"
+            " records"),
     },
     "xDS over gRPC, where it is served": {
-        "registry_xds_streams": (GAUGE, "Open streams"),
-        "registry_xds_responses_total": (COUNTER, "Responses sent to all streams"
-            " together", "type"),
+        "registry_xds_streams": (GAUGE, "Open xDS streams"),
+        "registry_xds_responses_total": (COUNTER, "Responses sent, over all xDS"
+            " streams", "type"),
         "registry_xds_streams_cut_off_total": (COUNTER, "Streams ended because the"
             " client sent no request, or did not answer a response"),
     },
     "Certificates": {
         "registry_certificate_ends_timestamp_seconds": (GAUGE, "When the current"
-            " certificate ends: `http` for clients, `raft` for the other replicas",
-            "purpose"),
+            " certificate expires: `http` for clients, `raft` for the other"
+            " replicas", "purpose"),
         "registry_certificate_ends_soon": (GAUGE, "1 if the certificate should be"
             " renewed now", "purpose"),
     },
@@ -103,7 +104,7 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_raft_is_leader": (GAUGE, "1 on the leader"),
         "registry_raft_caught_up": (GAUGE, "1 if this replica may answer reads"),
         "registry_raft_contact_age_seconds": (GAUGE, "Time since this replica last"
-            " heard the leader"),
+            " heard from the leader"),
         "registry_raft_applied_index": (GAUGE, "Last index that was applied"),
         "registry_raft_commit_index": (GAUGE, "Last index that was committed"),
         "registry_raft_last_index": (GAUGE, "Last index in the log"),
@@ -122,14 +123,14 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_raft_commands_total": (COUNTER, "Commands proposed by this replica"),
         "registry_raft_attempts_total": (COUNTER, "Times that a batch was proposed,"
             " retries included"),
-        "registry_raft_expired_total": (COUNTER, "Commands without an outcome by their"
-            " deadline"),
+        "registry_raft_expired_total": (COUNTER, "Commands that timed out without an"
+            " outcome"),
         "registry_raft_waiting_commands": (GAUGE, "Commands that wait for the next log"
             " entry"),
         "registry_raft_duplicates_total": (COUNTER, "Repeated batches in the log, which"
             " were not applied again"),
-        "registry_raft_internal_refusals_total": (COUNTER, "Commands that failed by a"
-            " defect, on every replica alike"),
+        "registry_raft_internal_refusals_total": (COUNTER, "Commands that failed on all"
+            " replicas because of a bug"),
         "registry_raft_divergence_checks_total": (COUNTER, "Comparisons of this"
             " replica's state with the leader's"),
         "registry_raft_stale_messages_total": (COUNTER, "Raft messages dropped because"
@@ -137,7 +138,7 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_raft_peers_refused_total": (COUNTER, "Peers refused when they"
             " connected"),
         "registry_raft_rollbacks_found_total": (COUNTER, "Times that this replica's"
-            " disk was found to have gone back in time"),
+            " disk was found rolled back to an older state"),
         "registry_raft_links_up": (GAUGE, "Open connections to peers"),
         "registry_raft_links_rejected_total": (COUNTER, "Connections rejected at the"
             " Raft port"),
@@ -146,17 +147,17 @@ GROUPS: dict[str, dict[str, Row]] = {
             " peers"),
     },
     "Disk": {
-        "registry_raft_sync_duration_seconds": (HISTOGRAM, "Time until records of the"
-            " log are safe on disk"),
+        "registry_raft_sync_duration_seconds": (HISTOGRAM, "Time to sync Raft log"
+            " records to disk"),
         "registry_raft_syncs_total": (COUNTER, "Syncs of the log to disk"),
         "registry_raft_slow_syncs_total": (COUNTER, "Syncs that took longer than an"
             " election timeout"),
         "registry_raft_last_sync_seconds": (GAUGE, "Duration of the last sync, or of"
-            " the one under way if that is longer"),
+            " the running sync if that is longer"),
         "registry_raft_disk_free_bytes": (GAUGE, "Free space on the disk of the data"
             " directory; below 64 MiB the replica refuses writes"),
-        "registry_raft_disk_free_inodes": (GAUGE, "Files that can still be made on that"
-            " disk; below 100 the replica refuses writes"),
+        "registry_raft_disk_free_inodes": (GAUGE, "Free inodes on the disk of the data"
+            " directory; below 100 the replica refuses writes"),
         "registry_raft_snapshot_index": (GAUGE, "Last index in the newest snapshot"),
         "registry_raft_snapshot_bytes": (GAUGE, "Size of the newest snapshot"),
         "registry_raft_snapshots_made_total": (COUNTER, "Snapshots written"),
@@ -166,17 +167,17 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_raft_snapshots_rejected_total": (COUNTER, "Damaged snapshots received"
             " from peers"),
         "registry_snapshot_saved_timestamp_seconds": (GAUGE, "When a backup was last"
-            " taken from this replica; 0: not since its start"),
-        "registry_snapshot_unconfirmed_timestamp_seconds": (GAUGE, "When the last"
-            " backup was taken that nobody has confirmed as stored, as by curl; 0: not"
-            " since the start"),
+            " taken from this replica; 0 if none since it started"),
+        "registry_snapshot_unconfirmed_timestamp_seconds": (GAUGE, "When a backup was"
+            " last downloaded without confirmation that it was stored, for example by"
+            " curl; 0 if none since the replica started"),
     },
     "Leases and health checks": {
-        "registry_leases": (GAUGE, "Leases that the leader watches for their end"),
+        "registry_leases": (GAUGE, "Leases whose expiry the leader tracks"),
         "registry_evictions_total": (COUNTER, "Registrations that the leader ended, by"
             " cause", "cause"),
-        "registry_evictions_held": (GAUGE, "Expired leases on hold, because too many"
-            " ended at once"),
+        "registry_evictions_held": (GAUGE, "Expired leases whose eviction is on hold,"
+            " because too many expired at once"),
         "registry_eviction_holds_total": (COUNTER, "Times that evictions were put on"
             " hold"),
         "registry_revivals_total": (COUNTER, "Expired registrations that a heartbeat"
@@ -187,20 +188,19 @@ GROUPS: dict[str, dict[str, Row]] = {
             " checks, failed ones included", "kind"),
         "registry_health_checks_scheduled": (GAUGE, "Instances that this replica checks"
             " as the leader"),
-        "registry_health_checks_under_way": (GAUGE, "Health checks that wait for an"
-            " answer"),
+        "registry_health_checks_under_way": (GAUGE, "Health checks in progress"),
         "registry_health_check_lag_seconds": (GAUGE, "How late the last health check"
             " began"),
         "registry_health_checks_inconclusive": (GAUGE, "Instances whose status may be"
-            " wrong, as the leader lacks something that it needs to check them"),
+            " wrong, because a problem on the leader keeps it from checking them"),
         "registry_opinions_total": (COUNTER, "Second opinions of other replicas on a"
             " failed check: given, agreed, disagreed", "result"),
         "registry_partly_reachable": (GAUGE, "Instances that the leader cannot reach,"
             " but most other replicas can"),
     },
     "Picks and breakers": {
-        "registry_route_picks_total": (COUNTER, "Picked instances; services beyond the"
-            " first 1,000 are counted together", "service policy"),
+        "registry_route_picks_total": (COUNTER, "Instances picked by `GET /route`;"
+            " services beyond the first 1,000 are counted together", "service policy"),
         "registry_route_no_instance_total": (COUNTER, "Picks without an available"
             " instance, by reason", "reason"),
         "registry_route_panic_picks_total": (COUNTER, "Picks of a cut-off instance,"
@@ -212,60 +212,61 @@ GROUPS: dict[str, dict[str, Row]] = {
             " outcome", "outcome"),
         "registry_breaker_state": (GAUGE, "Instances by the state of their breaker",
             "state"),
-        "registry_breaker_transitions_total": (COUNTER, "Changes of breakers that this"
-            " replica made as the leader", "from to reason"),
-        "registry_breaker_watched": (GAUGE, "Instances whose calls this replica judges"
-            " as the leader"),
+        "registry_breaker_transitions_total": (COUNTER, "Breaker state changes that"
+            " this replica made as the leader", "from to reason"),
+        "registry_breaker_watched": (GAUGE, "Instances whose reported calls this"
+            " replica evaluates as the leader"),
         "registry_breaker_limit_refusals_total": (COUNTER, "Breakers kept closed,"
             " because too many instances of the service were cut off already"),
-        "registry_panic": (GAUGE, "Services whose healthy instances are all cut off,"
-            " and are listed all the same"),
-        "registry_outcomes_heard_total": (COUNTER, "Reported calls that counted for a"
-            " breaker"),
+        "registry_panic": (GAUGE, "Services in panic mode: all healthy instances are"
+            " cut off, so they are listed anyway"),
+        "registry_outcomes_heard_total": (COUNTER, "Reported calls that counted towards"
+            " a breaker"),
         "registry_outcomes_waiting": (GAUGE, "Instances with reported calls that are"
-            " not in the log yet"),
-        "registry_outcomes_told_total": (COUNTER, "Commands that brought reported calls"
-            " into the log"),
+            " not in the Raft log yet"),
+        "registry_outcomes_told_total": (COUNTER, "Commands that wrote reported calls"
+            " to the Raft log"),
         "registry_outcomes_dropped_total": (COUNTER, "Reports lost because too many"
             " were waiting"),
-        "registry_report_lag_seconds": (GAUGE, "How long the last reported failures"
-            " waited until they were in the log"),
-        "registry_propagation_seconds": (GAUGE, "How long the last change of a breaker"
-            " took until it was applied"),
+        "registry_report_lag_seconds": (GAUGE, "Time that the last reported failures"
+            " took to reach the Raft log"),
+        "registry_propagation_seconds": (GAUGE, "Time that the last breaker change took"
+            " to be applied"),
     },
     "Logs in SAP HANA": {
-        "hana_up": (GAUGE, "1 if SAP HANA took the last log lines that were sent"),
-        "hana_login_refused": (GAUGE, "1 while SAP HANA refuses the login of this"
-            " replica, which does not try the same password again"),
+        "hana_up": (GAUGE, "1 if SAP HANA accepted the last log lines that were sent"),
+        "hana_login_refused": (GAUGE, "1 while SAP HANA refuses this replica's login;"
+            " the same password is not tried again"),
         "hana_log_spooled_total": (COUNTER, "Log lines stored on disk until they are"
             " delivered"),
         "hana_log_sent_total": (COUNTER, "Log lines delivered"),
-        "hana_log_retries_total": (COUNTER, "Attempts in which SAP HANA took no lines"),
-        "hana_log_dropped_queue_full_total": (COUNTER, "Log lines lost because too many"
-            " came at once"),
+        "hana_log_retries_total": (COUNTER, "Failed attempts to send log lines to SAP"
+            " HANA"),
+        "hana_log_dropped_queue_full_total": (COUNTER, "Log lines lost because the"
+            " queue in memory was full"),
         "hana_log_dropped_spool_full_total": (COUNTER, "Log lines lost because there"
             " was no room to store them"),
-        "hana_log_dead_lettered_total": (COUNTER, "Log lines that SAP HANA refused for"
-            " good"),
+        "hana_log_dead_lettered_total": (COUNTER, "Log lines that SAP HANA refused"
+            " permanently"),
         "hana_log_bisections_total": (COUNTER, "Batches split to find a refused line"),
         "hana_log_queue_depth": (GAUGE, "Log lines that are not stored on disk yet"),
         "hana_log_spool_bytes": (GAUGE, "Size of the log lines that are not delivered"
             " yet"),
         "hana_log_oldest_unsent_seconds": (GAUGE, "Age of the oldest log line that is"
             " not delivered yet"),
-        "hana_log_last_success_timestamp": (GAUGE, "When SAP HANA last took log lines;"
-            " 0: not since the start"),
+        "hana_log_last_success_timestamp": (GAUGE, "When SAP HANA last accepted log"
+            " lines; 0 if never since the replica started"),
     },
     "Process": {
-        "registry_build_info": (GAUGE, "Always 1; the labels name the version, the"
-            " newest command schema that it knows, and Python",
-            "version schema python"),
+        "registry_build_info": (GAUGE, "Always 1; the labels give the version, the"
+            " newest supported command schema and the Python"
+            " version", "version schema python"),
         "registry_degraded": (GAUGE, "1 for each problem that `GET /health` lists under"
             " `degraded`", "code"),
-        "registry_task_failures_total": (COUNTER, "Failures of background tasks, which"
-            " start again after a second", "task"),
-        "registry_log_lines_lost_total": (COUNTER, "Log lines that stdout did not"
-            " take"),
+        "registry_task_failures_total": (COUNTER, "Failures of background tasks; a"
+            " failed task restarts after a second", "task"),
+        "registry_log_lines_lost_total": (COUNTER, "Log lines lost because they could"
+            " not be written to stdout"),
         "registry_tasks": (GAUGE, "Tasks of the event loop: connections, requests and"
             " background work"),
         "process_start_time_seconds": (GAUGE, "Start time of the process since unix"
@@ -308,7 +309,7 @@ KNOWN_VALUES: dict[str, tuple[str, ...]] = {
 
 
 def row_of(name: str) -> Row:
-    """Return a metric's row. One that is missing must not break the whole scrape."""
+    """Return a metric's row, or a placeholder, so that the scrape does not fail."""
     kind = COUNTER if name.endswith("_total") else GAUGE
     return METRICS.get(name) or (kind, "Not described")
 

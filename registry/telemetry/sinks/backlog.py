@@ -10,9 +10,9 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from itertools import islice
 
-from registry.telemetry.sinks.spool import Mark, Spool
+from registry.telemetry.sinks.spool import Mark, Spool, batch
 
-# The spool shares its disk with the log of the cluster.
+# Syncs are rare, because the spool shares its disk with the Raft log.
 SYNC_EACH_S = 1.0
 MAX_IN_MEMORY = 10_000
 MAX_BYTES_IN_MEMORY = 8 * 1024 * 1024
@@ -31,7 +31,7 @@ class Backlog:
         self._lock = threading.Lock()
         self._kept: deque[bytes] = deque()
         self._kept_bytes = 0
-        # The places behind the lines that were read last, if they came from the spool.
+        # Where each line of the last ``read`` ends in the spool, if it came from there.
         self._ends: list[Mark] = []
         self._dropped = 0
         self.stored = 0
@@ -75,15 +75,16 @@ class Backlog:
             self.disk_error = error.strerror or type(error).__name__
         return is_on_disk and not self.disk_error
 
-    def read(self, most: int, max_bytes: int) -> list[bytes]:
+    def read(self, max_count: int, max_bytes: int) -> list[bytes]:
         """Return the oldest lines, at least one if there is any."""
         if self._kept and not self.disk_error:
             self._bring_to_disk()
-        records = self._spool.read(most, max_bytes)
+        records = self._spool.read(max_count, max_bytes)
         self._ends = [record.end for record in records]
         if records:
             return [record.data for record in records]
-        return self._read_kept(most, max_bytes)
+        with self._lock:
+            return batch(self._kept, len, max_count, max_bytes)
 
     def _bring_to_disk(self) -> None:
         """Move the lines in memory to the disk, which works again."""
@@ -100,16 +101,6 @@ class Backlog:
                 for line in lines:
                     self._kept.popleft()
                     self._kept_bytes -= len(line)
-
-    def _read_kept(self, most: int, max_bytes: int) -> list[bytes]:
-        found: list[bytes] = []
-        with self._lock:
-            for line in self._kept:
-                max_bytes -= len(line)
-                if found and (len(found) >= most or max_bytes < 0):
-                    break
-                found.append(line)
-        return found
 
     def forget(self, count: int) -> None:
         """Remove the first ``count`` lines of the last ``read``."""

@@ -23,6 +23,7 @@ from typing import NamedTuple
 
 import orjson
 import structlog
+from msgspec.structs import asdict
 
 from registry.telemetry.sinks.backlog import Backlog
 from registry.telemetry.sinks.entry import LogEntry, read
@@ -40,29 +41,24 @@ DEAD_LETTERS_FILE = "dead.jsonl"
 
 
 class DeadLetters:
-    """Entries that the sink refused for good, as JSON lines with the reason.
+    """Entries that the sink refused permanently, as JSON lines with the reason.
 
     A full file replaces the one before it, so the size is bounded.
     """
 
-    def __init__(self, directory: Path, *, max_bytes: int = DEAD_LETTERS_BYTES) -> None:
+    def __init__(self, directory: Path) -> None:
         self._path = directory / DEAD_LETTERS_FILE
-        self._max_bytes = max_bytes
 
     def bury(self, entry: LogEntry, reason: str) -> None:
         """Write one entry. If the disk fails it is lost here, but stdout had it."""
-        line = orjson.dumps({"reason": reason, "entry": entry}, default=_fields)
+        line = orjson.dumps({"reason": reason, "entry": asdict(entry)})
         with suppress(OSError):
             self._path.parent.mkdir(mode=0o700, exist_ok=True)
             with self._path.open("ab") as file:
                 file.write(line + b"\n")
-                is_full = file.tell() >= self._max_bytes
+                is_full = file.tell() >= DEAD_LETTERS_BYTES
             if is_full:
                 self._path.replace(self._path.with_name(f"{DEAD_LETTERS_FILE}.old"))
-
-
-def _fields(entry: LogEntry) -> dict[str, object]:
-    return {name: getattr(entry, name) for name in entry.__struct_fields__}
 
 
 FIRST_ENTRIES = 50
@@ -71,7 +67,7 @@ MAX_BYTES = 256 * 1024
 # The pause after a batch that is not full: a request costs as much as many lines.
 GATHER_S = 0.2
 FIRST_PAUSE_S = 0.1
-LONGEST_PAUSE_S = 5.0
+MAX_PAUSE_S = 5.0
 # The pause after an error that an operator must solve.
 PAUSE_FOR_OPERATOR_S = 30.0
 
@@ -110,13 +106,13 @@ class Delivery:
         self._dead_letters = dead_letters
         self._wall_s = wall_s
         self._random = random
-        self._most = FIRST_ENTRIES
+        self._max_entries = FIRST_ENTRIES
         self._pause_s = FIRST_PAUSE_S
-        # One of this many entries at the front was refused; 0: none is known.
+        # One of the first so many entries was refused; 0 if there is no such refusal.
         self._suspects = 0
         # The sink accepted something since the last refusal.
         self._accepts_others = False
-        # How many other entries were tried since one was accepted; 0: none need be.
+        # Failed tries of single entries since the last success; 0: try no other entry.
         self._tried = 0
         # How often the first entry was refused although others were accepted.
         self._blamed = 0
@@ -141,7 +137,7 @@ class Delivery:
     def step(self) -> Next:
         """Send one batch, if there are lines. Errors of the sink are handled here."""
         # At least two, because a refused entry is compared with another one.
-        lines = self._backlog.read(max(2, self._most), MAX_BYTES)
+        lines = self._backlog.read(max(2, self._max_entries), MAX_BYTES)
         entries = [read(line) for line in lines]
         self.oldest = entries[0].timestamp if entries else ""
         if not entries:
@@ -149,7 +145,7 @@ class Delivery:
         if self._suspects == 1 and self._tried and len(entries) > 1:
             return self._try_another(entries)
         count = max(1, self._suspects // 2) if self._suspects else len(entries)
-        batch = entries[: min(count, self._most)]
+        batch = entries[: min(count, self._max_entries)]
         try:
             self._sink.send(batch)
         except Rejected as error:
@@ -157,9 +153,11 @@ class Delivery:
         except TooLarge as error:
             return self._too_large(batch, error)
         except SinkError as error:
-            self._most = max(1, len(batch) // 2)
+            self._max_entries = max(1, len(batch) // 2)
             return self._failed(error)
-        is_full = len(lines) >= self._most or sum(map(len, lines)) > MAX_BYTES // 2
+        is_full = (
+            len(lines) >= self._max_entries or sum(map(len, lines)) > MAX_BYTES // 2
+        )
         self._accepted(len(batch))
         return Next(0.0 if is_full or len(batch) < len(lines) else GATHER_S)
 
@@ -167,7 +165,7 @@ class Delivery:
         """Take note that ``step`` raised, so that nothing was delivered."""
         if not self.trouble:
             self.failing_since_s = self._wall_s()
-        self.trouble = f"a defect: {type(error).__name__}: {error}"
+        self.trouble = f"internal error: {type(error).__name__}: {error}"
 
     def _accepted(self, count: int) -> None:
         self._backlog.forget(count)
@@ -175,7 +173,9 @@ class Delivery:
         self._blamed = 0
         self._suspects = max(0, self._suspects - count)
         # Slowly, so that only few batches are larger than the sink accepts.
-        self._most = min(MAX_ENTRIES, self._most + self._most // 8 + 1)
+        self._max_entries = min(
+            MAX_ENTRIES, self._max_entries + self._max_entries // 8 + 1
+        )
         self._works()
 
     def _works(self) -> None:
@@ -220,7 +220,7 @@ class Delivery:
     def _too_large(self, batch: list[LogEntry], error: TooLarge) -> Next:
         if len(batch) == 1:
             return self._refused(batch, Rejected(str(error)))
-        self._most = len(batch) // 2
+        self._max_entries = len(batch) // 2
         return Next(0.0)
 
     def _failed(self, error: SinkError) -> Next:
@@ -234,11 +234,11 @@ class Delivery:
         is_long = self._wall_s() - self.failing_since_s >= LOGGED_AFTER_S
         is_new = not self._is_logged or (self.is_login_refused and not was_refused)
         if is_new and (is_long or needs_operator):
-            # This line is also the other one that a single refused entry needs.
+            # This line also gives a lone refused entry another one to be compared with.
             log.warning("Log sink takes nothing", reason=self.trouble)
             self._is_logged = True
         pause_s = self._pause_s
-        self._pause_s = min(LONGEST_PAUSE_S, pause_s * 2)
+        self._pause_s = min(MAX_PAUSE_S, pause_s * 2)
         if needs_operator:
             pause_s = PAUSE_FOR_OPERATOR_S
         return Next(pause_s * (1 + self._random()) / 2)

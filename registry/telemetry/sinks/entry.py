@@ -76,35 +76,38 @@ def _text(fields: dict[str, object], name: str, column: str = "") -> str | None:
     return cut(str(value), MAX_CHARS[column or name])
 
 
-def cut(text: str, most: int) -> str:
-    """Return the beginning of a text that is at most ``most`` units long."""
-    while (length := units(text)) > most:
-        text = text[: -max(1, (length - most) // 2)]
+def cut(text: str, max_units: int) -> str:
+    """Return the beginning of a text that is at most ``max_units`` long."""
+    while (length := units(text)) > max_units:
+        text = text[: -max(1, (length - max_units) // 2)]
     return text
 
 
 def _attributes(fields: Mapping[str, object]) -> str:
     whole = orjson.dumps(fields).decode()
-    most = MAX_CHARS["attributes"]
-    if units(whole) <= most:
+    left = MAX_CHARS["attributes"]
+    if units(whole) <= left:
         return whole
     # Short fields are kept whole. The long ones share the remaining space.
-    rendered = {name: orjson.dumps({name: v}).decode() for name, v in fields.items()}
-    left, kept = most, {}
-    by_length = sorted(rendered, key=lambda name: units(rendered[name]))
+    kept = {}
+    by_length = sorted(fields, key=lambda name: _json_units(name, fields[name]))
     for count, name in enumerate(by_length):
         share = left // (len(by_length) - count)
         kept[name] = _within(name, fields[name], share)
-        left -= units(orjson.dumps({name: kept[name]}).decode())
+        left -= _json_units(name, kept[name])
     return orjson.dumps({name: kept[name] for name in fields}).decode()
+
+
+def _json_units(name: str, value: object) -> int:
+    return units(orjson.dumps({name: value}).decode())
 
 
 def _within(name: str, value: object, share: int) -> object:
     """Return a value that needs at most ``share`` units as JSON, with its name."""
-    if units(orjson.dumps({name: value}).decode()) <= share:
+    if _json_units(name, value) <= share:
         return value
     text = value if isinstance(value, str) else orjson.dumps(value).decode()
-    while text and units(orjson.dumps({name: text}).decode()) > share:
+    while text and _json_units(name, text) > share:
         # The end of a traceback is the important part.
         half = len(text) * 3 // 4
         text = text[-half:] if name == "exception" and half else text[:half]

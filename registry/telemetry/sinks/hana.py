@@ -24,6 +24,8 @@ from datetime import datetime
 from typing import Any, NamedTuple
 from urllib.parse import parse_qsl, urlsplit
 
+from msgspec.structs import astuple
+
 from registry.addresses import is_loopback
 from registry.telemetry.sinks.entry import LogEntry
 from registry.telemetry.sinks.sink import (
@@ -60,7 +62,7 @@ class Place(NamedTuple):
     port: int
     table: str
     has_tls: bool
-    # Of a tenant that is reached by the port of the system database; usually empty.
+    # The tenant's name, if it is reached by the system database's port; usually empty.
     database: str = ""
 
 
@@ -106,17 +108,17 @@ CONNECT_TIMEOUT_MS = 3_000
 ANSWER_TIMEOUT_MS = 10_000
 
 # Errors that an operator must solve. Source: SAP HANA SQL Reference, SQL Error Codes.
-# HANA only says more than 10 if its setting detailed_error_on_connect is on.
+# HANA answers all of these with code 10 unless detailed_error_on_connect is on.
 _LOGIN_REFUSED = {
     10: "wrong user or password, or the account is locked",
-    20: "the account is not valid now",
+    20: "the account is outside its validity period",
     414: "the password has expired: the user must change it",
     415: "the account is deactivated",
     416: "the account is locked after failed logins",
     453: "the account has no password",
 }
 _ABOUT_THE_TABLE = {
-    258: "this user may not write there",
+    258: "this user may not write to the table",
     259: "there is no such table",
     260: "the table lacks a column",
     362: "there is no such schema",
@@ -126,12 +128,12 @@ _MEANINGS = (
     ("Connection refused", "nothing listens there"),
     ("Cannot resolve host name", "unknown host name"),
     ("Socket connect timeout", "no answer: a firewall, or a wrong address"),
-    ("connect timeout expired", "it accepts connections, but does not answer"),
-    ("closed by peer", "it closes the connection: only one side may use TLS"),
-    ("reset by peer", "it closes the connection: only one side may use TLS"),
+    ("connect timeout expired", "the server accepts connections but does not answer"),
+    ("closed by peer", "the connection was closed: perhaps only one side uses TLS"),
+    ("reset by peer", "the connection was closed: perhaps only one side uses TLS"),
     ("received HTTP response", "an HTTP server, not SAP HANA"),
     ("Invalid connect reply", "not SAP HANA"),
-    ("Invalid SSL Record Header", "it does not speak TLS"),
+    ("Invalid SSL Record Header", "the server does not speak TLS"),
     (
         "certificate verify failed",
         "its certificate is not signed by a trusted authority",
@@ -151,7 +153,7 @@ class HanaSink:
 
     @property
     def table(self) -> str:
-        """The table that it writes into."""
+        """The table that this sink writes into."""
         return self._place.table
 
     def send(self, entries: Sequence[LogEntry]) -> None:
@@ -240,16 +242,6 @@ def _driver() -> Any:
 
 
 def _row(entry: LogEntry) -> tuple[object, ...]:
-    at = datetime.fromisoformat(entry.timestamp).replace(tzinfo=None)
-    return (
-        entry.event_id,
-        at,
-        entry.level,
-        entry.service,
-        entry.message,
-        entry.service_id,
-        entry.service_name,
-        entry.node,
-        entry.seq,
-        entry.attributes,
-    )
+    """Return the values of an entry in the order of COLUMNS."""
+    event_id, timestamp, *others = astuple(entry)
+    return event_id, datetime.fromisoformat(timestamp).replace(tzinfo=None), *others

@@ -9,8 +9,9 @@ from collections.abc import Sequence
 from urllib.parse import unquote, urlsplit
 
 import orjson
+from msgspec.structs import asdict
 
-from registry.telemetry.sinks.entry import FIELDS, LogEntry
+from registry.telemetry.sinks.entry import LogEntry
 from registry.telemetry.sinks.sink import Target, Unavailable
 
 
@@ -22,8 +23,7 @@ class JsonLinesSink:
 
     def send(self, entries: Sequence[LogEntry]) -> None:
         """Append the entries in one write; see ``Sink``."""
-        rows = ({name: getattr(entry, name) for name in FIELDS} for entry in entries)
-        self._append(b"".join(orjson.dumps(row) + b"\n" for row in rows))
+        self._append(b"".join(orjson.dumps(asdict(one)) + b"\n" for one in entries))
 
     def check(self) -> str:
         """Open the file; see ``Sink``."""

@@ -20,11 +20,11 @@ from registry.telemetry.sinks.sink import LoginRefused, Sink, Target
 
 REFUSED_FILE = "refused-login"
 WAITS = (
-    "this replica does not try this login again before it changes,"
-    " or `registry hana check` succeeds here"
+    "this replica does not try this login again until the user, password or address"
+    " changes, or until `registry hana check` succeeds on this machine"
 )
 _SALT_BYTES = 16
-# Of scrypt: 4 MiB and some milliseconds for each guess at the password.
+# scrypt's cost: each guess at the password takes 4 MiB and some milliseconds.
 _COST = 2**12
 
 
@@ -33,7 +33,7 @@ class RefusedLogin:
 
     def __init__(self, directory: Path) -> None:
         self._path = directory / REFUSED_FILE
-        # Used if the disk took no file.
+        # The refused login, if its file could not be written.
         self._unsaved: Target | None = None
 
     def is_refused(self, target: Target) -> bool:
@@ -112,7 +112,7 @@ class LoginGuard:
             self._target, self._sink = target, self._make(target)
             self._is_proven = False
         if not self._is_proven and self._refused.is_refused(target):
-            raise LoginRefused(f"refused before; {WAITS}")
+            raise LoginRefused(f"this login was refused before; {WAITS}")
         try:
             answer = ask(self._sink)
         except LoginRefused as error:

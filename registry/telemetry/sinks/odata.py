@@ -19,7 +19,7 @@ one deadline for a whole request, cookies, proxies, compression.
 import asyncio
 import ssl
 from base64 import b64encode
-from collections.abc import Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from typing import NamedTuple, TypeVar
 
 import aiohttp
@@ -27,10 +27,15 @@ import orjson
 
 from registry.telemetry.sinks import odata_batch
 from registry.telemetry.sinks.entry import LogEntry
-from registry.telemetry.sinks.odata_answers import judge, judge_action, judge_batch
 from registry.telemetry.sinks.odata_batch import JSON
 from registry.telemetry.sinks.odata_model import ACTION, Model, parse
-from registry.telemetry.sinks.sink import Rejected, Target, Unavailable
+from registry.telemetry.sinks.sink import (
+    LoginRefused,
+    Rejected,
+    Target,
+    TooLarge,
+    Unavailable,
+)
 
 DEADLINE_S = 10.0
 MAX_ANSWER_BYTES = 8 * 1024 * 1024
@@ -39,10 +44,22 @@ _TOKEN = "x-csrf-token"
 # its setting patch_as_upsert is on.
 METHODS = ("PUT", "PATCH")
 
+FIRST_REFUSED = 300
+# The server is down or overloaded.
+_TEMPORARY = frozenset((408, 429, 502, 503, 504))
+# CAP answers with this code, and also status 429, if a batch has too many requests.
+_TOO_MANY = b"BATCH_TOO_MANY_REQ"
+# Errors that an operator must solve.
+_FOR_OPERATOR = {
+    403: "this user may not write to the service",
+    404: "there is no such service",
+}
+
 Result = TypeVar("Result")
+Shown = Callable[[str], str]
 
 
-class Answer(NamedTuple):
+class _Response(NamedTuple):
     """An answer that was read completely."""
 
     status: int
@@ -67,7 +84,7 @@ class ODataSink:
         self._session: aiohttp.ClientSession | None = None
         self._model: Model | None = None
         self._token = ""
-        # What the service took last is tried first.
+        # The format and the method that the service accepted last are tried first.
         self._formats: tuple[str, ...] = odata_batch.FORMATS
         self._methods: tuple[str, ...] = METHODS
 
@@ -100,9 +117,9 @@ class ODataSink:
 
     def _run(self, work: Coroutine[object, object, Result]) -> Result:
         try:
-            return self._runner.run(_within_deadline(work))
+            return self._runner.run(asyncio.wait_for(work, DEADLINE_S))
         except (Unavailable, Rejected):
-            # The service may return with other columns.
+            # Read the metadata again: the service may come back with other columns.
             self._model = None
             raise
         # "from None", because the cause may contain the request with our credentials.
@@ -161,7 +178,7 @@ class ODataSink:
                 return
         raise refusals[0]
 
-    async def _post(self, path: str, body: bytes, content_type: str) -> Answer:
+    async def _post(self, path: str, body: bytes, content_type: str) -> _Response:
         answer = await self._ask("POST", path, body, content_type)
         if answer.status == 403 and answer.token.lower() == "required":
             self._token = (await self._ask("GET", "$metadata", token="Fetch")).token
@@ -188,7 +205,7 @@ class ODataSink:
         content_type: str = "",
         *,
         token: str = "",
-    ) -> Answer:
+    ) -> _Response:
         if self._session is None:
             self._session = self._open()
         headers = {"accept": "application/xml"}  # The JSON format of metadata differs.
@@ -206,11 +223,11 @@ class ODataSink:
             async for chunk in response.content.iter_any():
                 size += len(chunk)
                 if size > MAX_ANSWER_BYTES:
-                    raise Unavailable(f"its answer has over {MAX_ANSWER_BYTES} bytes")
+                    raise Unavailable(f"the answer exceeds {MAX_ANSWER_BYTES} bytes")
                 chunks.append(chunk)
             token = response.headers.get(_TOKEN, "")
             kind = response.headers.get("content-type", "")
-            return Answer(response.status, token, kind, b"".join(chunks))
+            return _Response(response.status, token, kind, b"".join(chunks))
 
     def _open(self) -> aiohttp.ClientSession:
         has_tls = self._root.startswith("https:")
@@ -245,6 +262,65 @@ def _first(item: str, items: tuple[str, ...]) -> tuple[str, ...]:
     return (item, *(other for other in items if other != item))
 
 
-async def _within_deadline(work: Coroutine[object, object, Result]) -> Result:
-    async with asyncio.timeout(DEADLINE_S):
-        return await work
+def judge(status: int, body: bytes, shown: Shown) -> None:
+    """Raise the SinkError for an answer, unless it is a success.
+
+    ``shown`` removes secrets from the server's text.
+    """
+    if status < FIRST_REFUSED:
+        return
+    reason = shown(_reason(status, body))
+    if status == 413 or _TOO_MANY in body:
+        raise TooLarge(reason)
+    if status < 400:
+        text = f"HTTP {status}: the service redirects, perhaps to a login page"
+        raise Unavailable(text, needs_operator=True)
+    if status == 401:
+        raise LoginRefused(
+            f"wrong user or password, or the account is locked ({reason})"
+        )
+    if status in _FOR_OPERATOR:
+        text = f"{_FOR_OPERATOR[status]} ({reason})"
+        raise Unavailable(text, needs_operator=True)
+    if status in _TEMPORARY:
+        raise Unavailable(reason)
+    raise Rejected(reason, may_be_the_sink=_is_failure(status))
+
+
+def judge_action(body: bytes) -> None:
+    """Raise Unavailable if the answer is not JSON: it may come from a login page."""
+    try:
+        orjson.loads(body or b"null")
+    except ValueError:
+        raise Unavailable("the service's answer to the action is not JSON") from None
+
+
+def judge_batch(content_type: str, body: bytes, count: int, shown: Shown) -> None:
+    """Raise Rejected if one of ``count`` requests was refused: then none was stored."""
+    try:
+        replies = odata_batch.decode(content_type, body)
+    except ValueError:
+        raise Unavailable("the service's answer to $batch is not valid") from None
+    refused = [reply for reply in replies if reply.status >= FIRST_REFUSED]
+    if not refused:
+        if len(replies) < count:
+            raise Unavailable(f"only {len(replies)} of {count} requests were answered")
+        return
+    raise Rejected(
+        shown(_reason(refused[0].status, refused[0].body)),
+        may_be_the_sink=any(_is_failure(reply.status) for reply in refused),
+    )
+
+
+def _is_failure(status: int) -> bool:
+    """True if the service failed. 501 only says that it lacks the feature."""
+    return status >= 500 and status != 501
+
+
+def _reason(status: int, body: bytes) -> str:
+    """Return the status with the OData error's message, or the start of the body."""
+    try:
+        said = str(orjson.loads(body)["error"]["message"])
+    except (ValueError, KeyError, TypeError):
+        said = body[:500].decode("utf-8", "replace")
+    return f"HTTP {status}: {said}" if said else f"HTTP {status}"

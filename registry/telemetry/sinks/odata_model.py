@@ -66,13 +66,13 @@ def parse(document: bytes, entity_set: str) -> Model:
     try:
         root = ElementTree.fromstring(document)
     except ElementTree.ParseError as error:
-        raise ValueError(f"its $metadata is not XML ({error})") from error
+        raise ValueError(f"the service's $metadata is not XML ({error})") from error
     if not root.get("Version", "").startswith("4"):
-        raise ValueError("it does not speak OData V4")
+        raise ValueError("the service does not speak OData V4")
     sets = {e.get("Name", ""): e.get("EntityType", "") for e in _all(root, "EntitySet")}
     if entity_set not in sets:
         there = ", ".join(sorted(sets)) or "none"
-        raise ValueError(f"it has no entity set {entity_set}; there are: {there}")
+        raise ValueError(f"the service has no entity set {entity_set}; it has: {there}")
     types = [*_all(root, "EntityType"), *_all(root, "ComplexType")]
     by_name = {element.get("Name", ""): element for element in types}
     entity = by_name.get(_last(sets[entity_set]), Element("EntityType"))

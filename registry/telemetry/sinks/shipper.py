@@ -4,7 +4,7 @@
 
 ``put`` neither waits nor raises. Lines that do not fit into the queue are counted. The
 second thread owns the sink and its connection. The backlog survives the process, and
-the next one sends it.
+the next process sends it.
 """
 
 import asyncio
@@ -19,7 +19,7 @@ import structlog
 
 from registry.telemetry.log_writer import LineWriter
 from registry.telemetry.sinks.backlog import SYNC_EACH_S, Backlog
-from registry.telemetry.sinks.delivery import LONGEST_PAUSE_S, DeadLetters, Delivery
+from registry.telemetry.sinks.delivery import MAX_PAUSE_S, DeadLetters, Delivery
 from registry.telemetry.sinks.sink import Sink
 from registry.telemetry.sinks.spool import Spool
 
@@ -80,11 +80,11 @@ class Shipper:
         self._backlog.sync()
 
     async def make_safe(self) -> bool:
-        """Sync all lines so far to disk; return False if it takes some seconds."""
+        """Sync all lines so far to disk; return False if that fails or is slow."""
         return await asyncio.to_thread(self._make_safe)
 
     def _make_safe(self) -> bool:
-        is_stored = self.writer.flush(LONGEST_PAUSE_S)
+        is_stored = self.writer.flush(MAX_PAUSE_S)
         return is_stored and self._backlog is not None and self._backlog.sync()
 
     def troubles(self) -> Iterable[str]:
@@ -141,7 +141,7 @@ class Shipper:
                 # A defect must neither end the shipping nor fill the log.
                 log.exception("Log shipper failed")
                 self._delivery.note_defect(error)
-                pause_s, is_idle = 10 * LONGEST_PAUSE_S, False
+                pause_s, is_idle = 10 * MAX_PAUSE_S, False
             self._backlog.sync_if_due()
             if self._stopping.is_set() and (is_idle or self._delivery.trouble):
                 break

@@ -19,7 +19,11 @@ import zlib
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
+
+from registry.telemetry.log_writer import write_all
+
+T = TypeVar("T")
 
 SEGMENT_BYTES = 1024 * 1024
 MAX_BYTES = 64 * 1024 * 1024
@@ -56,13 +60,13 @@ class Spool:
         *,
         segment_bytes: int = SEGMENT_BYTES,
         max_bytes: int = MAX_BYTES,
-        write: Callable[[int, bytes], None] | None = None,
+        write: Callable[[int, bytes], None] = write_all,
     ) -> None:
         """Read the directory. Files are only created for the first record.
 
         ``write`` writes all given bytes to a descriptor, or raises OSError.
         """
-        self._write = write or write_all
+        self._write = write
         self._directory = directory
         self._segment_bytes = segment_bytes
         self._max_bytes = max_bytes
@@ -111,15 +115,14 @@ class Spool:
                 self._is_dirty = False
                 os.fsync(self._file)
 
-    def read(self, most: int, max_bytes: int) -> list[Record]:
+    def read(self, max_count: int, max_bytes: int) -> list[Record]:
         """Return the oldest undelivered records, at least one if there is any."""
         with self._lock:
             while self._sizes:
-                segment, size = next(iter(self._sizes.items()))
-                offset = self._sent.offset if self._sent.segment == segment else 0
-                records = self._records(segment, offset, size)
+                segment = next(iter(self._sizes))
+                records = self._undelivered(segment)
                 try:
-                    found = _some(records, most, max_bytes)
+                    found = batch(records, lambda r: len(r.data), max_count, max_bytes)
                 except OSError:  # The segment is damaged: at least one record is lost.
                     self.dropped += 1
                     self._remove(segment)
@@ -180,10 +183,9 @@ class Spool:
 
     def _make_room(self, wanted: int) -> None:
         while self._sizes and sum(self._sizes.values()) + wanted > self._max_bytes:
-            segment, size = next(iter(self._sizes.items()))
-            offset = self._sent.offset if self._sent.segment == segment else 0
+            segment = next(iter(self._sizes))
             with suppress(OSError):
-                self.dropped += sum(1 for _ in self._records(segment, offset, size))
+                self.dropped += sum(1 for _ in self._undelivered(segment))
             self._remove(segment)
 
     def _remove(self, segment: int) -> None:
@@ -194,11 +196,13 @@ class Spool:
         with suppress(OSError):  # The next start tries again.
             self._path(segment).unlink()
 
-    def _records(self, segment: int, offset: int, size: int) -> Iterator[Record]:
-        """Yield complete records. A torn or damaged one ends the segment.
+    def _undelivered(self, segment: int) -> Iterator[Record]:
+        """Yield a segment's undelivered records, up to a torn or damaged one.
 
-        Also raises OSError if the file has become shorter.
+        Raises OSError, also if the file has become shorter.
         """
+        size = self._sizes[segment]
+        offset = self._sent.offset if self._sent.segment == segment else 0
         with self._path(segment).open("rb") as file:
             if os.fstat(file.fileno()).st_size < size:
                 raise OSError(f"{file.name} was cut off")
@@ -243,19 +247,14 @@ def _sizes_in(directory: Path) -> dict[int, int]:
     return {int(name[:12]): (directory / name).stat().st_size for name in names}
 
 
-def _some(records: Iterator[Record], most: int, max_bytes: int) -> list[Record]:
-    found: list[Record] = []
-    size = 0
-    for record in records:
-        size += len(record.data)
-        if found and (len(found) >= most or size > max_bytes):
+def batch(
+    items: Iterable[T], size_of: Callable[[T], int], max_count: int, max_bytes: int
+) -> list[T]:
+    """Return the first items within both limits, but at least one if there is any."""
+    found: list[T] = []
+    for item in items:
+        max_bytes -= size_of(item)
+        if found and (len(found) >= max_count or max_bytes < 0):
             break
-        found.append(record)
+        found.append(item)
     return found
-
-
-def write_all(file: int, data: bytes) -> None:
-    """Write all of ``data``. After an OSError a part of it may be written."""
-    left = memoryview(data)
-    while left:
-        left = left[os.write(file, left) :]

@@ -5,9 +5,9 @@ from collections.abc import Callable, Sequence
 
 import orjson
 
+from registry.telemetry.log_writer import write_all
 from registry.telemetry.sinks.entry import MAX_CHARS, LogEntry, units
 from registry.telemetry.sinks.sink import Rejected, SinkError, TooLarge
-from registry.telemetry.sinks.spool import write_all
 
 Fault = Callable[[Sequence[LogEntry]], SinkError | None]
 

@@ -10,7 +10,7 @@ import pytest
 from registry.telemetry.sinks.backlog import Backlog
 from registry.telemetry.sinks.delivery import (
     DEAD_LETTERS_FILE,
-    LONGEST_PAUSE_S,
+    MAX_PAUSE_S,
     DeadLetters,
     Delivery,
 )
@@ -92,7 +92,7 @@ def test_no_line_is_lost_while_the_sink_is_down(stage: Stage) -> None:
     stage.put(range(1_000))
 
     assert not stage.run(HOUR_S)
-    assert len(stage.sink.batches) < 2 * HOUR_S / LONGEST_PAUSE_S
+    assert len(stage.sink.batches) < 2 * HOUR_S / MAX_PAUSE_S
     assert stage.delivery.trouble == "nothing listens there"
     assert stage.delivery.oldest_s() >= HOUR_S
     stage.sink.fault = lambda entries: None

@@ -7,8 +7,7 @@ import orjson
 import pytest
 
 from registry.telemetry.sinks.entry import read
-from registry.telemetry.sinks.odata import writes
-from registry.telemetry.sinks.odata_answers import judge, judge_batch
+from registry.telemetry.sinks.odata import judge, judge_batch, writes
 from registry.telemetry.sinks.odata_batch import JSON, MULTIPART, Reply, decode, encode
 from registry.telemetry.sinks.odata_model import parse
 from registry.telemetry.sinks.sink import (
@@ -75,7 +74,7 @@ def test_the_action_ingest_is_found_by_its_parameter() -> None:
     [
         ("<html>", "not XML"),
         (PLAIN.replace("4.0", "1.0"), "does not speak OData V4"),
-        (PLAIN.replace('"Logs"', '"Books"'), "no entity set Logs; there are: Books"),
+        (PLAIN.replace('"Logs"', '"Books"'), "no entity set Logs; it has: Books"),
         (PLAIN.replace('Name="message"', 'Name="text"'), "Logs has no message"),
         (PLAIN.replace('Ref Name="event_id"', 'Ref Name="ID"'), "is ID, not event_id"),
         (PLAIN.replace("L.Log", "L.Other"), "Logs has no event_id"),

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from registry.telemetry.sinks.spool import Spool
+from registry.telemetry.sinks.spool import Spool, batch
 from tests.support.sinks.fake import FullDisk
 
 MANY = 300
@@ -178,3 +178,11 @@ def test_a_segment_that_cannot_be_removed_is_ignored(tmp_path: Path) -> None:
 
     assert drain(spool) == records(2, 2)
     assert drain(Spool(directory)) == []
+
+
+def test_a_batch_keeps_both_limits_but_is_never_empty() -> None:
+    lines = [b"aaa", b"bb", b"c"]
+
+    assert batch(lines, len, max_count=2, max_bytes=100) == lines[:2]
+    assert batch(lines, len, max_count=9, max_bytes=5) == lines[:2]
+    assert batch(lines, len, max_count=9, max_bytes=1) == lines[:1]
