@@ -58,47 +58,25 @@ __all__ = [
     "View",
 ]
 
-_MODULES = {
-    "registry.client.aio": ("AsyncRegistry",),
-    "registry.client.blocking": (
-        "BlockingView",
-        "Registry",
-    ),
-    "registry.client.errors": (
-        "CatalogFull",
-        "ClientClosed",
-        "InvalidRequest",
-        "NoInstance",
-        "Refused",
-        "RegistryError",
-        "ServiceIdTaken",
-        "Unavailable",
-        "UnknownService",
-        "UnknownServiceId",
-    ),
-    "registry.client.instance": (
-        "Instance",
-        "Pick",
-        "ServiceSummary",
-    ),
-    "registry.client.presence.keeper": (
-        "Registered",
-        "RegistrationStatus",
-    ),
-    "registry.client.seed": ("ServiceRegistryClient",),
-    "registry.client.watching.view": (
-        "Change",
-        "View",
-    ),
-}
-_MODULE_OF = {name: module for module, names in _MODULES.items() for name in names}
+# The modules that define those names. They are searched in this order, so the first
+# ones must not import aiohttp, and each comes before the modules that import it.
+_MODULES = (
+    "errors",
+    "instance",
+    "watching.view",
+    "presence.keeper",
+    "aio",
+    "blocking",
+    "seed",
+)
 
 
 def __getattr__(name: str) -> object:
     """Import a public name, or a module such as ``registry.client.errors``."""
-    if name in _MODULE_OF:
+    if name in __all__:
+        modules = (import_module(f"{__name__}.{module}") for module in _MODULES)
         try:
-            value = getattr(import_module(_MODULE_OF[name]), name)
+            value = next(getattr(one, name) for one in modules if hasattr(one, name))
         except (ImportError, AttributeError) as error:
             # `from registry.client import …` replaces an AttributeError by its own.
             if advice := hiding_files(error):

@@ -5,7 +5,7 @@ import os
 import ssl
 import uuid
 from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from typing import Self, TypeVar, Unpack
 from urllib.parse import quote
 
@@ -25,7 +25,7 @@ from registry.client.calling.calls import Calls, Choice
 from registry.client.calling.picking import key_of
 from registry.client.calling.reporter import Reporter
 from registry.client.credentials import Authorization
-from registry.client.decoding import decode
+from registry.client.decoding import UNREADABLE, decode
 from registry.client.errors import Refused, UnknownServiceId
 from registry.client.instance import Instance, MetadataValue, Pick, ServiceSummary
 from registry.client.presence.claim import Details, claim_of
@@ -33,6 +33,7 @@ from registry.client.presence.keeper import Registered
 from registry.client.presence.registrations import DRAIN_S, Registrations
 from registry.client.presence.signals import DEPARTURES
 from registry.client.watching.feed import Feed
+from registry.client.watching.polling import InstanceList
 from registry.client.watching.view import View
 
 TIMEOUT_S = 10.0
@@ -51,8 +52,8 @@ class AsyncRegistry:
     >>> asyncio.run(main())
     (8080, True)
 
-    ``urls`` are the addresses of all replicas, or one address that stands before them.
-    Without it, they are read from ``SERVICE_REGISTRY_URL``; the default is
+    ``urls`` are the addresses of all replicas, or that of a load balancer in front of
+    them. By default they are read from ``SERVICE_REGISTRY_URL``, or else are
     ``http://localhost:8100``.
 
     A client belongs to the event loop in which it is first used. ``close`` ends
@@ -177,12 +178,9 @@ class AsyncRegistry:
 
     async def deregister(self, service_id: str) -> None:
         """End a registration. It is no error if it has ended already."""
-        try:
-            await self._asker.write(
-                "DELETE", f"/deregister/{quote(service_id, safe='')}"
-            )
-        except UnknownServiceId:
-            return
+        path = f"/deregister/{quote(service_id, safe='')}"
+        with suppress(UnknownServiceId):
+            await self._asker.write("DELETE", path)
 
     # -- finding and calling services
 
@@ -203,7 +201,7 @@ class AsyncRegistry:
         The list is empty if there are none, or if the service is unknown.
         """
         path = service_path(name, zone=zone, tag=tag, metadata=metadata, status=status)
-        return _decoded(await self._asker.read(path), _Listed).instances
+        return _decoded(await self._asker.read(path), InstanceList).instances
 
     async def services(self) -> list[ServiceSummary]:
         """Return all services, sorted by name."""
@@ -218,7 +216,7 @@ class AsyncRegistry:
             after = page.next
 
     async def _names(self, after: str, limit: int) -> tuple[list[str], bool]:
-        """Read the names of services after this one, and whether there are more."""
+        """Return the service names that follow ``after``, and if there are more."""
         query = f"?after={quote(after, safe='')}&limit={limit}"
         page = _decoded(await self._asker.read(f"/services{query}"), _Services)
         return [one.service_name for one in page.services], bool(page.next)
@@ -237,7 +235,7 @@ class AsyncRegistry:
         8080
         """
         answer = await self._asker.read(service_path(name))
-        listed = _decoded(answer, _Listed)
+        listed = _decoded(answer, InstanceList)
         return self._feed.add(name, listed.instances, answer.index)
 
     @asynccontextmanager
@@ -299,10 +297,6 @@ class AsyncRegistry:
         await self._asker.report("/report", body, to=to, is_once=bool(pick.pick))
 
 
-class _Listed(msgspec.Struct):
-    instances: list[Instance]
-
-
 class _Services(msgspec.Struct):
     services: list[ServiceSummary]
     next: str = ""
@@ -311,7 +305,7 @@ class _Services(msgspec.Struct):
 def _decoded(answer: ReplicaResponse, kind: type[T]) -> T:
     try:
         return decode(answer.body, kind)
-    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+    except UNREADABLE as error:
         raise Refused(
             f"{answer.url} does not answer like a service registry: {error}"
         ) from error

@@ -14,17 +14,17 @@ from urllib.parse import unquote, urlsplit
 from registry.texts.redaction import redact_path
 from registry.texts.text_files import decode
 
-# A token and blanks; more is another file.
+# A token file holds one token and white space, so a larger file is the wrong one.
 MAX_FILE_BYTES = 16 * 1024
 TOKEN_SETTING = "SERVICE_REGISTRY_TOKEN"
 FILE_SETTING = "SERVICE_REGISTRY_TOKEN_FILE"
-# So a token gets into a container without a file there, or a trace in its processes.
+# Passes a token into a container without a file there or a trace in its process list.
 _STDIN = "/dev/stdin"
 _SAFE = "https:"
 _PREFIX = "srt_"
-# Of a name that may be a token.
+# A file name of at least this length may really be a token.
 LONG_CHARS = 24
-# No token contains them, and env files leave them around it.
+# Env files leave quotes around a token. No token contains any.
 _QUOTES = "\"'\u201c\u201d"
 
 
@@ -38,7 +38,7 @@ def authorization(token: str = "") -> dict[str, str]:
     if token:
         return _header(token, "the token")
     if given := os.environ.get(TOKEN_SETTING, ""):
-        if not given.startswith(_PREFIX) and _is_file(given):
+        if not given.startswith(_PREFIX) and os.path.isfile(given):
             raise ValueError(
                 f"{TOKEN_SETTING} is the name of a file: use {FILE_SETTING} for it"
             )
@@ -78,7 +78,7 @@ class Authorization:
             return self._logins[url]
         if self.is_withheld_from(url):
             return {}
-        # The file is being replaced, so the last token is used.
+        # While the file is being replaced and cannot be read, use the last token.
         with suppress(ValueError):
             self._last = authorization(self._token) or self._last
         return self._last
@@ -99,13 +99,6 @@ def _without_login(url: str) -> tuple[str, dict[str, str]]:
     return parts._replace(netloc=host).geturl(), {"Authorization": f"Basic {encoded}"}
 
 
-def _is_file(text: str) -> bool:
-    try:
-        return Path(text).is_file()
-    except OSError:  # It is too long.
-        return False
-
-
 def file_name(setting: str) -> str:
     """Return the file that a setting means: env files leave quotes and ``~`` in it."""
     name = setting.strip().strip(_QUOTES)
@@ -117,7 +110,7 @@ def file_name(setting: str) -> str:
 def shown_name(name: str) -> str:
     """Return the name of a file for a message, unless it may be a secret instead.
 
-    Tokens of others, which a proxy may want, have no prefix to recognize them by.
+    Tokens of other software, such as a proxy, have no prefix to recognize them by.
     """
     return name if len(name) < LONG_CHARS else redact_path(name)
 
@@ -126,7 +119,7 @@ def _text(name: str) -> str:
     name = file_name(name)
     if name.startswith(_PREFIX):
         raise ValueError(
-            f"{FILE_SETTING} holds a token, and not the name of a file: use"
+            f"{FILE_SETTING} holds a token instead of a file name: use"
             f" {TOKEN_SETTING} for it"
         )
     try:
@@ -134,7 +127,7 @@ def _text(name: str) -> str:
             return decode(_standard_input())
         with Path(name).open("rb") as file:
             return decode(file.read(MAX_FILE_BYTES))
-    except ValueError as error:  # It has the position, and not the content.
+    except ValueError as error:  # Its text has a position, but none of the content.
         raise ValueError(f"{FILE_SETTING}: {name}: {error}") from None
     except OSError as error:
         raise ValueError(
@@ -159,9 +152,9 @@ def _header(text: str, where: str) -> dict[str, str]:
         raise ValueError(f"{where} is empty")
     if "[[token]]" in words:
         raise ValueError(
-            f"{where} is the replicas' file, which has no tokens: a client needs what"
-            " `registry token create` printed"
+            f"{where} is the server's token file, which holds only hashes: a client"
+            " needs the token that `registry token create` printed"
         )
     if len(words) > 1 or not (words[0].isascii() and words[0].isprintable()):
-        raise ValueError(f"{where} contains something else than one token")
+        raise ValueError(f"{where} must contain exactly one token")
     return {"Authorization": f"Bearer {words[0]}"}

@@ -8,6 +8,7 @@ error: the list must not seem to be empty.
 
 import os
 from collections.abc import Iterator
+from functools import cache
 from threading import Lock
 from typing import Any, TypeVar, get_args, get_origin
 
@@ -16,36 +17,35 @@ import msgspec
 T = TypeVar("T")
 
 
-class _Preparation:
-    """Lets one thread at a time read a type's fields for the first time.
+# What ``decode`` raises for a body that it cannot read.
+UNREADABLE = (msgspec.DecodeError, UnicodeDecodeError)
 
-    msgspec keeps what it learns of a type. It crashes if several threads begin with the
-    same type at once.
+_preparing = Lock()
+
+
+@cache
+def _prepare(kind: Any) -> None:
+    """Make a type safe to decode in any thread.
+
+    msgspec caches what it learns about a type, and crashes if several threads use the
+    same type for the first time at once.
     """
-
-    def __init__(self) -> None:
-        self._done: set[object] = set()
-        self.forked()
-
-    def forked(self) -> None:
-        """Another thread may have held the lock in the parent process."""
-        self._lock = Lock()
-
-    def of(self, kind: type) -> None:
-        """Return once this type can be used by any thread."""
-        if kind not in self._done:
-            with self._lock:
-                msgspec.json.Decoder(kind)
-                self._done.add(kind)
+    with _preparing:
+        msgspec.json.Decoder(kind)
 
 
-_PREPARATION = _Preparation()
+def _forked() -> None:
+    """Replace the lock, which another thread of the parent process may have held."""
+    global _preparing
+    _preparing = Lock()
+
+
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_PREPARATION.forked)
+    os.register_at_fork(after_in_child=_forked)
 
 
 def decode(text: bytes, kind: type[T]) -> T:
-    """Decode a document. Raises msgspec.DecodeError and UnicodeDecodeError.
+    """Decode a document. Raises one of UNREADABLE.
 
     >>> class Shop(msgspec.Struct):
     ...     port: int
@@ -53,7 +53,7 @@ def decode(text: bytes, kind: type[T]) -> T:
     >>> decode(b'{"port": "80", "zone": null}', Shop)
     Shop(port=80, zone='')
     """
-    _PREPARATION.of(kind)
+    _prepare(kind)  # type: ignore[arg-type]  # mypy does not know that types hash.
     try:
         return msgspec.json.decode(text, type=kind)
     except msgspec.ValidationError:

@@ -9,7 +9,7 @@
     |  +- CatalogFull          yes     a limit of the registry is reached
     |  +- NoInstance           yes     no instance can take a call now
     +- Unavailable             yes     no replica could answer in time
-    +- ClientClosed            no      the client is closed, or of another event loop
+    +- ClientClosed            no      the client is closed, or used in another loop
 
 The middle column is ``retry_safe``: yes means that repeating the call is harmless and
 may help. A write that ends with ``Unavailable`` may have taken effect. All writes of
@@ -22,7 +22,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from registry.client.decoding import decode
+from registry.client.decoding import UNREADABLE, decode
 from registry.texts.redaction import redact
 
 
@@ -61,7 +61,7 @@ class InvalidRequest(Refused):
 
     @classmethod
     def of(cls, field: str, detail: str) -> "InvalidRequest":
-        """Return what the registry would answer, for a mistake noticed before."""
+        """Return what the registry would answer, for a mistake that we find first."""
         return cls(detail, code="invalid_field", status=400, field=field)
 
 
@@ -132,7 +132,7 @@ def problem_of(body: bytes) -> Problem:
     """
     try:
         return decode(body, Problem)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except UNREADABLE:
         return Problem()
 
 
@@ -144,16 +144,12 @@ def refusal(status: int, body: bytes, url: str = "") -> Refused:
     (UnknownServiceId('no such id (unknown_service_id)'), False)
     """
     problem = problem_of(body)
-    kind = _BY_CODE.get(problem.code)
-    if kind is None:
-        if status == _FULL:
-            kind = CatalogFull
-        else:
-            kind = InvalidRequest if 400 <= status < 500 else Refused
+    by_status = InvalidRequest if 400 <= status < 500 else Refused
+    kind = _BY_CODE.get(problem.code, CatalogFull if status == _FULL else by_status)
     detail = problem.detail or problem.title
     if not problem.code:
         said = f": {detail}" if detail else ""
         detail = f"{url} answered {status}{said}; is a service registry there?".strip()
     elif problem.code in _NO_SUCH_ROUTE and urlsplit(url).path:
-        detail = f"{detail}. Does the path belong into the address {url}?"
+        detail = f"{detail}. Check the path in the registry's address, {url}"
     return kind(detail, code=problem.code, status=status, field=problem.field)

@@ -14,8 +14,9 @@ import os
 import threading
 from collections.abc import Coroutine
 from concurrent.futures import CancelledError, wait
-from typing import Any, Protocol, TypeVar
+from typing import Any, TypeVar
 
+from registry.client.aio import AsyncRegistry
 from registry.client.errors import ClientClosed
 
 T = TypeVar("T")
@@ -24,15 +25,8 @@ END_THREAD_WITHIN_S = 5.0
 # How often a waiting thread checks that the loop still runs.
 CHECK_EVERY_S = 1.0
 
-_CLOSED = "the client was closed meanwhile"
+_CLOSED = "the client was closed during the call"
 _log = logging.getLogger("registry.client")
-
-
-class Client(Protocol):
-    """A client that runs on the loop."""
-
-    async def close(self) -> None:
-        """End everything that it has started there."""
 
 
 class LoopThread:
@@ -45,14 +39,14 @@ class LoopThread:
         # Held while a client starts, so that threads that use it first share the start.
         self.starting = threading.Lock()
         self._lock = threading.Lock()
-        self._clients: set[Client] = set()
+        self._clients: set[AsyncRegistry] = set()
         self._running: tuple[asyncio.AbstractEventLoop, threading.Thread] | None = None
         # Objects of the parent process, which a forked child must not even free:
         # closing them would change the selector and the connections that both processes
         # share.
         self._parents: list[object] = []
 
-    def add(self, client: Client) -> asyncio.AbstractEventLoop:
+    def add(self, client: AsyncRegistry) -> asyncio.AbstractEventLoop:
         """Add a client, and return the loop; the caller must ``close`` it later."""
         with self._lock:
             if self._running is None:
@@ -65,7 +59,7 @@ class LoopThread:
             self._clients.add(client)
             return self._running[0]
 
-    def close(self, client: Client) -> None:
+    def close(self, client: AsyncRegistry) -> None:
         """Close a client, and wait for that. The last one ends the thread."""
         with self._lock:
             if self._running is None or client not in self._clients:
@@ -83,7 +77,7 @@ class LoopThread:
                 loop.call_soon_threadsafe(loop.stop)
                 thread.join(END_THREAD_WITHIN_S)
 
-    def close_later(self, client: Client) -> None:
+    def close_later(self, client: AsyncRegistry) -> None:
         """Close a garbage collected client, without waiting. Any thread may call it."""
         # No lock: the garbage collector can call this in a thread that holds it.
         if self._running is not None and client in self._clients:
@@ -104,7 +98,7 @@ class LoopThread:
         self.__init__()  # type: ignore[misc]
         self._parents = parents
 
-    async def _close(self, client: Client) -> None:
+    async def _close(self, client: AsyncRegistry) -> None:
         await client.close()
         self._clients.discard(client)
 

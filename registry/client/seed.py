@@ -38,10 +38,14 @@ class ServiceRegistryClient:
     ) -> str:
         """Register the service, and return its id."""
         self._claim = (name, host, port, health_endpoint)
-        self.service_id = self._registry.register(
-            name, host, port, health_endpoint=health_endpoint
-        )
+        self.service_id = self._register()
         return self.service_id
+
+    def _register(self, service_id: str = "") -> str:
+        name, host, port, path = self._claim
+        return self._registry.register(
+            name, host, port, health_endpoint=path, service_id=service_id
+        )
 
     def heartbeat(self) -> None:
         """Send a heartbeat, or register again if the registry lost the service."""
@@ -50,14 +54,7 @@ class ServiceRegistryClient:
         try:
             self._registry.heartbeat(self.service_id)
         except UnknownServiceId:
-            name, host, port, health_endpoint = self._claim
-            self._registry.register(
-                name,
-                host,
-                port,
-                health_endpoint=health_endpoint,
-                service_id=self.service_id,
-            )
+            self._register(self.service_id)
 
     def discover(self, service_name: str) -> list[dict[str, object]]:
         """Return the healthy instances of a service, as in the JSON of the registry."""

@@ -5,7 +5,7 @@ direction of what follows, or cannot be seen at all. Those are written as escape
 as ``\\x1b`` and ``\\u202e``. Letters of every language stay as they are, and so do the
 joiners that Persian, Indic scripts and emoji need between two characters.
 
-``registry/console/assets/page.js`` does the same in the browser.
+``registry/console/assets/page/dom.js`` does the same in the browser.
 """
 
 import re

@@ -28,16 +28,16 @@ from registry.client.asking.transport import (
     ReplicaResponse,
     Transport,
 )
-from registry.client.decoding import decode
+from registry.client.decoding import UNREADABLE, decode
 from registry.client.errors import Unavailable, problem_of, refusal
 
-# Time limit of one replica; longer than an election.
+# Time limit of one try at one replica; longer than an election.
 TRY_S = 3.0
 # If a replica has heard no leader for so long, another one is tried.
 STALE_MS = 3_000
 # Statuses that concern this replica, or the way to it, and not the request.
 TRY_ANOTHER = (408, 429, 502, 503, 504)
-# Those of them that mean that the request had no effect.
+# The statuses among them that prove that the request had no effect.
 NOTHING_DONE = (429, 503)
 # The one 503 that every replica would answer.
 NO_INSTANCE = "no_available_instance"
@@ -59,7 +59,7 @@ class _ClusterState(msgspec.Struct):
 
 
 class _Done(msgspec.Struct):
-    """The answer to a write. Only that to a registration must have the id."""
+    """The answer to a write. Only a registration's answer must have the id."""
 
     service_id: str = ""
 
@@ -105,12 +105,12 @@ class Asker:
         return answer
 
     def _log_age(self, age_ms: int) -> None:
-        """Log when answers begin to be old, as the caller cannot see it."""
+        """Warn when answers become stale, as the caller cannot see their age."""
         is_old = age_ms >= STALE_MS
         if is_old and not self._is_old:
             _log.warning(
-                "The registry's answers may be %.0f s old: no replica that answers"
-                " hears a leader",
+                "The registry's answers may be %.0f s old: no reachable replica has"
+                " contact with a leader",
                 age_ms / 1000,
             )
         self._is_old = is_old
@@ -253,15 +253,15 @@ class Asker:
         """Tell if a replica lacks this index because its cluster began again.
 
         An acknowledged write reaches every replica that hears the leader within
-        milliseconds. If this one hears it, but has a smaller index, the cluster has
-        lost its data, and counts from 1 again.
+        milliseconds. If this replica hears the leader but has a smaller index, the
+        cluster has lost its data and counts from 1 again.
         """
         try:
             answer = await self._transport.exchange(
                 url, "GET", "/cluster", None, within_s=_CHECK_S
             )
             state = decode(answer.body, _ClusterState)
-        except (*FAILURES, msgspec.DecodeError, UnicodeDecodeError):
+        except (*FAILURES, *UNREADABLE):
             return False
         in_contact = (state.contact_age_ms or 0) < STALE_MS
         return state.caught_up and in_contact and 0 < state.index < index
@@ -277,10 +277,10 @@ def now_s() -> float:
 
 
 def _is_done(path: str, answer: ReplicaResponse) -> bool:
-    """True if a registry says that it did what it was asked."""
+    """True if the body is a registry's confirmation of the write."""
     try:
         done = decode(answer.body, _Done)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except UNREADABLE:
         return False
     return bool(done.service_id) or path != "/register"
 

@@ -33,7 +33,7 @@ def reason(
     >>> reason(TimeoutError())
     'no answer in time'
     >>> reason(ConnectionRefusedError(ECONNREFUSED, ""), "http://registry")
-    'nothing listens at port 80; the own port of a registry is 8100'
+    "nothing listens at port 80; the registry's default port is 8100"
     """
     # aiohttp wraps the error of the system in texts that repeat the address.
     error = getattr(error, "os_error", getattr(error, "certificate_error", error))
@@ -46,13 +46,13 @@ def reason(
     if isinstance(error, ssl.SSLError) and error.reason == "WRONG_VERSION_NUMBER":
         return "it does not speak https; perhaps it speaks http"
     if may_need_certificate(error, url):
-        return "it ended the connection: perhaps it wants a certificate from clients"
-    # By its name, as the command line does not load aiohttp.
+        return "it ended the connection: perhaps it requires a client certificate"
+    # Compare the class by name, as the command line does not load aiohttp.
     is_aiohttps = type(error).__name__ == "ServerDisconnectedError"
     if is_aiohttps or isinstance(error, RemoteDisconnected):
         return (
-            "it closed the connection unanswered; perhaps it speaks https, or this is"
-            " the port for other replicas"
+            "it closed the connection without an answer; perhaps it speaks https, or"
+            " this is its Raft port"
         )
     if isinstance(error, HTTPException):
         return f"does not speak HTTP ({type(error).__name__})"
@@ -89,21 +89,22 @@ def _not_listening(url: str) -> str:
     if not url or parts.port:
         return NOT_LISTENING
     port, own_port = _PORTS[parts.scheme.lower()], urlsplit(DEFAULT_URL).port
-    return f"nothing listens at port {port}; the own port of a registry is {own_port}"
+    return f"nothing listens at port {port}; the registry's default port is {own_port}"
 
 
 def _trust_advice(code: int) -> str:
     if code == NO_KEY_USAGE:
         return (
-            f"Python 3.13 and later want that: name the authority in {CA_SETTING}, or"
-            " sign it again (docs/security.md#an-authority-without-key-usage)"
+            "Python 3.13 and later require keyUsage in a certificate authority: set"
+            f" {CA_SETTING} to the authority's file, or sign the authority again"
+            " (docs/security.md#an-authority-without-key-usage)"
         )
     if code not in UNKNOWN_AUTHORITY:
         return ""
     if given := ca_file():
         return f"its authority is not in {given} ({CA_SETTING})"
     if given := os.environ.get(OPENSSL_SETTING, ""):
-        # OpenSSL says nothing of a file that it cannot read.
+        # OpenSSL silently ignores a file that it cannot read.
         try:
             require_pem(given, CERTIFICATE)
         except (OSError, ValueError) as trouble:
@@ -113,4 +114,4 @@ def _trust_advice(code: int) -> str:
             f"its authority is not in {given} ({OPENSSL_SETTING}); {CA_SETTING} can"
             " name another file"
         )
-    return f"{CA_SETTING} names the file of its authority"
+    return f"set {CA_SETTING} to the file of its certificate authority"

@@ -1,6 +1,7 @@
 """One HTTP request to one replica, with limits of time and size, without retries."""
 
 import asyncio
+import logging
 import ssl
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
@@ -10,18 +11,24 @@ from typing import Protocol
 import aiohttp
 import msgspec
 
-from registry.client.asking.warning_log import WarningLog
 from registry.client.credentials import Authorization
+from registry.client.decoding import UNREADABLE, decode
 from registry.client.errors import ClientClosed
 
 CONNECT_S = 1.0
 MAX_ANSWER_BYTES = 64 * 1024 * 1024
-# To all replicas together, for reads, and as many again for writes.
+# For reads from all replicas together. Writes get the same number again.
 MAX_CONNECTIONS = 64
 # A replica closes idle connections after 75 s. We do it earlier, so that no request
 # uses a connection that is just being closed.
 IDLE_S = 60.0
 _DNS_S = 10
+_WARNING_HEADER = "X-Registry-Warning"
+_WARNINGS_FIELD = b'"warnings":'
+# Warnings are searched for only this far from the end: an answer can have megabytes.
+_MAX_WARNINGS_BYTES = 32 * 1024
+# Each warning is logged once, until this many other warnings have followed it.
+MAX_REMEMBERED = 100
 _ANY_NUMBER = 0
 # Separate connections, so that heartbeats do not wait for reads that hang.
 _MAX_CONNECTIONS_FOR = {
@@ -32,8 +39,10 @@ _MAX_CONNECTIONS_FOR = {
 
 # The exceptions of a request without an answer.
 FAILURES = (aiohttp.ClientError, OSError, TimeoutError)
-# Those of them that mean that no replica has received the request.
+# The failures that prove that no replica has received the request.
 NEVER_SENT = (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError)
+
+_log = logging.getLogger("registry.client")
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,7 +158,7 @@ class HttpTransport:
             self._loop = running
         if self._loop is not running:
             raise ClientClosed(
-                "this client belongs to another event loop: make one in each loop"
+                "this client belongs to another event loop: create one client per loop"
             )
         session = self._sessions.get(purpose)
         if session is None:
@@ -181,3 +190,44 @@ def _number(response: aiohttp.ClientResponse, header: str) -> int:
     """Read a header with a number; 0 if it is missing, or changed by a proxy."""
     text = response.headers.get(header, "")
     return int(text) if text.isascii() and text.isdigit() and len(text) < 20 else 0
+
+
+class _Warned(msgspec.Struct):
+    warnings: list[str]
+
+
+class WarningLog:
+    """Logs the registry's warnings about a client's requests, such as unknown fields.
+
+    An answer has its warnings at the end of its JSON object, or in a header.
+    """
+
+    def __init__(self) -> None:
+        self._logged: dict[str, None] = {}
+
+    def note(
+        self, method: str, path: str, headers: Mapping[str, str], body: bytes = b""
+    ) -> None:
+        """Log the warnings of an answer that are new."""
+        texts = [headers[_WARNING_HEADER]] if _WARNING_HEADER in headers else []
+        if body.endswith(b"]}"):
+            texts += _at_the_end(body)
+        for text in texts:
+            if text in self._logged:
+                continue
+            self._logged[text] = None
+            if len(self._logged) > MAX_REMEMBERED:
+                del self._logged[next(iter(self._logged))]
+            # The rest of the path can be an id, which says nothing.
+            place = "/".join(path.partition("?")[0].split("/")[:2])
+            _log.warning("The registry warns about %s %s: %s", method, place, text)
+
+
+def _at_the_end(body: bytes) -> list[str]:
+    at = body.rfind(_WARNINGS_FIELD, max(0, len(body) - _MAX_WARNINGS_BYTES))
+    if at < 0:
+        return []
+    try:
+        return decode(b"{" + body[at:], _Warned).warnings
+    except UNREADABLE:
+        return []  # A field of another object inside the answer.

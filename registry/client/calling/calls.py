@@ -19,7 +19,7 @@ from registry.client.errors import NoInstance, Refused, Unavailable
 from registry.client.instance import Instance
 from registry.client.watching.view import View
 
-# The registry has the same default.
+# A call that takes longer counts as slow. The registry has the same default.
 SLOW_S = 2.0
 # Each called service is watched. Beyond this number, the oldest view is closed.
 MAX_VIEWS = 1_000
@@ -27,8 +27,8 @@ MAX_VIEWS = 1_000
 LOOK_AGAIN_S = 5.0
 NOT_PERMITTED = 403
 CASE_NOTE = (
-    "HTTP libraries write the name in a URL in lower case. If the service has capital"
-    " letters, quote them: registry://%4Frder%53ervice/ is OrderService"
+    "HTTP libraries write the name in a URL in lower case. If the service's name has"
+    " capitals, percent-encode them: registry://%4Frder%53ervice/ is OrderService"
 )
 
 T = TypeVar("T")
@@ -57,7 +57,7 @@ class Call:
         self.answered_s = 0.0
 
     def answered(self, status: int) -> None:
-        """Record the HTTP status of the answer. What follows is not slow, but long."""
+        """Record the HTTP status of the answer. Reading the body is not timed."""
         self.outcome = outcome_of_status(status)
         self.answered_s = time.monotonic()
 
@@ -85,14 +85,14 @@ class Calls:
         # instance.
         self._found: dict[UrlName, tuple[str, float]] = {}
         self._refused: dict[UrlName, tuple[Refused, float]] = {}
-        self._beginning: dict[str | UrlName, asyncio.Task[View]] = {}
+        self._beginning: dict[object, asyncio.Task[View]] = {}
 
     async def view(self, name: str) -> View:
         """Return the view of a service; the first call to the service creates it.
 
         Raises Refused or Unavailable.
         """
-        return self._views.get(name) or await self._once(name, self._begin, name)
+        return self._views.get(name) or await self._once(self._begin, name)
 
     async def find(self, wanted: UrlName) -> View:
         """Return the view of the service that a URL names.
@@ -102,7 +102,7 @@ class Calls:
         refusal, until_s = self._refused.get(wanted, (None, 0.0))
         if refusal is not None and time.monotonic() < until_s:
             raise refusal.with_traceback(None)
-        return self.found(wanted) or await self._once(wanted, self._find, wanted)
+        return self.found(wanted) or await self._once(self._find, wanted)
 
     def found(self, wanted: UrlName) -> View | None:
         """Return what ``find`` has found; None if it must look (again).
@@ -124,15 +124,12 @@ class Calls:
         await asyncio.gather(*beginning, return_exceptions=True)
 
     async def _once(
-        self,
-        key: str | UrlName,
-        begin: Callable[..., Coroutine[Any, Any, View]],
-        *of: str | UrlName,
+        self, begin: Callable[[T], Coroutine[Any, Any, View]], key: T
     ) -> View:
-        """Begin once for all simultaneous callers, and return the same to them."""
+        """Run ``begin(key)`` once for all simultaneous callers, who share its view."""
         beginning = self._beginning.get(key)
         if beginning is None:
-            beginning = asyncio.create_task(begin(*of), name=f"watch {key}")
+            beginning = asyncio.create_task(begin(key), name=f"watch {key}")
             self._beginning[key] = beginning
             beginning.add_done_callback(lambda _: self._beginning.pop(key, None))
         return await asyncio.shield(beginning)
@@ -174,7 +171,7 @@ class Calls:
         try:
             names = await alike(wanted.name, self._names)
         except (Refused, Unavailable):
-            # A token for some services must not list all names.
+            # A token that is limited to some services may not list all names.
             return wanted.name
         if wanted.has_port and not names:
             raise NoInstance(f"no service is called {wanted.name}", code="no_instance")

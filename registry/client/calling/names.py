@@ -20,7 +20,7 @@ from registry.client.errors import InvalidRequest
 PAGE, MAX_PAGES = 100, 20
 _QUOTED = re.compile("%[0-9A-Fa-f]{2}")
 
-# Returns at most so many names after this one, and whether there are more.
+# Takes a name and a limit. Returns the names that follow, and whether there are more.
 ReadNames = Callable[[str, int], Awaitable[tuple[list[str], bool]]]
 
 
@@ -31,7 +31,7 @@ class UrlName:
     name: str
     # False if upper case may have been lost on the way.
     is_exact: bool
-    # It ends like ``:8080``, which may be a port or a part of the name.
+    # The name ends like ``:8080``, which may be a port or a part of the name.
     has_port: bool = field(default=False, repr=False)
 
 
@@ -117,8 +117,8 @@ def choose(wanted: UrlName, names: list[str]) -> str:
     if len(names) > 1:
         urls = ", ".join(f"registry://{quoted(one)}/ is {one}" for one in names)
         raise InvalidRequest(
-            f"several services are called {wanted.name}, as URLs do not keep the letter"
-            f" case: {urls}",
+            f"{wanted.name} matches several services, because URLs do not keep the"
+            f" letter case: {urls}",
             code="ambiguous_name",
             field="name",
         )

@@ -9,15 +9,118 @@ import logging
 import threading
 import time
 from contextlib import suppress
+from dataclasses import dataclass
+
+import msgspec
 
 from registry.client.asking.asker import Asker
-from registry.client.calling.tally import Tally
+from registry.client.calling.outcomes import SUCCESS
 from registry.client.errors import RegistryError
 
-# For the last report.
+# A report is due this long after the first success, or after a failure.
+SUCCESS_S = 5.0
+FAILURE_S = 0.25
+# A report may hold 1,000 entries, and an instance needs up to two.
+MAX_INSTANCES = 400
+# The field of each failed outcome. Other failures are not the instance's fault.
+_FIELDS = {
+    "error": "error",
+    "reset": "error",
+    "timeout": "timeout",
+    "connect_error": "connect_error",
+}
+# Time limit of the last report, when the client closes.
 CLOSE_S = 2.0
 
 _log = logging.getLogger("registry.client")
+
+
+class Counts(msgspec.Struct, omit_defaults=True):
+    """Calls to one instance, in the format of ``POST /report``."""
+
+    service: str
+    instance: str
+    ok: int = 0
+    slow: int = 0
+    error: int = 0
+    timeout: int = 0
+    connect_error: int = 0
+
+    def add(self, other: "Counts") -> None:
+        """Add other counts of the same instance."""
+        self.ok += other.ok
+        self.slow += other.slow
+        self.error += other.error
+        self.timeout += other.timeout
+        self.connect_error += other.connect_error
+
+
+@dataclass(slots=True)
+class _InstanceCounts:
+    """The calls to one instance up to its last success, and the failures since.
+
+    They are reported as two entries, so the registry can recognize failures in a row.
+    """
+
+    before: Counts
+    since: Counts | None = None
+
+
+class Tally:
+    """Counts the outcomes of calls until they are reported. Pure.
+
+    Invariant: ``due_s`` is None if and only if there is nothing to report.
+    """
+
+    def __init__(self) -> None:
+        self.due_s: float | None = None
+        self._entries: dict[tuple[str, str], _InstanceCounts] = {}
+        # Calls that were not counted, as there were too many instances.
+        self.dropped = 0
+
+    def count(
+        self, service: str, instance: str, outcome: str, now_s: float, *, is_slow: bool
+    ) -> bool:
+        """Count one call; return True if the report is now due earlier."""
+        name = _FIELDS.get(outcome)
+        if name is None and outcome != SUCCESS:
+            return False
+        entry = self._entries.get((service, instance))
+        if entry is None:
+            if len(self._entries) >= MAX_INSTANCES:
+                self.dropped += 1
+                return self._is_sooner(now_s + FAILURE_S)  # To make room soon.
+            entry = _InstanceCounts(Counts(service, instance))
+            self._entries[service, instance] = entry
+        if name is None:
+            if entry.since is not None:
+                entry.before.add(entry.since)
+                entry.since = None
+            entry.before.ok += 1
+            entry.before.slow += is_slow
+        else:
+            if entry.since is None:
+                entry.since = Counts(service, instance)
+            setattr(entry.since, name, getattr(entry.since, name) + 1)
+        return self._is_sooner(now_s + (SUCCESS_S if name is None else FAILURE_S))
+
+    def _is_sooner(self, due_s: float) -> bool:
+        """Set the due time if it is earlier than the present one, and return True."""
+        if self.due_s is not None and self.due_s <= due_s:
+            return False
+        self.due_s = due_s
+        return True
+
+    def take(self) -> list[Counts]:
+        """Return all counts, and start again at zero."""
+        entries, self._entries, self.due_s = self._entries, {}, None
+        found = []
+        for entry in entries.values():
+            if entry.before.ok:
+                found.append(entry.before)
+            if entry.since is not None:
+                found.append(entry.since)
+        return found
 
 
 class Reporter:
@@ -69,11 +172,9 @@ class Reporter:
                 await self._send()
                 continue
             self._sooner.clear()
-            try:
+            with suppress(TimeoutError):
                 async with asyncio.timeout(wait_s):
                     await self._sooner.wait()
-            except TimeoutError:
-                continue
 
     async def _send(self) -> None:
         with self._lock:

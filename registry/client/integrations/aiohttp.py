@@ -11,6 +11,7 @@ import re
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from copy import copy
+from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Any, Self, TypeVar
 from weakref import finalize
@@ -30,6 +31,8 @@ from registry.client.integrations.aiohttp_hops import HOP, TRACE, Hop
 from registry.client.integrations.target import SCHEME, Attempts, host_header, refuse
 
 _T = TypeVar("_T", aiohttp.ClientResponse, aiohttp.ClientWebSocketResponse)
+
+_Request = AbstractAsyncContextManager[aiohttp.ClientResponse]
 
 _SERVICE_URL = re.compile(rf"{SCHEME}://([^/?#]*@)?([^/?#]*)(.*)", re.DOTALL | re.I)
 
@@ -57,7 +60,7 @@ class ServiceSession:
         self._registry = registry
         self._is_own = session is None
         if session is None:
-            # Cookies of other hosts go back without new quotes, too.
+            # Send cookies back as they came, without added quotes, to other hosts too.
             jar = aiohttp.CookieJar(quote_cookie=False)
             session = aiohttp.ClientSession(cookie_jar=jar)
         if TRACE not in session.trace_configs:
@@ -82,39 +85,27 @@ class ServiceSession:
         if self._is_own:
             await self._others.close()
 
-    def get(
-        self, url: str | URL, **options: Any
-    ) -> AbstractAsyncContextManager[aiohttp.ClientResponse]:
+    def get(self, url: str | URL, **options: Any) -> _Request:
         """Send a GET request; the options are those of aiohttp."""
         return self.request("GET", url, **options)
 
-    def head(
-        self, url: str | URL, **options: Any
-    ) -> AbstractAsyncContextManager[aiohttp.ClientResponse]:
+    def head(self, url: str | URL, **options: Any) -> _Request:
         """Send a HEAD request; the options are those of aiohttp."""
         return self.request("HEAD", url, **{"allow_redirects": False, **options})
 
-    def post(
-        self, url: str | URL, **options: Any
-    ) -> AbstractAsyncContextManager[aiohttp.ClientResponse]:
+    def post(self, url: str | URL, **options: Any) -> _Request:
         """Send a POST request; the options are those of aiohttp."""
         return self.request("POST", url, **options)
 
-    def put(
-        self, url: str | URL, **options: Any
-    ) -> AbstractAsyncContextManager[aiohttp.ClientResponse]:
+    def put(self, url: str | URL, **options: Any) -> _Request:
         """Send a PUT request; the options are those of aiohttp."""
         return self.request("PUT", url, **options)
 
-    def patch(
-        self, url: str | URL, **options: Any
-    ) -> AbstractAsyncContextManager[aiohttp.ClientResponse]:
+    def patch(self, url: str | URL, **options: Any) -> _Request:
         """Send a PATCH request; the options are those of aiohttp."""
         return self.request("PATCH", url, **options)
 
-    def delete(
-        self, url: str | URL, **options: Any
-    ) -> AbstractAsyncContextManager[aiohttp.ClientResponse]:
+    def delete(self, url: str | URL, **options: Any) -> _Request:
         """Send a DELETE request; the options are those of aiohttp."""
         return self.request("DELETE", url, **options)
 
@@ -157,7 +148,7 @@ class ServiceSession:
             return
 
         async def send(there: URL, **limited: Any) -> aiohttp.ClientWebSocketResponse:
-            del limited["timeout"]  # It has another meaning there.
+            del limited["timeout"]  # ws_connect gives this option another meaning.
             socket: aiohttp.ClientWebSocketResponse
             socket = await self._session.ws_connect(there, **options | limited)
             return socket
@@ -240,21 +231,19 @@ class ServiceSession:
         return given if is_limit else self._session.timeout
 
 
+@dataclass(slots=True, repr=False)  # ``user`` may contain a password.
 class _Target:
     """The parts of a service's URL."""
 
-    def __init__(
-        self, name: UrlName, user: str, path: str, *, is_encoded: bool
-    ) -> None:
-        self.name = name
-        self._user = user
-        self._path = path
-        self._is_encoded = is_encoded
+    name: UrlName
+    user: str
+    path: str
+    is_encoded: bool
 
     def at(self, instance: Instance) -> URL:
         """Return the URL at an instance."""
-        text = f"{instance.scheme}://{self._user}{instance.netloc}{self._path}"
-        return URL(text, encoded=self._is_encoded)
+        text = f"{instance.scheme}://{self.user}{instance.netloc}{self.path}"
+        return URL(text, encoded=self.is_encoded)
 
 
 def _least(*limits: float | None) -> float | None:

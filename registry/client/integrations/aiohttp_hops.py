@@ -27,7 +27,7 @@ class Hop:
         """``header``: the caller's own Cookie header."""
         self.url = url
         self.is_redirected = False
-        # True while the session has no connection left for it.
+        # True while the request waits for a free connection of the session.
         self.is_queued = False
         self._jar = jar
         self._header = header
@@ -97,7 +97,7 @@ async def _on_redirect(
         return
     hop.is_redirected = True
     hop.keep_cookies(response)
-    # aiohttp 3.11 would send both to any other host.
+    # aiohttp 3.11 would send this header and the answer's cookies to any other host.
     redirect.headers.popall("Cookie", None)
     if _IS_AIOHTTP_3_11:
         response.cookies.clear()
@@ -109,20 +109,12 @@ async def _on_redirect(
         redirect.headers["Cookie"] = cookies
 
 
-async def _on_queued(
-    _session: aiohttp.ClientSession,
-    _context: SimpleNamespace,
-    _queued: aiohttp.TraceConnectionQueuedStartParams,
-) -> None:
+async def _on_queued(*_: object) -> None:
     if hop := HOP.get():
         hop.is_queued = True
 
 
-async def _on_queue_end(
-    _session: aiohttp.ClientSession,
-    _context: SimpleNamespace,
-    _queued: aiohttp.TraceConnectionQueuedEndParams,
-) -> None:
+async def _on_queue_end(*_: object) -> None:
     if hop := HOP.get():
         hop.is_queued = False
 

@@ -11,6 +11,7 @@ reached, the request goes to another one, up to three in all.
 
 from collections.abc import AsyncIterator, Iterator
 from contextlib import ExitStack
+from dataclasses import dataclass
 
 import httpx
 
@@ -102,15 +103,13 @@ class RegistryTransport(httpx.BaseTransport):
         self._transport.close()
 
 
+@dataclass(eq=False)
 class _AsyncBody(httpx.AsyncByteStream):
-    """The body of an answer. The call lasts until it is closed."""
+    """The body of an answer. The call lasts until the body is closed."""
 
-    def __init__(
-        self, stream: httpx.AsyncByteStream, call: Call, end: ExitStack
-    ) -> None:
-        self._stream = stream
-        self._call = call
-        self._end = end
+    _stream: httpx.AsyncByteStream
+    _call: Call
+    _end: ExitStack
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         try:
@@ -125,15 +124,13 @@ class _AsyncBody(httpx.AsyncByteStream):
             await self._stream.aclose()
 
 
+@dataclass(eq=False)
 class _Body(httpx.SyncByteStream):
     """Like _AsyncBody."""
 
-    def __init__(
-        self, stream: httpx.SyncByteStream, call: Call, end: ExitStack
-    ) -> None:
-        self._stream = stream
-        self._call = call
-        self._end = end
+    _stream: httpx.SyncByteStream
+    _call: Call
+    _end: ExitStack
 
     def __iter__(self) -> Iterator[bytes]:
         try:
@@ -148,7 +145,7 @@ class _Body(httpx.SyncByteStream):
 
 
 def _name(request: httpx.Request) -> UrlName:
-    # With what httpx takes for a port: names may contain a colon.
+    # Include what httpx takes for a port, as service names may contain a colon.
     return url_name(request.url.netloc.decode("ascii"))
 
 
@@ -194,7 +191,7 @@ def _addressed(
 def _has_own_host(headers: httpx.Headers, service: str) -> bool:
     """True if the caller has set ``Host``, even to the name of the service.
 
-    The one that httpx adds is the first header; the caller's follow its defaults.
+    A ``Host`` that httpx adds is the first header; one of the caller's comes later.
     """
     host = headers.get("Host", "")
     return bool(host) and (host != service or next(iter(headers)) != "host")

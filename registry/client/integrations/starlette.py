@@ -11,7 +11,7 @@ It imports neither of them, as a lifespan is just a function of the application.
 """
 
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from typing import Any, Unpack
 
 from registry.client.aio import AsyncRegistry
@@ -35,25 +35,17 @@ def registered(
     """Return a lifespan that keeps the application registered while it runs.
 
     The arguments are those of ``AsyncRegistry.registered``. Handlers find the client in
-    ``request.state.registry``. ``lifespan`` is an additional one of your own. It starts
+    ``request.state.registry``. ``lifespan`` is your application's own. It starts
     before the registration and ends after it, and its state is kept.
     """
 
     @asynccontextmanager
     async def living(app: Any) -> AsyncIterator[Mapping[str, Any]]:
-        async with AsyncRegistry(urls) as registry:
-            own = (lifespan or _nothing)(app)
-            async with (
-                own as state,
-                registry.registered(
-                    name, port=port, host=host, drain_s=drain_s, **details
-                ),
-            ):
-                yield {**(state or {}), "registry": registry}
+        async with (
+            AsyncRegistry(urls) as registry,
+            lifespan(app) if lifespan else nullcontext() as state,
+            registry.registered(name, port=port, host=host, drain_s=drain_s, **details),
+        ):
+            yield {**(state or {}), "registry": registry}
 
     return living
-
-
-@asynccontextmanager
-async def _nothing(app: Any) -> AsyncIterator[None]:
-    yield None

@@ -1,23 +1,25 @@
 """Finds the address under which others reach this machine.
 
-The others that we know are the replicas. So it is the address from which packets go to
-them. Where there are several, ``best_host`` decides: the rules are in its table. The
-choice stays while this machine has the address, whichever replica is used.
+The only other machines that we know are the replicas, so we take the source address of
+packets to them. If there are several such addresses, ``best_host`` decides. The choice
+stays while this machine has the address, whichever replica is used.
 """
 
 import asyncio
 import logging
+import socket
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from errno import EADDRNOTAVAIL, EAFNOSUPPORT
+from typing import Any
 from urllib.parse import urlsplit
 
 import msgspec
 
 from registry.addresses import canonical_host, is_loopback, is_wildcard
 from registry.client.asking.asker import Asker, now_s
-from registry.client.decoding import decode
+from registry.client.decoding import UNREADABLE, decode
 from registry.client.errors import Refused, Unavailable
-from registry.client.presence.network import Network, Remote
 
 LOOKUP_S = 2.0
 # Names that could not be resolved are looked up again after so long, if others cannot
@@ -28,25 +30,68 @@ LOOK_AGAIN_S = 60.0
 MAX_UNANSWERED = 3
 _SCHEME_PORTS = {"http": 80, "https": 443}
 _LINK_LOCAL = ("169.254.", "fe80:")
-# How far away others may be, which reach an address.
+# From where an address can be reached: anywhere, its network segment, or this machine.
 _ORDINARY, _SEGMENT, _MACHINE = range(3)
 _HINT = "set its host (host=, or --host of `registry run`)"
 
 _log = logging.getLogger("registry.client")
 
 
+# Address and port, and for IPv6 also flow and scope, as the system wants them.
+Remote = tuple[Any, ...]
+
+
+class Network:
+    """Asks the system about this machine's addresses, without sending anything."""
+
+    async def resolve(self, host: str, port: int) -> list[Remote]:
+        """Return all addresses of a host. Raises OSError."""
+        loop = asyncio.get_running_loop()
+        found = await loop.getaddrinfo(
+            host, port, type=socket.SOCK_DGRAM, proto=socket.IPPROTO_UDP
+        )
+        return list(dict.fromkeys(remote for *_, remote in found))
+
+    def address_towards(self, remote: Remote) -> str:
+        """Return the address from which packets go there; empty if there is no way.
+
+        Connecting a UDP socket sends nothing: the system only looks up the route.
+        """
+        try:
+            with socket.socket(_family(remote[0]), socket.SOCK_DGRAM) as probe:
+                probe.connect(remote)
+                own: str = probe.getsockname()[0]
+        except OSError:
+            return ""
+        return canonical_host(own.partition("%")[0])
+
+    def has(self, host: str) -> bool:
+        """Tell if an IP address belongs to this machine now; True if in doubt."""
+        try:
+            with socket.socket(_family(host), socket.SOCK_DGRAM) as probe:
+                probe.bind((host, 0))
+        except OSError as error:
+            # After other errors, such as too many open files, we cannot tell.
+            return error.errno not in (EADDRNOTAVAIL, EAFNOSUPPORT)
+        return True
+
+
+def _family(host: str) -> socket.AddressFamily:
+    return socket.AF_INET6 if ":" in host else socket.AF_INET
+
+
 @dataclass(frozen=True, slots=True)
 class Route:
     """The way to one address of a replica."""
 
-    # The address of this machine at which it begins.
+    # The source address on this machine.
     own: str
-    # The replica tells this address to others. Otherwise only this client uses it.
+    # True if the replica advertises the target; False if the client was given it.
     is_advertised: bool = False
 
 
 def best_host(routes: Iterable[Route]) -> str:
-    """Return the address of this machine that most others can reach.
+    """Return this machine's address that most others can reach; empty if none.
 
     The first difference counts:
 
@@ -72,7 +117,7 @@ def best_host(routes: Iterable[Route]) -> str:
             own,
         )
 
-    return min({route.own for route in known}, key=rank)
+    return min({route.own for route in known}, key=rank, default="")
 
 
 def _kind(own: str) -> tuple[int, bool]:
@@ -112,14 +157,14 @@ async def _resolved(
         return []
 
 
-class _Member(msgspec.Struct):
+class _MemberAddress(msgspec.Struct):
     http: str = ""
 
 
 class _Cluster(msgspec.Struct):
     """The fields of ``GET /cluster`` that are needed here."""
 
-    members: list[_Member] = []
+    members: list[_MemberAddress] = []
     # From where the request came, as the replica sees it.
     client_address: str = ""
 
@@ -173,10 +218,12 @@ class OwnHost:
         until_s = now_s() + timeout_s
         places = await self._ask_for_places(timeout_s)
         await self._look_up(places, until_s)
-        found = self._best()
+        found = best_host(self._routes())
         if not found:
             names = ", ".join(self._asker.replicas.urls)
-            raise Unavailable(f"own address unknown: there is no route to {names}")
+            raise Unavailable(
+                f"cannot find this machine's address: no route to {names}"
+            )
         if not self._host or _distance(found) <= _distance(self._host):
             self._host = found
 
@@ -197,18 +244,13 @@ class OwnHost:
             lookup.cancel()
 
     def _is_valid(self) -> bool:
-        """Tell if others still reach this machine there, without asking anybody."""
+        """Tell if the chosen address is still good, without sending a request."""
         if not self._host or _distance(self._host) == _ORDINARY:
             return bool(self._host) and self._network.has(self._host)
         # A better address may have come up since.
         is_recent = now_s() - self._looked_up_s < LOOK_AGAIN_S
-        is_best = self._best() in (self._host, "")
+        is_best = best_host(self._routes()) in (self._host, "")
         return is_best and (is_recent or all(self._places.values()))
-
-    def _best(self) -> str:
-        """Choose by the present routes; empty if there is none."""
-        routes = self._routes()
-        return best_host(routes) if routes else ""
 
     def _routes(self) -> list[Route]:
         return [
@@ -219,8 +261,8 @@ class OwnHost:
         ]
 
     async def _ask_for_places(self, timeout_s: float) -> list[_Place]:
-        """Return the addresses that this client has, and those that replicas tell."""
-        urls, members = self._asker.replicas.urls, list[_Member]()
+        """Return the addresses that this client has, and those replicas advertise."""
+        urls, members = self._asker.replicas.urls, list[_MemberAddress]()
         try:
             answer = await self._asker.look("/cluster", timeout_s=timeout_s)
             cluster = decode(answer.body, _Cluster)
@@ -230,7 +272,7 @@ class OwnHost:
             self._unanswered += 1
             if self._unanswered < MAX_UNANSWERED:
                 raise
-        except (Refused, msgspec.DecodeError, UnicodeDecodeError):
+        except (Refused, *UNREADABLE):
             pass  # For example, our token does not permit the question.
         places = [_place(url, is_advertised=False) for url in urls]
         places += [_place(member.http, is_advertised=True) for member in members]
@@ -255,7 +297,7 @@ class OwnHost:
                 place: lookup.result() if lookup.done() else []
                 for place, lookup in lookups.items()
             }
-            if _distance(self._best()) == _ORDINARY:
+            if _distance(best_host(self._routes())) == _ORDINARY:
                 break
         self._looked_up_s = now_s()
         self._lookups = {p: one for p, one in self._lookups.items() if not one.done()}
@@ -268,16 +310,16 @@ class OwnHost:
             if not away:
                 return ""
             return (
-                f"which only this machine can reach, but {away[0]} is a replica"
-                f" elsewhere: {_HINT}"
+                f"which only this machine can reach, but the replica {away[0]} is on"
+                f" another machine: {_HINT}"
             )
-        # A replica's own address means that a proxy stands before it.
+        # If a replica sees us at a replica's address, a proxy there forwards requests.
         seen_as = canonical_host(self._seen_as)
         if not seen_as or seen_as in remotes or self._network.has(seen_as):
             return ""
         return (
             f"but the registry sees this machine as {seen_as}: a container's network, a"
-            f" NAT or a proxy is between. If others cannot reach it there, {_HINT}"
+            f" NAT or a proxy is in between. If others cannot reach it there, {_HINT}"
         )
 
     def _is_away(self, remotes: list[Remote]) -> bool:
@@ -292,7 +334,7 @@ def _place(url: str, *, is_advertised: bool) -> _Place | None:
     except ValueError:
         return None
     if is_wildcard(host):
-        # It names no machine, but connections to it reach the own one.
+        # A wildcard names no machine, but connections to it reach this one.
         host = "" if is_advertised else "localhost"
     if not host:
         return None

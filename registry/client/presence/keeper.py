@@ -18,29 +18,39 @@ import asyncio
 import logging
 import math
 import os
-import random as random_module
+import random
 from collections.abc import Callable
 from contextlib import suppress
 from enum import StrEnum
 from typing import Protocol
-from urllib.parse import quote
+from urllib.parse import quote, urlsplit
 
 import msgspec
 
+from registry.addresses import canonical_host, host_port
 from registry.client.asking.asker import Asker, now_s
+from registry.client.decoding import UNREADABLE, decode
 from registry.client.errors import RegistryError, Unavailable, UnknownServiceId
 from registry.client.presence.claim import Claim
 from registry.client.presence.hosts import OwnHost
 from registry.client.presence.listeners import is_reached_at, listening_hosts
-from registry.client.presence.renewal import Renewal
-from registry.client.presence.rivals import Rivals
 
 # Time limit for the deregistration. Without it, the lease expires. Up to half of it is
 # for the answer to a first registration that is still under way.
 LEAVE_S = 3.0
-LEAST_TRY_S = 0.5
+MIN_TRY_S = 0.5
 # Time limit of a heartbeat during an outage, so that its end is noticed soon.
 PROBE_S = 1.0
+# The schedule of heartbeats: see ``Renewal``.
+SHARE = 1 / 3
+JITTER = 0.15
+FIRST_PAUSE_S = 0.1
+MAX_PAUSE_S = 1.0
+# A permanent registration needs no heartbeat, but must notice a new cluster.
+PERMANENT_S = 60.0
+# ``Rivals`` looks once in this many heartbeats: once a minute with the default TTL.
+LOOK_EVERY = 12
+LOOK_S = 1.0
 
 _log = logging.getLogger("registry.client")
 
@@ -84,6 +94,38 @@ class Registered(Protocol):
         """Report ``healthy`` or ``unhealthy``, now and with each heartbeat."""
 
 
+class Renewal:
+    """Decides when a registration sends its next heartbeat. Pure.
+
+        sent --acknowledged--> a third of the TTL (and up to 15 % more) --> sent
+          |
+          +--failed--> again after 0.1 s, 0.2 s … 1 s --> sent
+
+    With a third, two heartbeats may be lost. The jitter spreads services that
+    registered at the same time. It only makes the interval longer, so an idle client
+    sends at most one request in each third.
+    """
+
+    def __init__(self, ttl_s: float, random: Callable[[], float]) -> None:
+        """``ttl_s``: 0 means permanent. ``random``: uniform in [0, 1)."""
+        self.interval_s = ttl_s * SHARE if ttl_s else PERMANENT_S
+        self._random = random
+        self._failures = 0
+
+    def acknowledged(self, sent_s: float) -> float:
+        """Return when the next heartbeat is due, by the clock of ``sent_s``."""
+        self._failures = 0
+        return sent_s + self.interval_s * (1 + JITTER * self._random())
+
+    def failed(self, now_s: float, *, is_refused: bool) -> float:
+        """Return when to try again. A refused heartbeat is not repeated soon."""
+        if is_refused:
+            return self.acknowledged(now_s)
+        pause_s = min(MAX_PAUSE_S, self.interval_s, FIRST_PAUSE_S * 2.0**self._failures)
+        self._failures = min(self._failures + 1, 16)
+        return now_s + pause_s * (0.5 + self._random() / 2)
+
+
 class Keeper:
     """Keeps one registration alive until it leaves.
 
@@ -97,23 +139,22 @@ class Keeper:
         claim: Claim,
         *,
         own_host: OwnHost | None,
-        rivals: Rivals | None = None,
+        is_id_given: bool,
         drain_s: float,
-        random: Callable[[], float] = random_module.random,
     ) -> None:
         """``own_host`` finds the host; None if it was given.
 
-        ``rivals``: needed if the id was given, as others may have the same one.
+        ``is_id_given``: the program chose the id, so other processes may use it, too.
         """
         self.claim = claim
         self._status = RegistrationStatus.REGISTERING
         self._asker = asker
         self._own_host = own_host
-        self._rivals = rivals
+        self._rivals = Rivals(asker) if is_id_given else None
         # The addresses at which the service was last seen to take connections.
         self._listening: set[str] = set()
         self.drain_s = drain_s
-        self._renewal = Renewal(claim.ttl_seconds or 0.0, random)
+        self._renewal = Renewal(claim.ttl_seconds or 0.0, random.random)
         self._report: dict[str, str] | None = None
         # True if the present outage is in the log already.
         self._is_logged = False
@@ -153,7 +194,7 @@ class Keeper:
         """See Registered."""
         is_over = self._loop.time() > self._listed_until_s
         if is_over and self._status is RegistrationStatus.REGISTERED:
-            # Another thread asks while the event loop is blocked, or it was until now.
+            # The event loop is or was blocked, so no heartbeat was sent in time.
             return RegistrationStatus.UNREACHABLE
         return self._status
 
@@ -228,12 +269,20 @@ class Keeper:
     async def _renew_or_register(self) -> None:
         """Send a heartbeat; register again if the registry lost the registration."""
         sent_s = now_s()
-        timeout_s = max(LEAST_TRY_S, self._renewal.interval_s)
+        timeout_s = max(MIN_TRY_S, self._renewal.interval_s)
         if self._status is not RegistrationStatus.REGISTERED:
             timeout_s = min(timeout_s, PROBE_S)
-        if self._status is RegistrationStatus.REGISTERING:
+        is_known = self._status is not RegistrationStatus.REGISTERING
+        if is_known and await self._renew_in_place(timeout_s):
+            self._on_acknowledged(sent_s)
+            if self._rivals is not None:
+                await self._rivals.look(self.claim)
+        else:
+            self._status = RegistrationStatus.REGISTERING
             await self._register(timeout_s)
-            return
+
+    async def _renew_in_place(self, timeout_s: float) -> bool:
+        """Send a heartbeat; return False if the instance must be registered again."""
         if self._own_host is not None:
             host = await self._find_host(self._own_host, timeout_s)
             if host != self.host:
@@ -243,19 +292,13 @@ class Keeper:
                     self.host,
                     self._name,
                 )
-                self._status = RegistrationStatus.REGISTERING
-                await self._register(timeout_s)
-                return
+                return False
         try:
             await self._renew(timeout_s)
         except UnknownServiceId:
             _log.info("The registry does not know %s; registering again", self._name)
-            self._status = RegistrationStatus.REGISTERING
-            await self._register(timeout_s)
-            return
-        self._on_acknowledged(sent_s)
-        if self._rivals is not None:
-            await self._rivals.look(self.claim)
+            return False
+        return True
 
     async def _find_host(self, own_host: OwnHost, timeout_s: float) -> str:
         """Return the best address of this machine, if the service listens there.
@@ -273,7 +316,7 @@ class Keeper:
         if listening != before:
             _log.warning(
                 "Others cannot call %s: this machine is at %s, but port %d takes"
-                " connections only at %s. Let it listen on %s",
+                " connections only at %s. Make the service listen on %s",
                 self.claim.name,
                 best,
                 self.port,
@@ -288,7 +331,7 @@ class Keeper:
         if self._own_host is not None:
             host = await self._find_host(self._own_host, timeout_s)
             self.claim = msgspec.structs.replace(self.claim, host=host)
-        left_s = max(LEAST_TRY_S, sent_s + timeout_s - now_s())
+        left_s = max(MIN_TRY_S, sent_s + timeout_s - now_s())
         await self._asker.write("POST", "/register", self.claim, timeout_s=left_s)
         if self._report is not None:  # A new registration has no reported status.
             await self._renew(timeout_s)
@@ -339,17 +382,17 @@ class Keeper:
         return first.cancelled() or first.exception() is None
 
     async def _deregister(self, until_s: float) -> bool:
-        """Return True if callers may have it in their lists."""
+        """Return True if callers may still have the instance in their lists."""
         was_listed = self._status is not RegistrationStatus.REGISTERING
         path = f"/deregister/{quote(self.service_id, safe='')}"
-        until = "until its lease ends" if self.claim.ttl_seconds else "for good"
-        left_s = max(LEAST_TRY_S, until_s - now_s())
+        until = "until its lease ends" if self.claim.ttl_seconds else "permanently"
+        left_s = max(MIN_TRY_S, until_s - now_s())
         try:
             await self._asker.write("DELETE", path, timeout_s=left_s)
         except UnknownServiceId:
             if self._first is not None and self._first.cancelled():
                 _log.warning(
-                    "%s may still be listed %s: its registration was not answered",
+                    "%s may still be listed %s: its registration got no answer",
                     self._name,
                     until,
                 )
@@ -367,3 +410,55 @@ class Keeper:
     @property
     def _name(self) -> str:
         return f"{self.claim.name} ({self.service_id})"
+
+
+class _Instance(msgspec.Struct):
+    host: str
+    port: int
+    status: str = ""
+
+
+class Rivals:
+    """Notices another process that is registered under the same id.
+
+    If a program with a ``service_id`` of its own runs several times, each process
+    replaces the registration of the one before. All their heartbeats succeed, as the id
+    is known, but only the last process is listed.
+    """
+
+    def __init__(self, asker: Asker) -> None:
+        self._asker = asker
+        self._heartbeats = 0
+        self._is_found = False
+
+    async def look(self, claim: Claim) -> None:
+        """Call this after each heartbeat. It logs the first rival, and never raises."""
+        self._heartbeats += 1
+        if self._is_found or self._heartbeats % LOOK_EVERY != 1:
+            return
+        path = f"/instances/{quote(claim.service_id, safe='')}"
+        try:
+            async with asyncio.timeout(LOOK_S):
+                answer = await self._asker.read(path)
+            listed = decode(answer.body, _Instance)
+        except (RegistryError, TimeoutError, *UNREADABLE):
+            return
+        if listed.status == "gone" or _is_same(listed, claim):
+            return
+        self._is_found = True
+        _log.warning(
+            "%s is not listed at %s: another process registered %s with the same"
+            " service_id (%s). Give each process its own id, or leave the id out",
+            claim.name,
+            host_port(claim.host, claim.port),
+            host_port(listed.host, listed.port),
+            claim.service_id,
+        )
+
+
+def _is_same(listed: _Instance, claim: Claim) -> bool:
+    # The registry also takes a URL as a host, and keeps only the host in it.
+    text = claim.host.strip()
+    in_url = urlsplit(text if "://" in text else f"//{text}").hostname or ""
+    own = (canonical_host(text), canonical_host(in_url))
+    return listed.port == claim.port and canonical_host(listed.host) in own

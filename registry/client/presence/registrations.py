@@ -12,7 +12,6 @@ from registry.client.errors import ClientClosed
 from registry.client.presence.claim import Details, claim_of, number
 from registry.client.presence.hosts import OwnHost
 from registry.client.presence.keeper import Keeper
-from registry.client.presence.rivals import Rivals
 
 # Short, so that a crashed service soon leaves the list. Heartbeats cost little.
 TTL_S = 15.0
@@ -41,10 +40,10 @@ class Registrations:
     ) -> Keeper:
         """Make a registration for ``begin``; it sends nothing. Raises InvalidRequest.
 
-        A coroutine, as the result belongs to the loop on which this runs.
+        This is a coroutine because the Keeper belongs to the loop that creates it.
 
         Without a host, or with one such as 0.0.0.0, where a server listens but which
-        names no machine, it is registered at this machine's own address.
+        names no machine, the instance gets this machine's own address.
         """
         host = str(host or "")  # Programs pass settings that can be missing.
         host = "" if is_wildcard(host) else host
@@ -57,7 +56,7 @@ class Registrations:
             self._asker,
             claim,
             own_host=None if host else self._own_host,
-            rivals=None if claim.service_id == new_id else Rivals(self._asker),
+            is_id_given=claim.service_id != new_id,
             drain_s=drain_s,
         )
 

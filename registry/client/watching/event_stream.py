@@ -5,13 +5,18 @@ block of events, and only the last event of a block has an id.
 """
 
 from dataclasses import dataclass
+from typing import TypeVar
+
+from registry.client.decoding import UNREADABLE, decode
+
+T = TypeVar("T")
 
 # An instance has at most 64 KiB.
 MAX_LINE_BYTES = 1024 * 1024
 
 
 class Garbage(Exception):
-    """The data is not a stream of events, or not one of a registry."""
+    """The data is not a stream of events, or does not come from a registry."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,6 +26,13 @@ class Event:
     kind: str
     data: bytes
     id: str = ""
+
+    def decoded(self, kind: type[T]) -> T:
+        """Return the event's data as this type. Raises Garbage."""
+        try:
+            return decode(self.data, kind)
+        except UNREADABLE as error:
+            raise Garbage(f"an invalid event: {error}") from error
 
 
 class EventParser:

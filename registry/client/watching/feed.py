@@ -23,7 +23,6 @@ import msgspec
 from registry.client.asking.asker import BUSY, STALE_MS, Asker, now_s
 from registry.client.asking.reasons import reason
 from registry.client.asking.transport import FAILURES, HttpTransport
-from registry.client.decoding import decode
 from registry.client.errors import ClientClosed, problem_of
 from registry.client.instance import Instance
 from registry.client.watching.event_stream import Event, EventParser, Garbage
@@ -33,17 +32,17 @@ from registry.client.watching.view import SIGN_S, Freshness, View
 
 # A working replica sends something every 15 s.
 SILENCE_S = 40.0
-# Time limit of the first event. A replica may have to catch up before (5 s).
+# Time limit of the first event. A replica may first have to catch up (5 s).
 FIRST_S = 8.0
-# If a stream breaks after so long without an event, something has held them back.
+# If a stream breaks after this long without any event, a proxy probably buffers it.
 HELD_BACK_S = 3.0
-# Most services in the path of a stream. With more, the stream covers all services.
+# A stream's path names at most this many services. With more, it covers all services.
 MAX_NAMED = 100
-# Most characters of their names; a request line may have 8 KiB.
+# The limit for the length of their names, as a request line may have only 8 KiB.
 MAX_NAMED_CHARS = 7_000
 # How long queries replace events before events are tried again; doubled each time.
 POLLED_S = 60.0
-LONGEST_POLLED_S = 3_600.0
+MAX_POLLED_S = 3_600.0
 # Time limit of a plain request, which finds out if a replica without events is alive.
 CHECK_S = 2.0
 # The clients of a lost replica connect to the others spread over this time.
@@ -53,7 +52,7 @@ _STREAM = "text/event-stream"
 KIND = "events"
 # How many bytes of a refusal are read.
 _MAX_REFUSAL_BYTES = 4_096
-_HELD_BACK = "perhaps a proxy holds them back"
+_HELD_BACK = "perhaps a proxy buffers the stream"
 _NO_SUCH_PATH = (404, 405, 406, 501)
 # Some proxies compress events, and then hold them until there is enough to compress.
 _UNCOMPRESSED = {"Accept-Encoding": "identity"}
@@ -116,7 +115,7 @@ class Feed:
     def add(self, name: str, instances: Iterable[Instance], index: int) -> View:
         """Follow a service, starting with a list just read. Raises ClientClosed."""
         if self._is_closed:
-            raise ClientClosed("the client was closed meanwhile")
+            raise ClientClosed("the client was closed during the call")
         view = View(name, self._freshness, self._remove)
         if not self._views:  # Not for other views, as their lists were not read now.
             self._freshness.heard()
@@ -126,7 +125,7 @@ class Feed:
             self._min_index = max(self._min_index, index)
             self._reconnect()
         elif index > max(self._min_index, self._mirror.index):
-            # The stream has not reached it yet.
+            # The stream has not reached this index yet.
             self._mirror.put(name, instances, index)
         self._views[name].add(view)
         self._show({name})
@@ -203,7 +202,7 @@ class Feed:
     async def _follow(self, url: str) -> None:
         """Handle the events of one replica until it ends the stream, or we leave it."""
         parser, began_s = EventParser(), now_s()
-        # If the stream is open, and if it has told something.
+        # Whether the stream is open, and whether it has delivered a whole block.
         is_open = is_heard = False
         try:
             async with (
@@ -219,7 +218,7 @@ class Feed:
                     for event in parser.feed(data):
                         if not self._take(event, url):
                             return
-                    # Before its first whole block, a stream has told nothing.
+                    # A stream counts as working only after its first whole block.
                     if self._mirror.last_id:
                         is_heard = True
                         self._freshness.heard()
@@ -227,10 +226,10 @@ class Feed:
                 raise ConnectionError("the stream ended")
         except FAILURES as error:
             if is_open and patience.expired():
-                raise NoEvents(f"nothing follows the headers; {_HELD_BACK}") from error
+                raise NoEvents(f"only the headers arrived; {_HELD_BACK}") from error
             is_held = is_open and not is_heard and now_s() - began_s >= HELD_BACK_S
             if (is_held or patience.expired()) and await self._is_alive(url):
-                raise NoEvents(f"only other requests work; {_HELD_BACK}") from error
+                raise NoEvents(f"other requests work; {_HELD_BACK}") from error
             raise
 
     async def _is_alive(self, url: str) -> bool:
@@ -247,12 +246,11 @@ class Feed:
         """Use queries for a while."""
         if not self._polled_s:
             _log.warning(
-                "No events arrive from %s: %s. Queries keep the lists of services up"
-                " to date instead",
+                "No events arrive from %s: %s. Polling for changes instead",
                 url,
                 error,
             )
-        self._polled_s = min(LONGEST_POLLED_S, 2 * self._polled_s or POLLED_S)
+        self._polled_s = min(MAX_POLLED_S, 2 * self._polled_s or POLLED_S)
         self._polled_until_s = now_s() + self._polled_s
 
     def _on_events(self, url: str, *, lasted_s: float) -> None:
@@ -277,14 +275,14 @@ class Feed:
         return _UNCOMPRESSED | ({"Last-Event-ID": last_id} if last_id else {})
 
     async def _check(self, url: str, response: aiohttp.ClientResponse) -> None:
-        """Raise unless it is a stream of events."""
+        """Raise unless the response is a stream of events."""
         if response.status == 200 and response.content_type == _STREAM:
             self._asker.replicas.worked(url, KIND)
             return
         if response.status == 200 or response.status in _NO_SUCH_PATH:
             raise NoEvents(f"answered {response.status}, {response.content_type}")
         if response.status == 403:  # Queries ask for each service by itself.
-            raise NoEvents("the token does not permit all of these services")
+            raise NoEvents("the token may not discover all of the watched services")
         if response.status == 400:
             self._mirror.restart()
         lags = response.status == 504 and self._min_index > 0
@@ -301,11 +299,11 @@ class Feed:
         """Handle one event; return False to leave this replica."""
         replicas = self._asker.replicas
         if event.kind == "age":
-            age_ms = _notice(event).age_ms
+            age_ms = event.decoded(_Notice).age_ms
             self._freshness.replica_age_s = age_ms / 1000
             return age_ms < STALE_MS or not replicas.mark_stale(url, now_s())
         if event.kind == "end":
-            if _notice(event).reason == "expired":
+            if event.decoded(_Notice).reason == "expired":
                 replicas.spread()
             else:
                 replicas.failed(url, now_s())
@@ -355,10 +353,3 @@ class Feed:
 
     def _release(self) -> None:
         self._show(self._mirror.release(now_s()))
-
-
-def _notice(event: Event) -> _Notice:
-    try:
-        return decode(event.data, _Notice)
-    except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise Garbage(f"an invalid event: {error}") from error

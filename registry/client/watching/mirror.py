@@ -16,13 +16,12 @@ from collections.abc import Iterable
 import msgspec
 
 from registry.addresses import canonical_host
-from registry.client.decoding import decode
 from registry.client.instance import Instance
 from registry.client.watching.event_stream import Event, Garbage
 
-# Services with this library register again at their next heartbeat, which is sooner.
+# Services that use this library register again sooner, at their next heartbeat.
 HELD_S = 20.0
-# A service of half a million instances.
+# Enough for a service of half a million instances.
 MAX_BLOCK_BYTES = 256 * 1024 * 1024
 
 KINDS = ("reset", "instance", "gone")
@@ -48,7 +47,7 @@ class Mirror:
     def __init__(self) -> None:
         # Where to continue, on any replica: ``CLUSTER-INDEX``.
         self.last_id = ""
-        # The cluster that it is from.
+        # The cluster that sent the last block.
         self.cluster = ""
         self._services: dict[str, Service] = {}
         # The index at which each list was read; it includes all events up to there.
@@ -126,9 +125,10 @@ class Mirror:
         self._respelled.discard(name)
 
     def hold(self, name: str, now_s: float) -> bool:
-        """Keep the present instances for a while, as a query met a new cluster.
+        """Keep the present instances for a while, as a query found a new cluster.
 
-        Return False if this was noticed before; all are released at the same time.
+        Return False if the new cluster was noticed before. All held lists are released
+        at the same time.
         """
         self._held[name] = dict(self._services.get(name, {}))
         if self._held_until_s is not None:
@@ -191,14 +191,9 @@ def _read(event: Event) -> ParsedEvent:
     """Parse one event. Kinds of later versions are ignored. Raises Garbage."""
     if event.kind not in KINDS:
         return event.kind, _Head(), None
-    try:
-        head = decode(event.data, _Head)
-        if event.kind != "instance":
-            return event.kind, head, None
-        instance = decode(event.data, Instance)
-        return event.kind, head, _lasting(instance)
-    except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise Garbage(f"an invalid event: {error}") from error
+    head = event.decoded(_Head)
+    instance = _lasting(event.decoded(Instance)) if event.kind == "instance" else None
+    return event.kind, head, instance
 
 
 def _lasting(instance: Instance) -> Instance:

@@ -15,33 +15,34 @@ import msgspec
 
 from registry.client.asking.asker import TRY_S, Asker, now_s
 from registry.client.asking.transport import MAX_CONNECTIONS, ReplicaResponse
-from registry.client.decoding import decode
+from registry.client.decoding import UNREADABLE, decode
 from registry.client.errors import Refused, RegistryError
 from registry.client.instance import Instance
 
 WAIT_S = 15
 # Shorter waits are no better than plain reads.
-LEAST_WAIT_S = 3
-# After an answer that came at once without a change: the registry, or a proxy before
-# it, does not support waiting.
+MIN_WAIT_S = 3
+# The pause after an answer that came at once without a change: the registry, or a proxy
+# in front of it, does not support waiting.
 PAUSE_S = 2.0
-# After an answer with a change. Some services change all the time.
+# The pause after an answer with a change, as some services change all the time.
 CHANGED_PAUSE_S = 0.2
 # With more services, no query waits: the other reads of the program need connections.
 MAX_WAITING = MAX_CONNECTIONS // 2
 READS_PER_S = 25.0
 UNKNOWN_HISTORY = "index_unknown_history"
-_GARBAGE = (msgspec.DecodeError, UnicodeDecodeError)
 
 
 class Listed(Protocol):
-    """What takes the answers."""
+    """Receives the answers to the queries."""
 
     def __call__(self, name: str, instances: list[Instance], *, is_live: bool) -> None:
-        """Take the list of a service; ``is_live``: the next change will be told."""
+        """Take the list of a service; ``is_live``: its next change arrives at once."""
 
 
-class _List(msgspec.Struct):
+class InstanceList(msgspec.Struct):
+    """The answer to ``GET /services/NAME``."""
+
     instances: list[Instance]
 
 
@@ -70,8 +71,8 @@ class Polling:
 
     async def follow(self, names: Collection[str]) -> None:
         """Follow these services until cancelled."""
-        # The proxy may be another one now, or have other settings.
-        self._wait_s = min(WAIT_S, 2 * max(LEAST_WAIT_S, self._wait_s))
+        # Try longer waits again: the proxy or its settings may have changed.
+        self._wait_s = min(WAIT_S, 2 * max(MIN_WAIT_S, self._wait_s))
         if len(names) > MAX_WAITING:
             self._wait_s = 0
         self._pause_s = max(PAUSE_S, len(names) / READS_PER_S)
@@ -87,14 +88,14 @@ class Polling:
             has_changed = False
             try:
                 answer = await self._ask(name, index, wait_s)
-                found = decode(answer.body, _List)
+                found = decode(answer.body, InstanceList)
             except Refused as error:
                 if error.code == UNKNOWN_HISTORY and index:
                     self._on_new_cluster(name)
                     index = 0
                     continue
                 self._lost()
-            except (RegistryError, TimeoutError, *_GARBAGE):
+            except (RegistryError, TimeoutError, *UNREADABLE):
                 if wait_s:
                     failed_s = wait_s
                     continue
@@ -115,10 +116,10 @@ class Polling:
 
     async def _ask(self, name: str, index: int, wait_s: int) -> ReplicaResponse:
         path = f"/services/{quote(name, safe='')}?index={index}&wait={wait_s}s"
-        # Not for much longer, or a proxy that ends waiting queries would cost minutes.
+        # Time out soon after the wait, or a proxy that drops queries costs minutes.
         async with asyncio.timeout(wait_s + TRY_S):
             return await self._asker.read(path, waits_s=wait_s)
 
 
 def _shorter(wait_s: int) -> int:
-    return wait_s // 2 if wait_s >= 2 * LEAST_WAIT_S else 0
+    return wait_s // 2 if wait_s >= 2 * MIN_WAIT_S else 0

@@ -29,7 +29,7 @@ class Change:
     instances: tuple[Instance, ...]
     added: tuple[Instance, ...]
     removed: tuple[Instance, ...]
-    # Instances at the same address with other fields than before; the new ones.
+    # Instances whose fields have changed at the same address, with the new values.
     changed: tuple[Instance, ...]
 
 
@@ -46,13 +46,13 @@ def change(before: tuple[Instance, ...], after: tuple[Instance, ...]) -> Change:
 
 
 class Freshness:
-    """Knows if the registry pushes changes, or since when it does not."""
+    """Tracks whether the registry pushes changes, and how old the lists may be."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
         self._heard_s = clock()
         self._is_live = False
-        # The time since when no replica pushes changes.
+        # When the present outage began; None while there is none.
         self._lost_s: float | None = None
         # True if this outage is in the log.
         self._is_logged = False
@@ -62,8 +62,8 @@ class Freshness:
     def heard(self, *, is_live: bool = True, ago_s: float = 0.0) -> None:
         """Record a sign of life of the stream of changes.
 
-        ``is_live``: the next change will be told, too. Otherwise the lists were right
-        ``ago_s`` seconds ago.
+        ``is_live``: the next change will arrive at once, too. Otherwise the lists were
+        up to date ``ago_s`` seconds ago.
         """
         self._heard_s, self._is_live = self._clock() - ago_s, is_live
         self._lost_s = None
@@ -84,7 +84,7 @@ class Freshness:
             self._is_logged = True
             _log.warning(
                 "No replica pushes changes: the lists of services may be %.0f s old,"
-                " and stay as they are until one does",
+                " and are not updated until a replica is reachable again",
                 self.age_s,
             )
 
@@ -156,8 +156,8 @@ class View:
         - ``policy``: ``round_robin``, ``weighted``, ``least_connections``, ``p2c`` or
           ``consistent_hash``.
         - ``key``: for ``consistent_hash``: the same key gets the same instance.
-        - ``zone``: that of the caller. Instances in other zones are picked only if this
-          one has none.
+        - ``zone``: the caller's zone. Instances in other zones are picked only if it
+          has none.
         - ``exclude``: addresses to leave out, for example after a failed try.
 
         Raises NoInstance, and ValueError for an unknown policy.

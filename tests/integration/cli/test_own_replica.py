@@ -57,7 +57,7 @@ async def test_replicas_that_know_clients_by_certificates_are_shown_one(
         ]
 
     assert beside.exit_code == 0, beside.output
-    assert "perhaps it wants a certificate" in elsewhere.output
+    assert "perhaps it requires a client certificate" in elsewhere.output
 
 
 async def test_socket_is_found_by_the_file_of_settings_and_for_another_port(

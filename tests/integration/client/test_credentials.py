@@ -44,9 +44,9 @@ def test_newline_after_the_token_is_ignored() -> None:
     ("content", "wrong"),
     [
         ("", "is empty"),
-        ('[[token]]\nname = "secret"\n', "is the replicas' file"),
-        ("sécret", "something else than one token"),
-        ("two secrets", "something else than one token"),
+        ('[[token]]\nname = "secret"\n', "is the server's token file"),
+        ("sécret", "must contain exactly one token"),
+        ("two secrets", "must contain exactly one token"),
         (b"s\xe9cret", "line 1, column 2: this is not UTF-8"),
         (None, "cannot be read: No such file"),
     ],
@@ -90,7 +90,7 @@ def test_token_in_place_of_its_file_is_not_shown(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv(FILE_SETTING, "srt_pa55")
-    with pytest.raises(ValueError, match="not the name of a file") as raised:
+    with pytest.raises(ValueError, match="instead of a file name") as raised:
         authorization()
 
     assert "pa55" not in str(raised.value)

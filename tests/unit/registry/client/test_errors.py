@@ -47,7 +47,7 @@ def test_empty_name_of_a_service_is_an_error(path: object) -> None:
         (
             b'{"code": "not_found"}',
             "http://a/services",
-            "into the address http://a/serv",
+            "registry's address, http://a/serv",
         ),
     ],
 )

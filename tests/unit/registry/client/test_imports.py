@@ -20,6 +20,16 @@ def test_modules_can_be_used_without_an_import_of_their_own() -> None:
     subprocess.run([sys.executable, "-c", program], check=True)
 
 
+def test_errors_and_plain_types_do_not_wait_for_aiohttp() -> None:
+    program = (
+        "import sys\n"
+        "from registry.client import Change, Instance, Refused\n"
+        "assert 'aiohttp' not in sys.modules\n"
+    )
+
+    subprocess.run([sys.executable, "-c", program], check=True)
+
+
 @pytest.mark.parametrize("name", ["aiohttp", "json", "typing"])
 @pytest.mark.parametrize("is_program", [True, False])
 @pytest.mark.slow

@@ -90,11 +90,11 @@ def test_missing_address_in_a_container_means_that_nothing_listens() -> None:
 @pytest.mark.parametrize(
     ("code", "given", "advice"),
     [
-        (UNKNOWN_AUTHORITY[0], "", "REGISTRY_CA_FILE names the file of its authority"),
+        (UNKNOWN_AUTHORITY[0], "", "set SERVICE_REGISTRY_CA_FILE to the file of its"),
         (UNKNOWN_AUTHORITY[0], "ca.pem", "its authority is not in ca.pem"),
         (UNKNOWN_AUTHORITY[0], "no.pem", "no.pem (SSL_CERT_FILE): No such file"),
         (UNKNOWN_AUTHORITY[0], "old.pem", "old.pem (SSL_CERT_FILE): is UTF-16"),
-        (92, "ca.pem", "name the authority in SERVICE_REGISTRY_CA_FILE, or sign it"),
+        (92, "ca.pem", "set SERVICE_REGISTRY_CA_FILE to the authority's file, or sign"),
         (10, "ca.pem", "(certificate has expired)"),
     ],
 )

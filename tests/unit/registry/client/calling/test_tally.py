@@ -1,6 +1,6 @@
 """Calls are reported in sums, and failures soon."""
 
-from registry.client.calling.tally import (
+from registry.client.calling.reporter import (
     FAILURE_S,
     MAX_INSTANCES,
     SUCCESS_S,

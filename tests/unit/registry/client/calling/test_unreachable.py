@@ -3,9 +3,8 @@
 from random import Random
 
 from registry.client.calling.calls import Calls
-from registry.client.calling.picking import Picker
+from registry.client.calling.picking import AVOIDED_S, MAX_AVOIDED, Picker, Unreachable
 from registry.client.calling.reporter import Reporter
-from registry.client.calling.unreachable import AVOIDED_S, MAX_AVOIDED, Unreachable
 from registry.client.instance import Instance
 from registry.client.watching.view import Freshness, View
 

@@ -11,8 +11,7 @@ import pytest
 from registry.client.asking.asker import Asker
 from registry.client.asking.transport import ReplicaResponse
 from registry.client.errors import Unavailable
-from registry.client.presence.hosts import OwnHost
-from registry.client.presence.network import Network, Remote
+from registry.client.presence.hosts import Network, OwnHost, Remote
 from tests.support.simulation.virtual import virtually
 
 LOOPBACK = {"127.0.0.1": "127.0.0.1", "::1": "::1"}

@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from registry.client.presence.renewal import PERMANENT_S, Renewal
+from registry.client.presence.keeper import PERMANENT_S, Renewal
 
 TTL_S = 15.0
 
