@@ -4,8 +4,8 @@ import re
 
 MAX_SEARCHED_CHARS = 1024
 
-# Of Kubernetes, shells, Helm, Windows and systemd, and what examples have instead. The
-# bounds keep the search fast in a text that only has beginnings of them.
+# The variables of Kubernetes, shells, Helm, Windows and systemd, and the <name> of
+# examples. The bounds keep the search fast in a text with many unclosed variables.
 _PLACEHOLDER = re.compile(
     r"\$\(\w{1,80}\)|\$\{[^}]{0,80}\}|\{\{[^}]{0,80}\}\}"
     r"|^\$[A-Za-z_]\w{0,80}|^%\w{1,80}%|^%\w/|^<[\w .-]{1,80}>"
@@ -13,7 +13,7 @@ _PLACEHOLDER = re.compile(
 
 
 def placeholder_in(text: str) -> str:
-    """Return the first one in a text; empty: there is none.
+    """Return the first placeholder in a text; empty if there is none.
 
     >>> placeholder_in("shop-${ORDINAL}"), placeholder_in("$5 a$b")
     ('${ORDINAL}', '')
