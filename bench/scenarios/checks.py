@@ -146,7 +146,7 @@ async def _check(
             random=Random(1).random,
         )
     )
-    machine.listeners.append(monitor)
+    machine.listen(monitor)
     garbage.tune()
     await asyncio.sleep(0)  # so that the collection is not part of a figure
     watch.take_ms()

@@ -72,6 +72,9 @@ class _Ends(Listener):
         self._catalog = machine.catalog
         self.ended_s: dict[Key, float] = {}
 
+    def restored(self) -> None:
+        pass
+
     def changed(self, keys: list[Key]) -> None:
         """Note those that are gone."""
         now_s = time.monotonic()
@@ -109,7 +112,7 @@ class _Leader:
         self.clock_feed = LeaseClockFeed(
             self.lease_clock, self.clock, self.consensus.view
         )
-        self.machine.listeners.append(self.expiry)
+        self.machine.listen(self.expiry)
 
     async def register(self, number: int, ttl_s: float) -> Key:
         """Register an instance that lives by heartbeats alone."""
@@ -157,7 +160,7 @@ async def _expire(count: int, expiries: int, seconds: float) -> list[float]:
     """Return by how many ms each of the expiries was late."""
     leader = _Leader()
     ends = _Ends(leader.machine)
-    leader.machine.listeners.append(ends)
+    leader.machine.listen(ends)
     for number in range(expiries, count):
         await leader.register(number, 3_600.0)
     tasks = leader.start()

@@ -733,6 +733,7 @@ def set_policy(state: State, position: int, command: SetPolicy) -> Outcome:
         if former is not None:
             cause = cause_texts.POLICY_REPLACED
     when = When(position, command.at_ms)
+    state.changed_policies.append(name)
     service = state.services.get(name)
     if service is not None:
         service.index = when.index

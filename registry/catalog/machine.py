@@ -7,9 +7,10 @@ The catalog belongs to the event loop. Nothing else may run between the first co
 of an entry and its ``applied``, because readers see changes at once.
 """
 
+from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any, Protocol
+from typing import Any
 
 from registry.catalog import handlers, outcomes, snapshot
 from registry.catalog.commands import (
@@ -42,6 +43,7 @@ from registry.catalog.new_instances import is_register, register_new
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.state import State
 from registry.catalog.views import Catalog
+from registry.model import ServiceName, Status
 
 # How many entries of a replaced state are freed with each applied log entry, which
 # takes a fraction of a millisecond.
@@ -70,20 +72,42 @@ _HANDLERS: dict[type, Handler] = {
 }
 
 
-class Listener(Protocol):
+class Listener(ABC):
     """Follows the catalog on every replica, also while the log is replayed at a start.
 
-    It is called on the event loop, in ``apply`` or ``applied``. It must not change the
-    catalog or raise, and must return at once: it makes a note, and acts later. Only
-    ``changed`` may read the catalog, since the other calls come in the middle of an
-    entry. Subclasses leave out the calls that they ignore.
+        within an entry      renewed, suspected, opined, heard
+        after an entry       policy_changed, changed, applied    in this order
+        after a snapshot     restored
+
+    1. These calls announce every change that a reader can see, except the time of the
+       last heartbeat and the output of a check that passes again.
+    2. A listener reads the catalog and never another listener, so the order of
+       ``CatalogMachine.listeners`` does not matter. Within an entry it must not read
+       the catalog either.
+    3. The calls run on the event loop. A listener must not raise, and must not change
+       the catalog or the arguments. It makes a note, returns at once, and acts later.
+
+    Subclasses leave out the calls that they ignore, except ``restored``.
     """
 
-    def changed(self, keys: list[Key]) -> None:
-        """Registrations, status or drain of these instances changed, or they are gone.
+    @abstractmethod
+    def restored(self) -> None:
+        """A snapshot has replaced the catalog. No other call says what differs now."""
 
-        Called after a whole entry. A key may be in the list twice.
+    def policy_changed(self, name: ServiceName) -> None:
+        """The policy of this service was set or removed. It may have no instances."""
+        return
+
+    def changed(self, keys: list[Key]) -> None:
+        """These instances or their drains came, changed or went. Keys may repeat.
+
+        The list includes the instances of a service with a new policy, and those that
+        are listed, or no longer, because the panic of their service began or ended.
         """
+        return
+
+    def applied(self, index: int, events: list[CatalogEvent]) -> None:
+        """The entry at ``index`` is applied, and caused these events. Often none."""
         return
 
     def renewed(self, command: Renew) -> None:
@@ -111,12 +135,29 @@ class CatalogMachine:
     """
 
     def __init__(self, limits: Limits = LIMITS) -> None:
-        self.listeners: list[Listener] = []
-        # Gets the events of an entry once it is applied. The rules of Listener apply.
-        self.on_events: Callable[[list[CatalogEvent]], None] = _ignore
+        self.listeners = ()
         self._state = State(limits)
         self._replaced: deque[State] = deque()
+        # The services that were in panic after the last entry.
+        self._panicking: set[ServiceName] = set()
         self.catalog = Catalog(self._state)
+
+    @property
+    def listeners(self) -> tuple[Listener, ...]:
+        """All that follow the catalog."""
+        return self._listeners
+
+    @listeners.setter
+    def listeners(self, listeners: tuple[Listener, ...]) -> None:
+        self._listeners = listeners
+        # A call to a dozen listeners that ignore it would cost a microsecond an entry.
+        self._on_renewed = _overriding(Listener.renewed, listeners)
+        self._on_changed = _overriding(Listener.changed, listeners)
+        self._on_applied = _overriding(Listener.applied, listeners)
+
+    def listen(self, *listeners: Listener) -> None:
+        """Add listeners. They are told of all that happens from now on."""
+        self.listeners += listeners
 
     @property
     def state(self) -> State:
@@ -129,7 +170,7 @@ class CatalogMachine:
         return self._state.events
 
     def log_registrations(self, *, is_on: bool) -> None:
-        """Say whether ``on_events`` needs the events of new instances."""
+        """Say whether the listeners need the events of new instances."""
         self._state.events.logs_registrations = is_on
 
     def apply_all(
@@ -157,7 +198,7 @@ class CatalogMachine:
         if handle is not None:
             outcome = handle(self._state, position, decoded)
             if isinstance(decoded, Renew):
-                for listener in self.listeners:
+                for listener in self._on_renewed:
                     listener.renewed(decoded)
         elif isinstance(decoded, Register):
             outcome = handlers.register(self._state, position, decoded, len(command))
@@ -180,15 +221,37 @@ class CatalogMachine:
         """Make ``index`` the catalog's index: its entry is applied completely."""
         state = self._state
         state.index = index
-        if state.changed:
-            for listener in self.listeners:
-                listener.changed(state.changed)
+        if state.changed_policies:
+            for name in state.changed_policies:
+                for listener in self.listeners:
+                    listener.policy_changed(name)
+            state.changed_policies = []
+        if keys := state.changed:
             state.changed = []
-        if state.events.fresh:
-            self.on_events(state.events.fresh)
-            state.events.fresh = []
+            if self._panicking or state.breakers:
+                keys += self._changed_by_panic(keys)
+            for listener in self._on_changed:
+                listener.changed(keys)
+        events, state.events.fresh = state.events.fresh, []
+        for listener in self._on_applied:
+            listener.applied(index, events)
         if self._replaced and self._replaced[0].discard(_FREED_AT_ONCE):
             self._replaced.popleft()
+
+    def _changed_by_panic(self, keys: list[Key]) -> list[Key]:
+        """Return the cut-off instances of the services whose panic began or ended."""
+        found: list[Key] = []
+        for name in {key[0]: None for key in keys}:
+            if self.catalog.is_panic(name) == (name in self._panicking):
+                continue
+            self._panicking ^= {name}
+            if (service := self._state.services.get(name)) is not None:
+                found += [
+                    key
+                    for key, instance in service.shown.items()
+                    if instance.status is Status.HEALTHY and instance.is_cut_off
+                ]
+        return found
 
     def agreed(self, schema: int) -> None:
         """Follow the rules of a schema from the next command on."""
@@ -215,7 +278,11 @@ class CatalogMachine:
             # Freed at once: a short stall is better than running out of memory.
             self._replaced.popleft()
         self._state = restored
-        self.catalog.adopt(self._state)
+        self.catalog.adopt(restored)
+        with_breakers = {key[0] for key in restored.breakers}
+        self._panicking = set(filter(self.catalog.is_panic, with_breakers))
+        for listener in self.listeners:
+            listener.restored()
 
     def begin_cluster_at(self, index: int) -> None:
         """Make this state the beginning of a new cluster.
@@ -227,5 +294,8 @@ class CatalogMachine:
         self._state.begin_cluster_at(index)
 
 
-def _ignore(found: list[CatalogEvent]) -> None:
-    """Stands for a listener."""
+def _overriding(
+    method: Callable[..., None], listeners: Iterable[Listener]
+) -> list[Listener]:
+    name = method.__name__
+    return [each for each in listeners if getattr(type(each), name) is not method]

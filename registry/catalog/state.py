@@ -89,6 +89,7 @@ class State:
         "by_value",
         "bytes",
         "changed",
+        "changed_policies",
         "drains",
         "ended",
         "events",
@@ -136,8 +137,9 @@ class State:
         self.healthy = 0
         # Sum of ``size_bytes`` of all leases.
         self.bytes = 0
-        # Instances that changed since the listeners were last called.
+        # What has changed since the listeners were last called.
         self.changed: list[Key] = []
+        self.changed_policies: list[ServiceName] = []
         self.names = SortedNames()
 
     def begin_cluster_at(self, index: int) -> None:

@@ -245,11 +245,6 @@ class Catalog:
         """Return a service's own policy. The service may have no instances."""
         return self._state.policies.get(ServiceName(name))
 
-    @property
-    def policy_count(self) -> int:
-        """How many services have a policy of their own."""
-        return len(self._state.policies)
-
     def policies(self) -> list[ServiceName]:
         """Return the names that have a policy of their own, oldest first; a copy."""
         return list(self._state.policies)

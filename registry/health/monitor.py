@@ -100,6 +100,9 @@ class HealthMonitor(Listener):
         if self._leadership is not None:
             self._leadership.changed(keys)
 
+    def restored(self) -> None:
+        """Only followers get snapshots, and each leadership reads the catalog again."""
+
     def renewed(self, command: Renew) -> None:
         if self._leadership is not None and not command.by_check:
             self._leadership.lenient.heard(command.service_ids)

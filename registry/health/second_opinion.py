@@ -324,6 +324,9 @@ class OpinionGiver(Listener):
             WorkQueue()
         )
 
+    def restored(self) -> None:
+        """Each question is compared with the catalog just before its probe."""
+
     def suspected(self, position: int, command: Suspect) -> None:
         if command.replica == self._node_id:
             return

@@ -12,7 +12,8 @@ import asyncio
 from collections.abc import Awaitable, Callable
 
 from registry.catalog.commands import Key
-from registry.catalog.machine import CatalogMachine
+from registry.catalog.event_log import CatalogEvent
+from registry.catalog.machine import CatalogMachine, Listener
 from registry.health.leases.apply_times import ApplyTimes
 from registry.health.leases.clock import LeaseClock
 from registry.health.leases.clock_feed import EACH_S, LeaseClockFeed
@@ -29,8 +30,8 @@ from registry.replication.respelling import Respelling
 AddDuty = Callable[[str, Callable[[], Awaitable[None]]], None]
 
 
-class Duties:
-    """``applied`` and ``restored`` must be called for each index that is applied."""
+class Duties(Listener):
+    """Builds the parts, and notes for them when each index was applied."""
 
     def __init__(
         self,
@@ -51,6 +52,7 @@ class Duties:
         ``passed`` is called for each health check that an instance passes.
         """
         view, catalog = consensus.view, machine.catalog
+        self._catalog = catalog
         self._clock = clock
         self._lease_clock = LeaseClock()
         self._apply_times = ApplyTimes()
@@ -91,14 +93,15 @@ class Duties:
             observer=observer,
         )
         self._respelling = Respelling(catalog, proposals, clock)
-        machine.listeners += [self._expiry, self._monitor, self._opinions]
+        machine.listen(self, self._expiry, self._monitor, self._opinions)
 
-    def applied(self, index: int) -> None:
+    def applied(self, index: int, events: list[CatalogEvent]) -> None:
         self._apply_times.note(index, self._lease_clock.read(self._clock.now_s()))
 
-    def restored(self, index: int) -> None:
-        """Take everything in a snapshot as applied now."""
-        self._apply_times.restart(index, self._lease_clock.read(self._clock.now_s()))
+    def restored(self) -> None:
+        """Take everything in the snapshot as applied now."""
+        now_s = self._lease_clock.read(self._clock.now_s())
+        self._apply_times.restart(self._catalog.index, now_s)
 
     def steady_s(self) -> float:
         """Return how long this replica has kept up with the log without a break."""

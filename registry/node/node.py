@@ -230,16 +230,12 @@ class RegistryNode:
         )
         self._watch = Watch(self._machine, self.consensus, self._clock)
         self._hosts = HostAddresses(self._machine.catalog)
-        self._machine.listeners.append(self._hosts)
+        self._machine.listen(self._hosts)
         self._metrics.register_source(self._hosts.counters)
         context = self._make_context()
         self.frontends = [make(context) for make in PROTOCOLS]
-        self.replication.follow(
-            self.duties,
-            self.routing,
-            self._watch,
-            [self._hosts.restored, *(each.restored for each in self.frontends)],
-        )
+        self.duties.add_to(self.replication.replica.add_duty)
+        self.routing.add_to(self.replication.replica.add_duty)
         events = log_shipping.catalog_event_logger(
             self._machine, self._proposals, self._clock, self.consensus, shipper
         )
@@ -370,7 +366,7 @@ class RegistryNode:
             catalog=machine.catalog,
             watch=self._watch,
             hosts=self._hosts,
-            listen=machine.listeners.append,
+            listen=machine.listen,
             drains=Drains(
                 proposals=self._proposals, machine=machine, clock=self._clock
             ),

@@ -39,10 +39,7 @@ from cluster.storage.thread import ThreadWorker
 from registry.addresses import canonical_host, is_loopback
 from registry.catalog.commands import SCHEMA
 from registry.config.settings import ClusterSettings, Config
-from registry.node.leader_duties import Duties
-from registry.node.routing import Routing
 from registry.replication.state_machine import ReplicatedCatalog
-from registry.services.watch import Watch
 from registry.telemetry import logs
 from registry.telemetry.counters import SyncTimes
 from registry.version import VERSION
@@ -174,27 +171,6 @@ class Replication:
             yield "registry_raft_links_rejected_total", sum(stats.refused.values())
             yield "registry_raft_link_bytes_sent_total", stats.bytes_out
             yield "registry_raft_link_bytes_received_total", stats.bytes_in
-
-    def follow(
-        self,
-        duties: Duties,
-        routing: Routing,
-        watch: Watch,
-        on_restored: Sequence[Callable[[], None]] = (),
-    ) -> None:
-        """Notify them of applied commands, and add their leader's duties."""
-
-        def restored(index: int) -> None:
-            duties.restored(index)
-            routing.restored()
-            watch.restored()
-            for tell in on_restored:
-                tell()
-
-        self.machine.on_applied = duties.applied
-        self.machine.on_restored = restored
-        duties.add_to(self.replica.add_duty)
-        routing.add_to(self.replica.add_duty)
 
     def file_troubles(self) -> dict[str, str]:
         """Return what is wrong with our Raft key or certificate, by code."""

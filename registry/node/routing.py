@@ -102,17 +102,7 @@ class Routing:
             is_enabled=has_breakers,
             check_soon=check_soon,
         )
-        machine.listeners += [
-            self._permits,
-            self._slow_start,
-            self._gatherer,
-            self.outliers,
-        ]
-
-    def restored(self) -> None:
-        """Start again with the catalog of a snapshot."""
-        self._permits.restored()
-        self._slow_start.restored()
+        machine.listen(self._permits, self._slow_start, self._gatherer, self.outliers)
 
     def add_to(self, add_duty: AddDuty) -> None:
         """Add outlier detection to the leader's duties."""

@@ -68,9 +68,6 @@ class Frontend:
     async def run(self) -> None:
         """Do its work in the background. If this raises, the replica stops."""
 
-    def restored(self) -> None:
-        """The catalog was replaced by a snapshot: listeners have heard nothing."""
-
     async def stop(self) -> None:
         """Close its ports. It is also called after a start that failed."""
 

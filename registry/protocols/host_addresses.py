@@ -87,7 +87,7 @@ class _Host:
 
 
 class HostAddresses(Listener):
-    """Add it to the catalog's listeners, tell it of restores, and ``run`` it."""
+    """Follows the host names in the catalog, and looks them up while ``run`` runs."""
 
     def __init__(
         self,

@@ -15,7 +15,6 @@ from collections.abc import Collection
 
 from registry.catalog.commands import Key
 from registry.catalog.machine import CatalogMachine, Listener
-from registry.catalog.records import key_of
 from registry.errors import IndexUnknownHistory
 from registry.model import ServiceName
 from registry.ports import Clock, Consensus
@@ -32,7 +31,7 @@ Change = tuple[int, Key]
 
 
 class Watch(Listener):
-    """``restored`` must be called after each snapshot is installed.
+    """Remembers the last changes, and wakes the watchers of their services.
 
     Invariant: all changes after ``floor`` are in ``_changes``, the oldest first, and
     ``_newest`` has the last one of each service.
@@ -51,7 +50,6 @@ class Watch(Listener):
         self._most = max_remembered
         self._changes: deque[Change] = deque()
         self._newest: dict[ServiceName, int] = {}
-        self._panicking: set[ServiceName] = set()
         # Changes up to this index are forgotten.
         self.floor = 0
         # The index of the last change of any service.
@@ -61,13 +59,11 @@ class Watch(Listener):
         # To be woken.
         self._due: deque[asyncio.Future[None]] = deque()
         self._is_closed = False
-        machine.listeners.append(self)
+        machine.listen(self)
 
     def changed(self, keys: list[Key]) -> None:
         """Remember the changes, and wake the watchers. This runs for every write."""
         index = self.latest = self._catalog.index
-        if self._panicking or self._catalog.has_breakers:
-            keys = keys + self._listed_by_panic(keys)
         changes, newest = self._changes, self._newest
         for key in keys:
             changes.append((index, key))
@@ -79,29 +75,11 @@ class Watch(Listener):
         if self._waiting:
             self._wake([None, *{key[0]: None for key in keys}])
 
-    def _listed_by_panic(self, keys: list[Key]) -> list[Key]:
-        """Return the instances that are listed, or no longer, because of panic.
-
-        When the panic of a service begins or ends, these have changed as well.
-        """
-        found: list[Key] = []
-        for name in {key[0]: None for key in keys}:
-            if self._catalog.is_panic(name) == (name in self._panicking):
-                continue
-            self._panicking ^= {name}
-            view = self._catalog.service(name)
-            instances = () if view is None else view.healthy
-            found += [key_of(i.registration) for i in instances if i.is_cut_off]
-        return found
-
     def restored(self) -> None:
         """Start again with the catalog of a snapshot, in which anything may differ."""
         self._changes.clear()
         self._newest.clear()
-        catalog = self._catalog
-        broken = {key[0] for key in catalog.breakers()}
-        self._panicking = {name for name in broken if catalog.is_panic(name)}
-        self.floor = self.latest = catalog.index
+        self.floor = self.latest = self._catalog.index
         self._wake(list(self._waiting))
 
     def since(

@@ -20,7 +20,7 @@ from registry.addresses import host_port
 from registry.catalog import event_log
 from registry.catalog.commands import Shipped
 from registry.catalog.event_log import NEVER_SHIPPED, CatalogEvent
-from registry.catalog.machine import CatalogMachine
+from registry.catalog.machine import CatalogMachine, Listener
 from registry.catalog.records import POSITION_BITS
 from registry.errors import RegistryError
 from registry.model import BreakerState, Status
@@ -77,7 +77,7 @@ def write_event(event: CatalogEvent, event_id: str) -> None:
     logs.write_known(level, message, at_ms=transition.at_ms, fields=fields)
 
 
-class CatalogEventLogger:
+class CatalogEventLogger(Listener):
     """A duty of the leader. On the other replicas it ignores the events.
 
     Not a WorkQueue: events must stay in order, and none may be replaced by a newer one.
@@ -115,12 +115,15 @@ class CatalogEventLogger:
         self._has_written = asyncio.Event()
         # Everything up to this position is written.
         self._written_upto = 0
-        machine.on_events = self._take
+        machine.listen(self)
         machine.log_registrations(is_on=False)
 
-    def _take(self, found: list[CatalogEvent]) -> None:
-        if self._leads:
-            self._waiting.extend(found)
+    def restored(self) -> None:
+        """Only followers get snapshots, and each leadership reads the events again."""
+
+    def applied(self, index: int, events: list[CatalogEvent]) -> None:
+        if events and self._leads:
+            self._waiting.extend(events)
             while len(self._waiting) > MAX_WAITING:
                 self._waiting.popleft()
                 self._lost += 1

@@ -1,6 +1,6 @@
 """Drives a CatalogMachine as the log would: one command to an entry, in order."""
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 import msgspec
 
@@ -21,8 +21,9 @@ from registry.catalog.commands import (
     Undrain,
     needing,
 )
+from registry.catalog.event_log import CatalogEvent
 from registry.catalog.limits import LIMITS, Limits
-from registry.catalog.machine import CatalogMachine
+from registry.catalog.machine import CatalogMachine, Listener
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.policy import Policy
 from registry.model import (
@@ -41,6 +42,24 @@ CHECK = Check(path="/health")
 KEY: Key = (ServiceName("web"), "web-1", 8500)
 
 _encoder = msgspec.msgpack.Encoder()
+
+
+class OnEvents(Listener):
+    """Calls a function with the events of each entry that has some."""
+
+    def __init__(self, take: Callable[[list[CatalogEvent]], None]) -> None:
+        self._take = take
+
+    def restored(self) -> None:
+        pass
+
+    def applied(self, index: int, events: list[CatalogEvent]) -> None:
+        if events:
+            self._take(events)
+
+
+def unlisten(machine: CatalogMachine, listener: Listener) -> None:
+    machine.listeners = tuple(x for x in machine.listeners if x is not listener)
 
 
 class CatalogDriver:

@@ -54,7 +54,7 @@ class DnsBed:
         self.hosts = HostAddresses(catalog, lambda: self.resolver, refresh_s=0.01)
         config = Config(dns=DnsConfig(zone=zone, ttl_seconds=ttl_s))
         self.server = DnsServer(config, catalog, self.hosts, lambda: self.is_caught_up)
-        self.driver.machine.listeners += [self.server.listener, self.hosts]
+        self.driver.machine.listen(self.server, self.hosts)
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
@@ -92,8 +92,6 @@ class DnsBed:
         """Install a snapshot of another catalog."""
         for _ in self.driver.machine.restore(iter(other.driver.machine.snapshot())):
             pass
-        self.hosts.restored()
-        self.server.restored()
 
     def ask(
         self, name: str, kind: str = "A", *, tcp: bool = False, **options: Any

@@ -13,6 +13,7 @@ DEADLINE_S = 300
 FIRST = {
     "merges-nothing": 3,
     "hands-out-late": 9,
+    "announces-no-panic": 4,
     "forgets-what-it-lost": 1,
     "follows-at-once": 31,
     "merges-histories": 4,
@@ -34,6 +35,8 @@ EXPECTED = {
     "tells-again": "HEARD TWICE",
     "resumes-blindly": "a client goes back",
     "forgets-snapshots": "a client takes",
+    "announces-no-snapshot": "after a snapshot, the listeners",
+    "announces-no-panic": "the listeners of",
     "merges-nothing": "there still is",
     "stays-after-its-removal": "was removed, and",
     "changes-too-early": "found",  # two leaders, two lists, or two logs: all is wrong

@@ -99,6 +99,9 @@ class LeaseExpiry(Listener):
         self._drains: Deadlines[Key] = Deadlines()
         self._ids = {}
 
+    def restored(self) -> None:
+        """Only followers get snapshots, and each leadership reads the catalog again."""
+
     def changed(self, keys: list[Key]) -> None:
         if self._changed is not None:
             self._changed.update(dict.fromkeys(keys))

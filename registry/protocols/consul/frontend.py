@@ -15,17 +15,12 @@ from registry.protocols.frontend import Context, Frontend
 class ConsulFrontend(Frontend):
     def __init__(self, context: Context, bounds: Bounds | None = None) -> None:
         self._context = context
-        self._queries = QueryCache(
-            context.catalog, context.watch, context.clock, bounds
-        )
+        self._queries = QueryCache(context.catalog, context.clock, bounds)
         context.listen(self._queries)
         context.metrics.register_source(self._queries.counters)
 
     async def run(self) -> None:
         await self._queries.run()
-
-    def restored(self) -> None:
-        self._queries.restored()
 
     def mount(self) -> Mount:
         context = self._context

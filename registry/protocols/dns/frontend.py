@@ -38,10 +38,6 @@ class DnsFrontend(Frontend):
         if self._server is not None:
             await self._server.run()
 
-    def restored(self) -> None:
-        if self._server is not None:
-            self._server.restored()
-
     async def stop(self) -> None:
         if self._server is not None:
             await self._server.close()
@@ -54,7 +50,7 @@ def _server_for(context: Context) -> "DnsServer":
     server = DnsServer(
         context.config, context.catalog, context.hosts, lambda: context.view().caught_up
     )
-    context.listen(server.listener)
+    context.listen(server)
     context.metrics.register_families(server.families)
     context.metrics.register_source(server.counters)
     return server

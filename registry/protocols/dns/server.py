@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 
+from registry.catalog.commands import Key
 from registry.catalog.machine import Listener
 from registry.catalog.views import Catalog
 from registry.config.settings import Address, Config
@@ -16,8 +17,8 @@ from registry.protocols.dns.zone import Zone
 from registry.protocols.host_addresses import HostAddresses
 
 
-class DnsServer:
-    """Add its ``listener`` to the catalog while that is empty."""
+class DnsServer(Listener):
+    """Add it to the listeners while the catalog is still empty."""
 
     def __init__(
         self,
@@ -45,7 +46,6 @@ class DnsServer:
 
         self._restores = 0
         self.responder = Responder(zone, renderer.soa, version)
-        self.listener: Listener = services
         self._udp: UdpServer | None = None
         self._tcp: TcpServer | None = None
 
@@ -60,6 +60,10 @@ class DnsServer:
     async def run(self) -> None:
         """Follow the catalog, until cancelled."""
         await self._services.scan.run()
+
+    def changed(self, keys: list[Key]) -> None:
+        for key in keys:
+            self._services.follow(key[0])
 
     def restored(self) -> None:
         self._restores += 1

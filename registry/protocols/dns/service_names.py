@@ -2,14 +2,12 @@
 
 from bisect import bisect_left
 
-from registry.catalog.commands import Key
-from registry.catalog.machine import Listener
 from registry.catalog.views import Catalog
 from registry.protocols.catalog_scan import CatalogScan
 from registry.protocols.spellings import Spellings
 
 
-class ServiceNames(Listener):
+class ServiceNames:
     """It knows all services while ``scan.is_done``."""
 
     def __init__(self, catalog: Catalog) -> None:
@@ -17,7 +15,7 @@ class ServiceNames(Listener):
         self._spellings = Spellings(catalog)
         # Names with dots: in lower case, written backwards, and sorted.
         self._dotted: list[str] = []
-        self.scan = CatalogScan(self._follow)
+        self.scan = CatalogScan(self.follow)
 
     def spellings(self, name: str) -> tuple[str, ...]:
         """Return the services that have this name in lower case."""
@@ -29,17 +27,14 @@ class ServiceNames(Listener):
         at = bisect_left(self._dotted, ending)
         return at < len(self._dotted) and self._dotted[at].startswith(ending)
 
-    def changed(self, keys: list[Key]) -> None:
-        for key in keys:
-            self._follow(key[0])
-
     def restored(self) -> None:
         """Begin again with a new catalog."""
         self._spellings = Spellings(self._catalog)
         self._dotted.clear()
         self.scan.begin(self._catalog.names())
 
-    def _follow(self, name: str) -> None:
+    def follow(self, name: str) -> None:
+        """Note that this service may have come or gone."""
         self._spellings.follow(name)
         if "." in name:
             lower = name.lower()

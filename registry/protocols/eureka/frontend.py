@@ -15,9 +15,6 @@ class EurekaFrontend(Frontend):
     async def run(self) -> None:
         await self._reads.run()
 
-    def restored(self) -> None:
-        self._reads.restored()
-
     def mount(self) -> Mount:
         routes = [*self._reads.routes(), *self._writes.routes()]
         return Mount(

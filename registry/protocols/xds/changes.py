@@ -14,13 +14,10 @@ from registry.catalog.policy import DEFAULT, Policy
 from registry.catalog.records import PolicyRecord
 from registry.catalog.views import Catalog
 from registry.http.access.grants import EVERY
+from registry.model import ServiceName
 from registry.protocols.catalog_scan import CatalogScan
 from registry.protocols.host_addresses import HostAddresses
 from registry.protocols.spellings import Spellings
-from registry.protocols.xds.pacer import Pacer
-
-# The catalog tells no listener of the policy of a service without instances.
-POLICY_POLL_S = 0.5
 
 _PORT = re.compile(r":[0-9]{1,5}\Z")
 
@@ -30,14 +27,11 @@ OnChange = Callable[[set[str] | None], None]
 class Changes(Listener):
     """It does nothing until ``use`` is called."""
 
-    def __init__(
-        self, catalog: Catalog, hosts: HostAddresses, pacer: Pacer, tell: OnChange
-    ) -> None:
+    def __init__(self, catalog: Catalog, hosts: HostAddresses, tell: OnChange) -> None:
         self._catalog = catalog
         self._hosts = hosts
-        self._pacer = pacer
         self._tell = tell
-        self._is_used = asyncio.Event()
+        self._is_used = False
         self._spellings = Spellings(catalog)
         self._scan = CatalogScan[str](lambda name: self._spellings.follow(name))
         self._policies: dict[str, PolicyRecord] = {}
@@ -57,8 +51,8 @@ class Changes(Listener):
 
     async def use(self) -> None:
         """Follow the catalog from now on. Return when all names are known."""
-        if not self._is_used.is_set():
-            self._is_used.set()
+        if not self._is_used:
+            self._is_used = True
             self._hosts.use()
             self._read_catalog()
         while not self._scan.is_done:
@@ -82,35 +76,24 @@ class Changes(Listener):
                 return name
         return next(iter(self._spellings.of(bare.lower())), bare.lower())
 
+    def policy_changed(self, name: ServiceName) -> None:
+        if self._is_used:
+            self._note({name})
+
     def changed(self, keys: list[Key]) -> None:
-        if self._is_used.is_set():
+        if self._is_used:
             self._note({key[0] for key in keys})
 
     def restored(self) -> None:
         """Follow a new catalog."""
-        if self._is_used.is_set():
+        if self._is_used:
             self._read_catalog()
             self._pending = None
             self._note(set())
 
     async def run(self) -> None:
-        """Look for what the catalog does not tell, until cancelled."""
-        await self._is_used.wait()
-        async with asyncio.TaskGroup() as group:
-            group.create_task(self._scan.run())
-            seen = self._catalog.index
-            while True:
-                await asyncio.sleep(POLICY_POLL_S)
-                if seen != self._catalog.index:
-                    seen = self._catalog.index
-                    await self._poll_policies()
-
-    async def _poll_policies(self) -> None:
-        names = list({*self._policies, *self._catalog.policies()})
-        async for part in self._pacer.slices(names):
-            policy, known = self._catalog.policy, self._policies
-            if changed := {n for n in part if policy(n) is not known.get(n)}:
-                self._note(changed)
+        """Read the names of each new catalog in slices, until cancelled."""
+        await self._scan.run()
 
     def _read_catalog(self) -> None:
         self.outline += 1
@@ -123,7 +106,7 @@ class Changes(Listener):
             self._follow_policy(name)
 
     def _hosts_moved(self, keys: list[Key]) -> None:
-        if self._is_used.is_set():
+        if self._is_used:
             services: set[str] = {key[0] for key in keys}
             self._moved.update(dict.fromkeys(services, self._hosts.version))
             self._note(services)

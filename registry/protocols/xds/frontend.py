@@ -75,9 +75,6 @@ class XdsFrontend(Frontend):
                 group.create_task(self._grpc.streams.run())
                 group.create_task(self._grpc.pauses.run())
 
-    def restored(self) -> None:
-        self._cache.restored()
-
     async def stop(self) -> None:
         if self._grpc is not None:
             self._grpc.streams.stop()

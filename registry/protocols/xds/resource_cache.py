@@ -66,7 +66,7 @@ class ResourceCache:
         # resources may have changed; None: all. ``EVERY`` is among them if ``names``
         # or the routes for all services may have changed.
         self.on_change: list[OnChange] = []
-        self._changes = Changes(context.catalog, context.hosts, self.pacer, self._tell)
+        self._changes = Changes(context.catalog, context.hosts, self._tell)
         self.on_policy = self._changes.on_policy
         self._endpoints = Endpoints(context.catalog, context.hosts, self.pacer)
         self._entries: OrderedDict[_Key, _Entry] = OrderedDict()
@@ -79,10 +79,6 @@ class ResourceCache:
     async def run(self) -> None:
         """Follow the catalog, until cancelled."""
         await self._changes.run()
-
-    def restored(self) -> None:
-        """The catalog was replaced by a snapshot."""
-        self._changes.restored()
 
     def service_of(self, kind: Kind, name: str) -> str:
         """Return the service that a client must be allowed to discover, or ``EVERY``.

@@ -110,6 +110,9 @@ class OutlierDetection(Listener):
         if self._leadership is not None:
             self._leadership.changed(keys)
 
+    def restored(self) -> None:
+        """Only followers get snapshots, and each leadership reads the catalog again."""
+
     def heard(self, position: int, command: Outcomes) -> None:
         if self._leadership is None:
             self._unjudged.append((self.clock.now_s(), command))

@@ -150,6 +150,9 @@ class OutcomeGatherer(Listener):
         epoch = 0 if instance is None else _epoch(instance.breaker)
         return self._skips.is_skipped(key, epoch, self._clock.now_s())
 
+    def restored(self) -> None:
+        """Pending calls and skips name their epoch, so outdated ones have no effect."""
+
     def changed(self, keys: list[Key]) -> None:
         if not self._pending.instances and not self._skips:
             return  # The usual case. This runs for each registration.

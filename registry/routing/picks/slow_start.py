@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 from registry.catalog.commands import Key
 from registry.catalog.machine import Listener
-from registry.catalog.records import POSITION_BITS, key_of
+from registry.catalog.records import key_of
 from registry.catalog.views import Catalog
 from registry.model import ServiceName, Status
 from registry.ports import Clock
@@ -49,27 +49,29 @@ class SlowStart(Listener):
         self._since.clear()
         self._available.clear()
         for name in self._catalog.policies():
-            if self._starts_slowly(name):
-                self._available[name] = self._listed(name)
+            self.policy_changed(name)
 
     def since_s(self, key: Key) -> float | None:
         """Return when an instance became available; None if long ago, or not known."""
         return self._since.get(key)
 
+    def policy_changed(self, name: ServiceName) -> None:
+        """Begin or stop following a service. Its present instances are not starting."""
+        if not self._starts_slowly(name):
+            for key in self._available.pop(name, ()):
+                self._since.pop(key, None)
+        elif name not in self._available:
+            self._available[name] = self._listed(name)
+
     def changed(self, keys: list[Key]) -> None:
         """Note the time of the instances that become available."""
-        if not self._catalog.policy_count and not self._available:
+        if not self._available:
             return  # The usual case. This runs for each registration.
         is_new: bool | None = None
         for key in keys:
-            name = key[0]
-            if not self._starts_slowly(name):
-                for other in self._available.pop(name, ()):
-                    self._since.pop(other, None)
-                continue
-            available = self._available.get(name)
+            available = self._available.get(key[0])
             if available is None:
-                available = self._available[name] = self._earlier_ones(name)
+                continue
             if not self._is_available(key):
                 available.discard(key)
                 self._since.pop(key, None)
@@ -85,16 +87,6 @@ class SlowStart(Listener):
     def _starts_slowly(self, name: ServiceName) -> bool:
         record = self._catalog.policy(name)
         return record is not None and record.policy.balancing.slow_start_ms > 0
-
-    def _earlier_ones(self, name: ServiceName) -> set[Key]:
-        """Return the instances that were there before the service was followed.
-
-        If its policy is new, they are not starting.
-        """
-        record = self._catalog.policy(name)
-        if record is None or record.position >> POSITION_BITS != self._catalog.index:
-            return set()
-        return self._listed(name)
 
     def _listed(self, name: ServiceName) -> set[Key]:
         view = self._catalog.service(name)

@@ -98,10 +98,6 @@ class CallReplica(DutyReplica):
         )
         self.routing.add_to(self.add_duty)
 
-    def _restored(self, index: int) -> None:
-        super()._restored(index)
-        self.routing.restored()
-
     def _check_soon(self, key: Key) -> None:
         self._judge.counts["checks hastened"] += 1
 

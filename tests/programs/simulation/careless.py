@@ -6,7 +6,7 @@ would show. Runs until the judge of leases, of calls, or of the log has found it
 
 import os
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from types import ModuleType
 
 from cluster.batcher import Waiter
@@ -168,6 +168,25 @@ def _forgets_snapshots() -> None:
     _replace(Watch, "restored", lambda _: None)
 
 
+def _announces_no_snapshot() -> None:
+    """A catalog that restores a snapshot without calling its listeners."""
+
+    def restore(
+        self: machine.CatalogMachine, chunks: Iterator[bytes]
+    ) -> Iterator[None]:
+        listeners, self.listeners = self.listeners, ()
+        yield from right(self, chunks)
+        self.listeners = listeners
+
+    right = machine.CatalogMachine.restore
+    _replace(machine.CatalogMachine, "restore", restore)
+
+
+def _announces_no_panic() -> None:
+    """A catalog that names only the instance whose change began or ended a panic."""
+    _replace(machine.CatalogMachine, "_changed_by_panic", lambda *_: [])
+
+
 def _takes_nothing_over() -> None:
     """A new leader that tells what it hears, and leaves the rest to the last one."""
     _replace(CatalogEventLogger, "_take_over", lambda _: None)
@@ -272,6 +291,8 @@ MISTAKES: dict[str, tuple[Callable[[], None], str]] = {
     "tells-again": (_tells_again, "calls"),
     "resumes-blindly": (_resumes_blindly, "leases"),
     "forgets-snapshots": (_forgets_snapshots, "leases"),
+    "announces-no-snapshot": (_announces_no_snapshot, "catalog"),
+    "announces-no-panic": (_announces_no_panic, "calls"),
     "changes-too-early": (_changes_too_early, "members"),
     "stays-after-its-removal": (_stays_after_its_removal, "members"),
     "merges-nothing": (_merges_nothing, "leases"),

@@ -233,24 +233,13 @@ class DutyReplica(Replica):
         )
         events = scene.told.event_logger(catalog, self.proposals, clock, random)
         self.add_duty("catalog events", events.run)
-
-        def applied(index: int) -> None:
-            self.duties.applied(index)
-            scene.told.applied(catalog)
-
-        catalog.on_applied = applied
-        catalog.on_restored = self._restored
-        catalog.listeners.append(TruthEar(scene.truth, catalog.catalog))
+        catalog.listen(TruthEar(scene.truth, catalog.catalog))
         self.watch = Watch(catalog, consensus, clock)
         self.discovery = Discovery(consensus=consensus, machine=catalog)
         self.feed = Feed(self.watch, self.discovery, clock)
         self.duties.add_to(self.add_duty)
         self._fatal = surroundings.fatal
         self._beside: asyncio.Task[None] | None = None
-
-    def _restored(self, index: int) -> None:
-        self.duties.restored(index)
-        self.watch.restored()
 
     async def start(self) -> None:
         """Begin with what goes on beside the log, too; its end is the replica's."""

@@ -1,7 +1,5 @@
 """The catalog of the leases workload: its commands are signed (``LeaseJudge.sign``)."""
 
-from collections.abc import Callable, Iterator
-
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.new_instances import register_new
 from tests.programs.simulation.lease_judge import NONCE_BYTES, LeaseJudge
@@ -12,8 +10,6 @@ class SimLeaseCatalog(CatalogMachine):
 
     def __init__(self, lease_judge: LeaseJudge) -> None:
         super().__init__()
-        self.on_applied: Callable[[int], None] = lambda _: None
-        self.on_restored: Callable[[int], None] = lambda _: None
         self._lease_judge = lease_judge
 
     def content(self) -> tuple[bytes, ...]:
@@ -28,13 +24,3 @@ class SimLeaseCatalog(CatalogMachine):
         outcome = new[0] if new else super().apply(position, plain)
         self._lease_judge.applied(self, position, command, outcome)
         return outcome
-
-    def applied(self, index: int) -> None:
-        """Publish, then let the duties know."""
-        super().applied(index)
-        self.on_applied(index)
-
-    def restore(self, chunks: Iterator[bytes]) -> Iterator[None]:
-        """Restore, then let the duties know."""
-        yield from super().restore(chunks)
-        self.on_restored(self.catalog.index)

@@ -8,7 +8,7 @@ import asyncio
 from random import Random
 
 from registry.catalog.event_log import CatalogEvent
-from registry.catalog.machine import CatalogMachine
+from registry.catalog.machine import CatalogMachine, Listener
 from registry.ports import Clock
 from registry.replication.proposals import Proposals
 from registry.telemetry.catalog_events import CatalogEventLogger
@@ -82,7 +82,8 @@ class ToldJudge:
         def write(event: CatalogEvent, event_id: str) -> None:
             told[event_id] = event
 
-        logger = CatalogEventLogger(
+        machine.listen(_EventsEar(self, machine))
+        return CatalogEventLogger(
             machine=machine,
             proposals=proposals,
             clock=clock,
@@ -90,11 +91,17 @@ class ToldJudge:
             make_safe=make_safe,
             write=write,
         )
-        hear = machine.on_events
 
-        def hear_both(found: list[CatalogEvent]) -> None:
-            self.happened(machine, found)
-            hear(found)
 
-        machine.on_events = hear_both
-        return logger
+class _EventsEar(Listener):
+    def __init__(self, judge: ToldJudge, machine: CatalogMachine) -> None:
+        self._judge = judge
+        self._machine = machine
+
+    def restored(self) -> None:
+        """Another replica has applied the entries of the snapshot."""
+
+    def applied(self, index: int, events: list[CatalogEvent]) -> None:
+        if events:
+            self._judge.happened(self._machine, events)
+        self._judge.applied(self._machine)

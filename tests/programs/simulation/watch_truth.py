@@ -6,7 +6,7 @@ may know a service as it was then or later, whole, and never as it was before.
 
 from bisect import bisect_right, insort
 
-from registry.catalog.commands import Key, Opinion, Outcomes, Suspect
+from registry.catalog.commands import Key
 from registry.catalog.machine import Listener
 from registry.catalog.views import Catalog
 from tests.programs.simulation.judge import Judge
@@ -76,14 +76,8 @@ class TruthEar(Listener):
         """See Listener."""
         self._truth.changed(self._catalog, keys)
 
-    def suspected(self, position: int, command: Suspect) -> None:
-        """See Listener."""
-
-    def opined(self, position: int, command: Opinion) -> None:
-        """See Listener."""
-
-    def heard(self, position: int, command: Outcomes) -> None:
-        """See Listener."""
+    def restored(self) -> None:
+        """Another replica has applied the entries of the snapshot."""
 
 
 class JudgedPicture(EventPicture):

@@ -1,7 +1,8 @@
 """Between a replica and its state machine: tells the judge of each application.
 
 It also keeps a fingerprint of all that was applied, which travels in snapshots, so
-that a restored state is compared with the true one at once.
+that a restored state is compared with the true one at once. If the machine is a
+catalog, its listeners must have been told of every change.
 """
 
 import hashlib
@@ -11,9 +12,11 @@ from typing import Protocol, TypeVar
 import msgspec
 
 from cluster.state_machine import StateMachine
+from registry.catalog.machine import CatalogMachine
 from tests.programs.simulation.judge import Judge, place
 from tests.programs.simulation.versions import FIRST, understood
 from tests.support.one_by_one import OneByOne
+from tests.support.oracles.catalog_copy import CatalogCopy
 
 M = TypeVar("M")
 
@@ -40,6 +43,7 @@ class WatchedMachine(OneByOne):
         self._node_id = node_id
         self._judge = judge
         self._fingerprint = b""
+        self._copy = CatalogCopy(inner) if isinstance(inner, CatalogMachine) else None
 
     def apply_all(
         self, position: int, commands: list[bytes], answered: list[bytes]
@@ -89,6 +93,13 @@ class WatchedMachine(OneByOne):
                 f"{self._node_id} publishes {index} when at {place(self.position)}"
             )
         self.inner.applied(index)
+        self._compare_copy(f"entry {index}")
+
+    def _compare_copy(self, after: str) -> None:
+        if self._copy is not None and (missed := self._copy.missed()):
+            self._judge.violated(
+                f"after {after}, the listeners of {self._node_id} have missed {missed}"
+            )
 
     def agreed(self, schema: int) -> None:
         """Pass on."""
@@ -114,6 +125,7 @@ class WatchedMachine(OneByOne):
         )
         yield from self.inner.restore(chunks)
         self._judge.counts["restores"] += 1
+        self._compare_copy("a snapshot")
         if position < self.position:
             self._judge.violated(
                 f"{self._node_id} goes back from {place(self.position)} to "

@@ -131,7 +131,7 @@ class Harness:
 def prepare_for_protocols(cases: UseCases, context: Context) -> None:
     """Do what a real replica has done before other protocols answer."""
     cases.consensus.skip()  # The log's first entry is never a command.
-    cases.machine.listeners.append(context.hosts)
+    cases.machine.listen(context.hosts)
 
 
 @asynccontextmanager

@@ -44,7 +44,7 @@ def context_of(
         "catalog": cases.machine.catalog,
         "watch": cases.watch,
         "hosts": HostAddresses(cases.machine.catalog),
-        "listen": cases.machine.listeners.append,
+        "listen": cases.machine.listen,
         "drains": cases.drains,
         "picker": cases.routing.picker,
         "reports": cases.routing.reports,

@@ -9,21 +9,19 @@ from registry.catalog.commands import (
     Expiry,
     Forget,
     Key,
-    Opinion,
-    Outcomes,
     SetBreaker,
     SetPolicy,
     SetStatus,
     Shipped,
-    Suspect,
     Undrain,
     needing,
 )
-from registry.catalog.machine import CatalogMachine, Listener
+from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code, Outcome
-from registry.model import Drain, Instance, ServiceId, ServiceName, Status
+from registry.model import Drain, ServiceId, ServiceName, Status
 from tests.support.one_by_one import apply_one
 from tests.support.oracles import catalog_invariants
+from tests.support.oracles.catalog_copy import CatalogCopy
 from tests.support.oracles.naive_catalog import NaiveCatalog
 from tests.unit.registry.catalog.histories import (
     IDS,
@@ -62,26 +60,6 @@ class Past:
         }
 
 
-class Recorder(Listener):
-    """A ``Listener`` that records the changed instances."""
-
-    def __init__(self) -> None:
-        self.keys: list[Key] = []
-
-    def changed(self, keys: list[Key]) -> None:
-        """See Listener."""
-        self.keys += keys
-
-    def suspected(self, position: int, command: Suspect) -> None:
-        """See Listener."""
-
-    def opined(self, position: int, command: Opinion) -> None:
-        """See Listener."""
-
-    def heard(self, position: int, command: Outcomes) -> None:
-        """See Listener."""
-
-
 class Pair:
     """The catalog and the naive one, with the same log."""
 
@@ -96,9 +74,9 @@ class Pair:
         command = self.fill_in(step)
         # Some entries have several commands.
         self.position += 1 if self.position % 3 else 256
-        before, shown = list(self.machine.snapshot()), self._shown()
-        recorder = Recorder()
-        self.machine.listeners = [recorder]
+        before = list(self.machine.snapshot())
+        self.machine.listeners = ()
+        copy = CatalogCopy(self.machine)
         encoded = msgspec.msgpack.encode(command)
         outcome = outcomes.decode(apply_one(self.machine, self.position, encoded))
         expected = self.naive.apply(self.position, command)
@@ -108,21 +86,11 @@ class Pair:
             assert list(self.machine.snapshot()) == before, (
                 "a refusal changed something"
             )
-        now = self._shown()
         self.machine.applied(self.position >> 8)
-        changed = {key for key in KEYS if shown.get(key) != now.get(key)}
-        assert changed <= set(recorder.keys), "a change without a call to the listeners"
+        assert not copy.missed(), "a change without a call to the listeners"
         self.remember()
         self.compare()
         return outcome
-
-    def _shown(self) -> dict[Key, Instance]:
-        """Return all instances without the renewals, which listeners do not get."""
-        return {
-            key: msgspec.structs.replace(instance, last_heartbeat_ms=0)
-            for service in self.machine.state.services.values()
-            for key, instance in service.shown.items()
-        }
 
     def compare(self) -> None:
         """Compare everything that readers can see."""

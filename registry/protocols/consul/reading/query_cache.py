@@ -19,9 +19,13 @@ from registry.errors import Overloaded
 from registry.ports import Clock
 from registry.protocols.consul.reading.covered import CoveredServices
 from registry.protocols.consul.reading.entries import entry_at
-from registry.protocols.consul.reading.live_query import Answer, Change, LiveQuery
+from registry.protocols.consul.reading.live_query import (
+    MAX_PENDING,
+    Answer,
+    Change,
+    LiveQuery,
+)
 from registry.protocols.consul.reading.queries import Query
-from registry.services.watch import Watch
 
 SLICE_S = 0.002
 # What a request does itself before it waits for the slices.
@@ -47,17 +51,16 @@ class Bounds:
 
 
 class QueryCache(Listener):
-    """It must listen after ``watch``, and be told of each snapshot (``restored``).
+    """Keeps the answers of the live queries up to date with the catalog.
 
     Invariant: a query is in ``_unused`` or in ``_users``, and in ``_scopes`` under its
     service's name in lower case. ``_bytes`` is the sum of their sizes.
     """
 
     def __init__(
-        self, catalog: Catalog, watch: Watch, clock: Clock, bounds: Bounds | None = None
+        self, catalog: Catalog, clock: Clock, bounds: Bounds | None = None
     ) -> None:
         self._catalog = catalog
-        self._watch = watch
         self._clock = clock
         self._bounds = bounds or Bounds()
         self._covered = CoveredServices(catalog)
@@ -119,14 +122,12 @@ class QueryCache(Listener):
         scopes, catalog = self._scopes, self._catalog
         if not scopes:
             return
-        index = catalog.index
-        # The watch adds the instances that are listed, or no longer, because of panic.
-        since = self._watch.since(index - 1)
-        if since is None:
+        if len(keys) > MAX_PENDING:  # Too many for one turn of the loop.
             self.restored()
             return
+        index = catalog.index
         by_scope: dict[str, list[Change]] = {}
-        for key in dict.fromkeys(key for _, key in since):
+        for key in dict.fromkeys(keys):
             heard = [scope for scope in (key[0].lower(), _ALL) if scope in scopes]
             # Otherwise it is the drain of an address without an instance.
             if heard and catalog.service_index(key[0]) == index:

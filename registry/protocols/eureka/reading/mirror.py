@@ -27,13 +27,14 @@ from registry.protocols.eureka.reading.entries import (
     entry_of,
     sighting_at,
 )
-from registry.services.watch import Watch
 
 # How long a change stays in the delta, as in Netflix's server.
 DELTA_S = 180.0
 MAX_DELETED = 20_000
 # Changes that wait to be mirrored. With more, the mirror reads the catalog again.
 MAX_WAITING = 100_000
+# The same for the changes of one entry, which are all noted in one turn of the loop.
+MAX_OF_AN_ENTRY = 50_000
 # Instances in one turn of the loop: a few milliseconds.
 PER_TURN = 100
 # How far back the catalog's history is searched for deleted instances. Its times come
@@ -67,17 +68,12 @@ class State:
 
 
 class Mirror(Listener):
-    """It must listen after ``watch``. Read it only while it is settled."""
+    """Follows the catalog. Wait for ``settle`` before each read."""
 
     def __init__(
-        self,
-        catalog: Catalog,
-        watch: Watch,
-        clock: Clock,
-        max_deleted: int = MAX_DELETED,
+        self, catalog: Catalog, clock: Clock, max_deleted: int = MAX_DELETED
     ) -> None:
         self._catalog = catalog
-        self._watch = watch
         self._clock = clock
         self._max_deleted = max_deleted
         self._is_used = False
@@ -142,12 +138,10 @@ class Mirror(Listener):
         if not self._is_used:
             return
         catalog = self._catalog
-        # The watch adds the instances that are listed, or no longer, because of panic.
-        since = self._watch.since(catalog.index - 1)
-        if since is None or len(self._waiting) > MAX_WAITING:
+        if len(keys) > MAX_OF_AN_ENTRY or len(self._waiting) > MAX_WAITING:
             self.restored()
             return
-        distinct = dict.fromkeys(key for _, key in since)
+        distinct = dict.fromkeys(keys)
         self._waiting.extend([(key, sighting_at(catalog, key)) for key in distinct])
         indexes = map(catalog.service_index, {key[0] for key in keys})
         self._version = max(self._version, *indexes)

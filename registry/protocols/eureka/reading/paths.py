@@ -34,13 +34,11 @@ Handler = Callable[[web.Request], Awaitable[web.Response]]
 
 
 class Reads:
-    """It must be run, and be told of each snapshot."""
+    """The handlers that read. They answer only while ``run`` runs."""
 
     def __init__(self, context: Context, max_deleted: int = MAX_DELETED) -> None:
         self._context = context
-        self._mirror = Mirror(
-            context.catalog, context.watch, context.clock, max_deleted
-        )
+        self._mirror = Mirror(context.catalog, context.clock, max_deleted)
         self._answers = Answers(self._mirror, context.clock)
         context.listen(self._mirror)
 
@@ -67,10 +65,6 @@ class Reads:
             await self._mirror.run()
         finally:
             self._answers.close()
-
-    def restored(self) -> None:
-        """The catalog was replaced by a snapshot."""
-        self._mirror.restored()
 
     async def _read(self, handler: Handler, request: web.Request) -> web.Response:
         context = self._context

@@ -29,7 +29,6 @@ from registry.protocols.consul.reading.live_query import Answer
 from registry.protocols.consul.reading.queries import Query
 from registry.protocols.consul.reading.query_cache import UNUSED_S, QueryCache
 from registry.services.discovery import Discovery, InstanceFilter
-from registry.services.watch import Watch
 from tests.support.catalog_driver import CatalogDriver
 from tests.support.examples import examples
 from tests.support.fakes.clock import FakeClock
@@ -70,13 +69,12 @@ class History:
         self.catalog, self.clock = self.driver.catalog, FakeClock()
         machine = self.driver.machine
         consensus = FakeConsensus(machine, self.clock)
-        self.watch = Watch(machine, consensus, self.clock)
         self.discovery = Discovery(consensus=consensus, machine=machine)
 
     def cache(self, *, listens: bool = True) -> QueryCache:
-        cache = QueryCache(self.catalog, self.watch, self.clock)
+        cache = QueryCache(self.catalog, self.clock)
         if listens:
-            self.driver.machine.listeners.append(cache)
+            self.driver.machine.listen(cache)
         return cache
 
     def step(self) -> None:
@@ -202,8 +200,6 @@ async def test_a_snapshot_wakes_only_the_watchers_of_what_it_changes() -> None:
         for live, watcher in watchers.items():
             live.watchers[watcher] = (await cache.answer(live)).index
         list(history.driver.machine.restore(iter(ahead.snapshot())))
-        history.watch.restored()
-        cache.restored()
 
         await asyncio.wait_for(watchers[web], 10.0)
         assert b"web-2" in content(await cache.answer(web))

@@ -15,10 +15,8 @@ from registry.protocols.eureka.reading import lists
 from registry.protocols.eureka.reading.answers import Answers, Query
 from registry.protocols.eureka.reading.documents import JSON
 from registry.protocols.eureka.reading.mirror import MAX_DELETED, Mirror
-from registry.services.watch import Watch
 from tests.support.catalog_driver import CatalogDriver
 from tests.support.fakes.clock import FakeClock
-from tests.support.fakes.consensus import FakeConsensus
 
 WHOLE = Query(lists.whole, False, None, None, JSON, False)
 DELTA = replace(WHOLE, select=lists.delta, is_delta=True)
@@ -41,13 +39,12 @@ class Cluster:
         self.driver, self.clock = CatalogDriver(), FakeClock()
         self.driver.index = 1
         machine = self.driver.machine
-        self.catalog, self.listeners = machine.catalog, machine.listeners
-        self.watch = Watch(machine, FakeConsensus(machine, self.clock), self.clock)
+        self.catalog, self.machine = machine.catalog, machine
         self.tasks: list[asyncio.Task[None]] = []
 
     def replica(self, max_deleted: int = MAX_DELETED) -> Replica:
-        mirror = Mirror(self.catalog, self.watch, self.clock, max_deleted)
-        self.listeners.append(mirror)
+        mirror = Mirror(self.catalog, self.clock, max_deleted)
+        self.machine.listen(mirror)
         self.tasks.append(asyncio.create_task(mirror.run()))
         return Replica(mirror, self.clock)
 

@@ -27,6 +27,7 @@ from tests.integration.eureka.reading.replicas import (
     cluster,
     instances_of,
 )
+from tests.support.catalog_driver import unlisten
 from tests.support.examples import examples
 
 ROUNDS = 80
@@ -93,7 +94,7 @@ async def fetch(replica: Replica, delta: Query, path: str) -> Any:
 def disturb(world: Cluster, replicas: list[Replica], random: Random) -> None:
     """One replica misses changes that leave the hash as it is, and gets a snapshot."""
     at = random.randrange(2)
-    world.listeners.remove(replicas[at].mirror)
+    unlisten(world.machine, replicas[at].mirror)
     for own in random.sample(range(8), 2):
         if (gone := world.catalog.registration(f"id-{own}")) is not None:
             slot = world.catalog.slot(key_of(gone))
@@ -101,7 +102,7 @@ def disturb(world: Cluster, replicas: list[Replica], random: Random) -> None:
                 world.deregister(gone.service_id)
                 new = f"{gone.name}-{world.driver.index}"
                 world.register(gone.service_id, gone.name, new)
-    world.listeners.append(replicas[at].mirror)
+    world.machine.listen(replicas[at].mirror)
     replicas[at].mirror.restored()
 
 

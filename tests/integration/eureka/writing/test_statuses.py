@@ -144,10 +144,13 @@ async def test_a_registration_that_broke_off_is_asked_for_again(field: str) -> N
         fields = {field: "DOWN"}
 
         class LosesLeader(Listener):
+            def restored(self) -> None:
+                pass
+
             def changed(self, keys: list[Key]) -> None:
                 consensus.refuses = NoLeader
 
-        eureka.api.cases.machine.listeners.append(LosesLeader())
+        eureka.api.cases.machine.listen(LosesLeader())
         assert (await eureka.post(None, **fields)).status == 504
         consensus.refuses = None
 

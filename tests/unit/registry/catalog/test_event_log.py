@@ -8,7 +8,7 @@ from registry.catalog.limits import Limits
 from registry.catalog.outcomes import Code
 from registry.catalog.policy import Policy
 from registry.model import BreakerState, Status
-from tests.support.catalog_driver import CHECK, KEY, T0_MS, CatalogDriver
+from tests.support.catalog_driver import CHECK, KEY, T0_MS, CatalogDriver, OnEvents
 from tests.support.oracles import catalog_invariants
 
 
@@ -98,7 +98,7 @@ def test_events_beyond_the_limit_are_dropped_and_counted() -> None:
 def test_events_of_one_command_have_different_numbers() -> None:
     driver = CatalogDriver()
     heard: list[CatalogEvent] = []
-    driver.machine.on_events = heard.extend
+    driver.machine.listen(OnEvents(heard.extend))
     driver.register("a")
     driver.register("b", host="web-2")
     driver.expire("a", "b")

@@ -1,6 +1,7 @@
 """Listeners get every change when it is applied."""
 
 import msgspec
+import pytest
 
 from registry.catalog.commands import (
     Counts,
@@ -14,6 +15,7 @@ from registry.catalog.commands import (
     Suspicion,
     Verdict,
 )
+from registry.catalog.event_log import CatalogEvent
 from registry.catalog.machine import Listener
 from registry.catalog.outcomes import Code
 from registry.catalog.policy import Policy
@@ -29,11 +31,22 @@ class Recorder(Listener):
     def __init__(self, log: CatalogDriver) -> None:
         self.changes: list[list[Key]] = []
         self.talk: list[tuple[int, Suspect | Opinion | Outcomes]] = []
-        log.machine.listeners.append(self)
+        self.calls: list[str] = []
+        log.machine.listen(self)
+
+    def restored(self) -> None:
+        self.calls.append("restored")
+
+    def policy_changed(self, name: ServiceName) -> None:
+        self.calls.append(f"policy of {name}")
+
+    def applied(self, index: int, events: list[CatalogEvent]) -> None:
+        self.calls.append(f"applied {index}")
 
     def changed(self, keys: list[Key]) -> None:
         """See Listener."""
         self.changes.append(keys)
+        self.calls.append("changed")
 
     def suspected(self, position: int, command: Suspect) -> None:
         """See Listener."""
@@ -172,12 +185,59 @@ def test_listeners_get_changes_of_breakers_and_policies() -> None:
     assert recorder.keys() == []
 
 
-def test_listeners_remain_after_a_restore() -> None:
+def test_a_policy_is_announced_first_and_also_without_instances() -> None:
+    log = CatalogDriver()
+    log.register("a")
+    recorder = Recorder(log)
+    log.set_policy("web", Policy())
+    log.set_policy("absent", Policy())
+    log.set_policy("absent", None)
+    log.set_policy("absent", None)
+
+    assert recorder.calls == [
+        *("policy of web", "changed", "applied 2"),
+        *("policy of absent", "applied 3"),
+        *("policy of absent", "applied 4"),
+        "applied 5",
+    ]
+
+
+@pytest.mark.parametrize("by_snapshot", [False, True])
+def test_a_panic_changes_the_instances_that_it_lists(by_snapshot: bool) -> None:
+    log = CatalogDriver()
+    log.register("a")
+    log.register("b", host="web-2")
+    log.set_breaker(KEY, BreakerState.OPEN)
+    recorder = Recorder(log)
+    log.deregister("b")
+    assert recorder.keys() == [ELSEWHERE, KEY]
+    log.register("c", "db")
+    assert recorder.keys() == [("db", *KEY[1:])]
+
+    if by_snapshot:
+        former, log = log, CatalogDriver()
+        log.index, recorder = former.index, Recorder(log)
+        list(log.machine.restore(iter(former.snapshot())))
+    log.register("b", host="web-2")
+    assert recorder.keys() == [ELSEWHERE, KEY]
+
+
+def test_listeners_are_told_of_a_snapshot_and_remain_after_it() -> None:
     log = CatalogDriver()
     log.register("a")
     recorder = Recorder(log)
     for _ in log.machine.restore(iter(log.snapshot())):
-        pass
+        assert recorder.calls == []
+    assert recorder.calls == ["restored"]
     log.deregister("a")
 
     assert recorder.keys() == [KEY]
+
+
+def test_a_listener_must_say_what_it_does_after_a_snapshot() -> None:
+    class Forgetful(Listener):
+        def changed(self, keys: list[Key]) -> None:
+            pass
+
+    with pytest.raises(TypeError, match="restored"):
+        Forgetful()  # type: ignore[abstract]

@@ -13,6 +13,7 @@ from registry.catalog.machine import CatalogMachine
 from registry.catalog.new_instances import is_register, register_new
 from registry.model import Check, NamedCheck, Status
 from tests.formats.catalog_samples import as_released
+from tests.support.catalog_driver import OnEvents
 from tests.support.oracles import catalog_invariants
 
 HOSTS = ("a", "A", "10.0.0.1", "fd00::a", "[fd00::a]", "FD00:0::a", "fe80::1%Eth0")
@@ -71,7 +72,7 @@ class Replica(CatalogMachine):
         super().__init__(limits)
         self.agreed(schema)
         self.heard = []
-        self.on_events = self.heard.append
+        self.listen(OnEvents(self.heard.append))
 
     def all_of(self, index, answered):
         changed = list(self.state.changed)

@@ -6,6 +6,7 @@ from dataclasses import replace
 from registry.catalog.commands import Key
 from registry.health.monitor import HealthMonitor
 from registry.model import Check, ServiceName, Status
+from tests.support.catalog_driver import unlisten
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.health.world import HOST, REFUSED, World
 
@@ -71,9 +72,9 @@ async def test_each_passed_check_is_reported() -> None:
     world = World()
     heard: list[Key] = []
     dependencies = replace(world.monitor._dependencies, passed=heard.append)
-    world.machine.listeners.remove(world.monitor)
+    unlisten(world.machine, world.monitor)
     world.monitor = HealthMonitor(dependencies)
-    world.machine.listeners.append(world.monitor)
+    world.machine.listen(world.monitor)
     await world.register()
     async with world.leading():
         await asyncio.sleep(65.0)

@@ -10,6 +10,7 @@ from registry.health.plan import CheckSettings
 from registry.health.thresholds import ASKED_AGAIN_S
 from registry.model import Check, ServiceId, Status
 from registry.ports import MemberView, ProbeResult
+from tests.support.catalog_driver import unlisten
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.health.world import HOST, PASSED, REFUSED, World
 
@@ -144,7 +145,7 @@ async def test_replica_that_does_not_answer_in_time_has_no_vote() -> None:
     world = _world("b", "c")
     await world.register()
     _refused_by(world, "a", "c")
-    world.machine.listeners.remove(world.givers["b"])
+    unlisten(world.machine, world.givers["b"])
     async with world.leading():
         await asyncio.sleep(2.0 + 0.5)
 
@@ -156,7 +157,7 @@ async def test_leader_without_any_answer_changes_no_status() -> None:
     world = _world("b")
     await world.register()
     _refused_by(world, "a", "b")
-    world.machine.listeners.remove(world.givers["b"])
+    unlisten(world.machine, world.givers["b"])
     async with world.leading():
         await asyncio.sleep(30.0)
 
@@ -267,7 +268,7 @@ async def test_only_the_first_answer_of_each_member_counts() -> None:
     await world.register()
     _refused_by(world, "a")
     for giver in world.givers.values():
-        world.machine.listeners.remove(giver)
+        unlisten(world.machine, giver)
     async with world.leading():
         await asyncio.sleep(2.1)
         position = world.consensus.index << 8

@@ -145,7 +145,7 @@ class World:
         )
         self.probers = {name: FakeProber() for name in others}
         self.givers = {name: self._giver(name) for name in others}
-        self.machine.listeners += [self.monitor, *self.givers.values()]
+        self.machine.listen(self.monitor, *self.givers.values())
 
     def view(self) -> ClusterView:
         """Return a view in which all members are in contact, but the absent ones."""

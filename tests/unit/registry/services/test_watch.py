@@ -144,8 +144,6 @@ async def test_an_installed_snapshot_clears_the_remembered_changes() -> None:
     for _ in follower.restore(iter(cases.machine.snapshot())):
         pass
 
-    watch.restored()
-
     assert watch.since(0) is None
     assert watch.since(1) == []
     assert (watch.has_changed("web", 0), watch.has_changed("web", 1)) == (True, False)

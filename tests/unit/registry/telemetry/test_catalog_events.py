@@ -25,7 +25,7 @@ from registry.telemetry.catalog_events import (
     CatalogEventLogger,
     write_event,
 )
-from tests.support.catalog_driver import KEY, T0_MS, CatalogDriver
+from tests.support.catalog_driver import KEY, T0_MS, CatalogDriver, OnEvents
 from tests.support.fakes.clock import START_WALL_MS, LoopClock
 from tests.support.fakes.consensus import FakeConsensus
 from tests.support.fakes.observer import IgnoringObserver
@@ -160,13 +160,13 @@ async def test_many_old_events_are_made_safe_while_they_are_written() -> None:
 async def test_events_beyond_the_queue_are_dropped_and_counted_in_the_log() -> None:
     world, events = World(), list[CatalogEvent]()
     async with world.leading():
-        take = world.machine.on_events
-        world.machine.on_events = events.extend
+        (logger,) = world.machine.listeners
+        world.machine.listeners = (OnEvents(events.extend),)
         for number in range(5):
             await world.register(str(number))
         with pytest.MonkeyPatch.context() as patch, capture_logs() as lines:
             patch.setattr(catalog_events, "MAX_WAITING", 3)
-            take(events)
+            logger.applied(world.machine.catalog.index, events)
             await asyncio.sleep(0.01)
 
     assert world.service_ids == ["2", "3", "4"]
@@ -191,7 +191,7 @@ def _writing(event_id: str) -> CatalogDriver:
             write_event(event, event_id)
 
     driver = CatalogDriver()
-    driver.machine.on_events = write
+    driver.machine.listen(OnEvents(write))
     return driver
 
 

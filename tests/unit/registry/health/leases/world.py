@@ -89,7 +89,7 @@ class World:
             settings=settings or CheckSettings(),
             observer=self.observer,
         )
-        self.machine.listeners.append(self.expiry)
+        self.machine.listen(self.expiry)
 
     @asynccontextmanager
     async def leading(self) -> AsyncIterator[None]:

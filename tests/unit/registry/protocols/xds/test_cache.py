@@ -5,7 +5,6 @@ import asyncio
 import orjson
 import pytest
 
-from registry.protocols.xds import changes
 from registry.protocols.xds.resources import ALL_ROUTES, Client, Kind
 from tests.support.until import until
 from tests.unit.registry.protocols.xds.bed import running_bed
@@ -14,7 +13,8 @@ from tests.unit.registry.protocols.xds.bed import running_bed
 async def test_it_follows_nothing_until_it_is_asked() -> None:
     async with running_bed() as bed:
         bed.add("shop", 1, "shop-1")
-        bed.cache.restored()
+        bed.set_policy("shop")
+        list(bed.driver.machine.restore(iter(bed.driver.snapshot())))
         await asyncio.sleep(0)
 
         assert (bed.told, len(bed.hosts)) == ([], 0)
@@ -54,16 +54,14 @@ async def test_versions_depend_on_the_content_alone() -> None:
             assert await one.resource(kind, name) == await other.resource(kind, name)
 
 
-async def test_a_policy_without_instances_is_noticed_and_follows_its_failover(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(changes, "POLICY_POLL_S", 0.01)
+async def test_a_policy_without_instances_is_noticed_in_the_next_turn() -> None:
     async with running_bed() as bed:
         bed.add("spare", 1)
         assert await bed.cache.names(Kind.CLUSTER, Client.ENVOY) == ("spare",)
         await asyncio.sleep(0)
         bed.set_policy("shop", failover=["spare"], routes=[{"subset": {}}])
-        await until(lambda: {"shop", "*"} in bed.told)
+        await asyncio.sleep(0)
+        assert {"shop", "*"} in bed.told
         names = await bed.cache.names(Kind.CLUSTER, Client.ENVOY)
         assert set(names) == {"shop", "shop/0", "spare"}
 
@@ -80,7 +78,6 @@ async def test_a_snapshot_changes_everything() -> None:
         leader.driver.deregister("old-1")
         for _ in bed.driver.machine.restore(iter(leader.driver.snapshot())):
             pass
-        bed.cache.restored()
 
         await until(lambda: None in bed.told)
         assert await bed.cache.names(Kind.CLUSTER, Client.ENVOY) == ("Shop",)

@@ -81,7 +81,7 @@ class World:
             is_enabled=is_enabled,
             check_soon=self._check_soon,
         )
-        self.machine.listeners.append(self.detection)
+        self.machine.listen(self.detection)
 
     def view(self) -> ClusterView:
         """Return a view of a cluster of three, with ``connected`` replicas."""

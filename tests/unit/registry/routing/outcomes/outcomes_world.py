@@ -79,7 +79,7 @@ class World:
             leases=self.leases,
             is_enabled=is_enabled,
         )
-        self.machine.listeners.append(self.gatherer)
+        self.machine.listen(self.gatherer)
         self.reports = Reports(
             catalog=self.catalog,
             leases=self.leases,

@@ -98,7 +98,7 @@ def test_only_reported_calls_are_sent_and_every_lease_ends(seed: int) -> None:
         world = World(LoopClock(), instances=len(PORTS))
         client = Client(world, chance)
         taken: list[Outcomes] = []
-        world.machine.listeners.append(_OutcomesOfA(taken))
+        world.machine.listen(_OutcomesOfA(taken))
         async with world.running():
             for _ in range(600):
                 client.step()
@@ -137,6 +137,9 @@ class _OutcomesOfA(Listener):
 
     def __init__(self, taken: list[Outcomes]) -> None:
         self._taken = taken
+
+    def restored(self) -> None:
+        pass
 
     def heard(self, position: int, command: Outcomes) -> None:
         if command.replica == "a":

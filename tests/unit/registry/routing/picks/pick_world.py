@@ -79,7 +79,7 @@ class World:
             is_skipped=lambda key: key in self.skipped,
             observer=self.observer,
         )
-        self.driver.machine.listeners += [self.permits, self.slow_start]
+        self.driver.machine.listen(self.permits, self.slow_start)
 
     def add(
         self,
@@ -143,7 +143,7 @@ def picker_over(machine: CatalogMachine, clock: Clock) -> Picker:
         node_id="a", catalog=machine.catalog, clock=clock, steady_s=lambda: 60.0
     )
     slow_start = SlowStart(catalog=machine.catalog, clock=clock)
-    machine.listeners += [permits, slow_start]
+    machine.listen(permits, slow_start)
     picker = Picker(
         catalog=machine.catalog,
         leases=leases,

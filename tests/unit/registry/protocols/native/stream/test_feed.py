@@ -195,7 +195,6 @@ async def test_an_installed_snapshot_is_sent_as_a_whole() -> None:
 
     for _ in replica.log.machine.restore(iter(other.log.snapshot())):
         pass
-    replica.watch.restored()
     await settle()
 
     assert client.picture.listed("web") == {("web-9", 8500)}

@@ -143,7 +143,6 @@ async def test_a_heartbeat_has_no_index_that_was_not_sent() -> None:
 
     for _ in replica.log.machine.restore(iter(other.log.snapshot())):
         pass
-    replica.watch.restored()
     await settle()
 
     assert client.blocks[told].text.startswith(b"event: reset")
