@@ -320,6 +320,11 @@ class Instance(msgspec.Struct, frozen=True, gc=False):
     results: tuple[CheckResult, ...] = ()
 
     @property
+    def epoch(self) -> int:
+        """The epoch of its breaker; 0 if the breaker never changed."""
+        return 0 if self.breaker is None else self.breaker.epoch
+
+    @property
     def is_cut_off(self) -> bool:
         """True if its breaker keeps calls away."""
         return self.breaker is not None and self.breaker.state in CUT_OFF

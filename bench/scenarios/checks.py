@@ -15,13 +15,13 @@ from bench.scenarios.large_catalog import command
 from bench.scenarios.stage import Stage
 from bench.scenarios.stall import Stopwatch
 from registry.catalog.machine import CatalogMachine
-from registry.health.monitor import HealthMonitor, MonitorDependencies
+from registry.health.monitor import HealthMonitor
 from registry.health.plan import CheckSettings
 from registry.node import garbage
 from registry.node.node import LoopClock
 from registry.ports import Applied, ClusterView, ProbeResult, Target
-from registry.replication.proposals import Proposals
 from tests.support.fakes.consensus import LEADING
+from tests.support.fakes.context import replica_context
 
 WORKLOAD = (
     "The health monitor checks 10,000 instances every 30 s with a prober that does "
@@ -134,19 +134,10 @@ async def _check(
             deadline_s=0.0,
         )
     clock = LoopClock(asyncio.get_running_loop())
-    monitor = HealthMonitor(
-        MonitorDependencies(
-            catalog=machine.catalog,
-            proposals=Proposals(consensus, clock, observer),
-            prober=prober,
-            clock=clock,
-            view=consensus.view,
-            settings=CheckSettings(),
-            observer=observer,
-            random=Random(1).random,
-        )
+    context = replica_context(
+        machine, consensus, clock, observer, random=Random(1).random
     )
-    machine.listen(monitor)
+    monitor = HealthMonitor(context, prober, CheckSettings())
     garbage.tune()
     await asyncio.sleep(0)  # so that the collection is not part of a figure
     watch.take_ms()

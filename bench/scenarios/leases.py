@@ -15,7 +15,7 @@ from bench.runs.results import Outcome, figure, percentile
 from bench.scenarios.checks import AtOnce, Deaf
 from bench.scenarios.large_catalog import command
 from bench.scenarios.stage import Stage
-from registry.catalog.commands import Key, Opinion, Outcomes, Register, Suspect
+from registry.catalog.commands import Key, Register
 from registry.catalog.machine import CatalogMachine, Listener
 from registry.health.leases.apply_times import ApplyTimes
 from registry.health.leases.clock import LeaseClock
@@ -24,7 +24,7 @@ from registry.health.leases.expiry import LeaseExpiry
 from registry.health.plan import CheckSettings
 from registry.node import garbage
 from registry.node.node import LoopClock
-from registry.replication.proposals import Proposals
+from tests.support.fakes.context import replica_context
 
 WORKLOAD = (
     "Lease expiry and lease clock of a leader without log or HTTP: 100,000 leases of "
@@ -82,15 +82,6 @@ class _Ends(Listener):
             if self._catalog.slot(key) is None:
                 self.ended_s[key] = now_s
 
-    def suspected(self, position: int, command: Suspect) -> None:
-        """Nothing of ours."""
-
-    def opined(self, position: int, command: Opinion) -> None:
-        """Nothing of ours."""
-
-    def heard(self, position: int, command: Outcomes) -> None:
-        """Nothing of ours."""
-
 
 class _Leader:
     """Lease expiry and lease clock over a catalog."""
@@ -101,18 +92,14 @@ class _Leader:
         self.machine, observer = CatalogMachine(), Deaf()
         self.consensus = AtOnce(self.machine)
         self.expiry = LeaseExpiry(
-            catalog=self.machine.catalog,
-            proposals=Proposals(self.consensus, self.clock, observer),
-            clock=self.clock,
-            lease_clock=self.lease_clock,
-            apply_times=self.apply_times,
-            settings=CheckSettings(),
-            observer=observer,
+            replica_context(self.machine, self.consensus, self.clock, observer),
+            self.lease_clock,
+            self.apply_times,
+            CheckSettings(),
         )
         self.clock_feed = LeaseClockFeed(
             self.lease_clock, self.clock, self.consensus.view
         )
-        self.machine.listen(self.expiry)
 
     async def register(self, number: int, ttl_s: float) -> Key:
         """Register an instance that lives by heartbeats alone."""

@@ -155,9 +155,9 @@ class CatalogMachine:
         self._on_changed = _overriding(Listener.changed, listeners)
         self._on_applied = _overriding(Listener.applied, listeners)
 
-    def listen(self, *listeners: Listener) -> None:
-        """Add listeners. They are told of all that happens from now on."""
-        self.listeners += listeners
+    def listen(self, listener: Listener) -> None:
+        """Tell a listener of all that happens from now on."""
+        self.listeners += (listener,)
 
     @property
     def state(self) -> State:

@@ -19,6 +19,7 @@ from itertools import islice
 
 from registry.addresses import canonical_host
 from registry.catalog.commands import Key
+from registry.catalog.policy import DEFAULT, Policy
 from registry.catalog.records import (
     Lease,
     PolicyRecord,
@@ -187,6 +188,10 @@ class Catalog:
         """Return the lease of the registration with this id."""
         return self._state.leases.get(ServiceId(service_id))
 
+    def newest_lease(self, slot: Slot) -> Lease:
+        """Return the lease of the registration that speaks for a present instance."""
+        return self._state.leases[slot.ids[-1]]
+
     def results(self, service_id: str) -> tuple[CheckResult, ...]:
         """Return the results of a registration's named checks, in their order."""
         return self._state.results.entries.get(ServiceId(service_id), ())
@@ -244,6 +249,11 @@ class Catalog:
     def policy(self, name: str) -> PolicyRecord | None:
         """Return a service's own policy. The service may have no instances."""
         return self._state.policies.get(ServiceName(name))
+
+    def policy_in_force(self, name: str) -> Policy:
+        """Return a service's own policy, or else the default."""
+        record = self._state.policies.get(ServiceName(name))
+        return DEFAULT if record is None else record.policy
 
     def policies(self) -> list[ServiceName]:
         """Return the names that have a policy of their own, oldest first; a copy."""

@@ -18,7 +18,6 @@ outrank a lenient check: see ``lenient_checks``.
 
 import asyncio
 from collections.abc import Callable
-from dataclasses import dataclass
 from heapq import heapify, heappop
 from itertools import islice
 
@@ -30,28 +29,22 @@ from registry.catalog.commands import Key, Opinion, Renew, Suspect
 from registry.catalog.machine import Listener
 from registry.catalog.named_checks import is_news
 from registry.catalog.records import Slot
-from registry.catalog.views import Catalog
+from registry.health.check_writes import CheckRenewals, StaleVerdicts, StatusChanges
 from registry.health.checked_instance import CheckedInstance
 from registry.health.lenient_checks import SENDS_HEARTBEATS, LenientChecks
 from registry.health.plan import CheckSettings, plan_of
-from registry.health.renewals import CheckRenewals
 from registry.health.scheduler import MAX_AT_ONCE, Scheduler
 from registry.health.second_opinion import SecondOpinion
-from registry.health.stale_verdicts import StaleVerdicts
-from registry.health.status_changes import StatusChanges
 from registry.health.supervise import supervise
 from registry.health.thresholds import FLAPPING, Action, Judgement
 from registry.model import Status
 from registry.ports import (
-    Clock,
-    ClusterView,
-    DutyObserver,
     PartlyReachable,
     Prober,
     ProbeResult,
     Target,
 )
-from registry.replication.proposals import Proposals
+from registry.replication.context import ReplicaContext
 from registry.replication.work_queue import WorkQueue, in_slices
 
 # Instances examined in one turn of the loop: about 4 ms.
@@ -71,30 +64,24 @@ UNREACHABLE = "unreachable from "
 log = structlog.get_logger()
 
 
-@dataclass(frozen=True, slots=True)
-class MonitorDependencies:
-    """The collaborators of the monitor, the same for all of its leaderships."""
-
-    catalog: Catalog
-    proposals: Proposals
-    prober: Prober
-    clock: Clock
-    view: Callable[[], ClusterView]
-    settings: CheckSettings
-    observer: DutyObserver
-    # Uniform in [0, 1).
-    random: Callable[[], float]
-    max_at_once: int = MAX_AT_ONCE
-    # Called for each check that an instance passes. It must not block or raise.
-    passed: Callable[[Key], None] = lambda _: None
-
-
 class HealthMonitor(Listener):
     """Checks instances while this replica leads."""
 
-    def __init__(self, dependencies: MonitorDependencies) -> None:
-        self._dependencies = dependencies
+    def __init__(
+        self,
+        context: ReplicaContext,
+        prober: Prober,
+        settings: CheckSettings,
+        max_probes: int = MAX_AT_ONCE,
+    ) -> None:
+        self._context = context
+        self.prober = prober
+        self.settings = settings
+        self.max_probes = max_probes
+        # Called for each check that an instance passes. It must not block or raise.
+        self.on_passed: Callable[[Key], None] = lambda _: None
         self._leadership: Leadership | None = None
+        context.listen(self)
 
     def changed(self, keys: list[Key]) -> None:
         if self._leadership is not None:
@@ -143,19 +130,19 @@ class HealthMonitor(Listener):
         late = (CHECKS_LATE,) if self._leadership.scheduler.lag_s > LATE_S else ()
         return (*late, CHECKS_INCONCLUSIVE) if self._leadership.unseen else late
 
-    def partly_reachable(self, most: int) -> tuple[PartlyReachable, ...]:
+    def partly_reachable(self, max_count: int) -> tuple[PartlyReachable, ...]:
         """Return some instances that fail here, but not at most other replicas."""
         if self._leadership is None:
             return ()
-        return tuple(islice(self._leadership.partly.values(), most))
+        return tuple(islice(self._leadership.partly.values(), max_count))
 
     async def run(self) -> None:
         """Monitor until cancelled."""
-        observer = self._dependencies.observer
+        observer = self._context.observer
         await supervise(self._lead, name="health monitor", observer=observer)
 
     async def _lead(self) -> None:
-        self._leadership = Leadership(self._dependencies)
+        self._leadership = Leadership(self._context, self)
         try:
             await self._leadership.run()
         finally:
@@ -168,9 +155,11 @@ class Leadership:
     It owns the scheduler, and gets the verdicts of the second opinion.
     """
 
-    def __init__(self, dependencies: MonitorDependencies) -> None:
-        of = self._of = dependencies
-        self._clock = of.clock
+    def __init__(self, context: ReplicaContext, monitor: HealthMonitor) -> None:
+        self._context = context
+        self._catalog = context.catalog
+        self._clock = context.clock
+        self._monitor = monitor
         self._checked: dict[Key, CheckedInstance] = {}
         self._changed: WorkQueue[Key, None] = WorkQueue()
         # Instances that fail here, but are healthy because most other replicas reach
@@ -180,30 +169,19 @@ class Leadership:
         # their status may be wrong. A single one is soon repeated, and not reported.
         self.unseen: set[Key] = set()
         self._missed: set[Key] = set()
-        self.lenient = LenientChecks(of.clock)
+        self.lenient = LenientChecks(self._clock)
         self.scheduler = Scheduler(
-            owner=self,
-            prober=of.prober,
-            clock=of.clock,
-            max_at_once=of.max_at_once,
+            self, monitor.prober, self._clock, monitor.max_probes
         )
-        self.opinions = SecondOpinion(
-            asker=self,
-            proposals=of.proposals,
-            clock=of.clock,
-            view=of.view,
-            observer=of.observer,
-        )
-        self._status_changes = StatusChanges(
-            of.proposals, of.clock, failed=self.undecided
-        )
-        self._renewals = CheckRenewals(of.proposals, of.clock)
-        self._stale_verdicts = StaleVerdicts(of.catalog, of.proposals, of.clock)
+        self.opinions = SecondOpinion(context, self)
+        self._status_changes = StatusChanges(context, failed=self.undecided)
+        self._renewals = CheckRenewals(context)
+        self._stale_verdicts = StaleVerdicts(context)
 
     def changed(self, keys: list[Key]) -> None:
         """Reconcile these instances with the catalog soon."""
         # Most need nothing: they had no check, have none, and are healthy.
-        is_plain, checked = self._of.catalog.is_healthy_unprobed, self._checked
+        is_plain, checked = self._catalog.is_healthy_unprobed, self._checked
         for key in keys:
             if key in checked or not is_plain(key):
                 self._changed.put(key, None)
@@ -237,29 +215,26 @@ class Leadership:
         waiting: list[tuple[int, int, Key]] = []
 
         def put(key: Key) -> None:
-            slot = self._of.catalog.slot(key)
-            lease = None if slot is None else self._of.catalog.lease(slot.ids[-1])
-            if lease is not None:
-                waiting.append((lease.renewed_at, len(waiting), key))
+            if (slot := self._catalog.slot(key)) is not None:
+                renewed_at = self._catalog.newest_lease(slot).renewed_at
+                waiting.append((renewed_at, len(waiting), key))
 
-        await in_slices(self._of.catalog.keys(), put, per_turn=PER_TURN)
+        await in_slices(self._catalog.keys(), put, per_turn=PER_TURN)
         heapify(waiting)  # Sorting all of it would block the loop.
         count = len(waiting)
         for rank in range(count):
             key = heappop(waiting)[-1]
-            self._enter_known(key, (rank + self._of.random()) / count)
+            self._enter_known(key, (rank + self._context.random()) / count)
             if rank % PER_TURN == 0:
                 await asyncio.sleep(0)
 
     def _enter_known(self, key: Key, share: float) -> None:
         """Enter an instance that was registered before this leadership."""
-        slot = self._of.catalog.slot(key)
+        slot = self._catalog.slot(key)
         if slot is None or key in self._checked:
             return
-        lease = self._of.catalog.lease(slot.ids[-1])
-        if lease is None:
-            return
-        plan = plan_of(lease.registration, self._of.settings)
+        lease = self._catalog.newest_lease(slot)
+        plan = plan_of(lease.registration, self._monitor.settings)
         if plan is None:
             self._stale_verdicts.look(slot)
             return
@@ -271,8 +246,8 @@ class Leadership:
 
     def _reconcile(self, key: Key) -> None:
         """Follow what the catalog shows of an instance."""
-        slot = self._of.catalog.slot(key)
-        lease = None if slot is None else self._of.catalog.lease(slot.ids[-1])
+        slot = self._catalog.slot(key)
+        lease = None if slot is None else self._catalog.newest_lease(slot)
         checked, plan = self._checked.get(key), None
         if slot is not None and lease is not None:
             if checked is not None and checked.is_of(lease):
@@ -281,7 +256,7 @@ class Leadership:
                 if judgement.follow(slot.status, is_expired=expired, now_s=now_s):
                     self._probe_soon(checked)
                 return
-            plan = plan_of(lease.registration, self._of.settings)
+            plan = plan_of(lease.registration, self._monitor.settings)
         self.partly.pop(key, None)
         self._seen(key)
         if checked is not None:  # What is in progress concerns the former registration.
@@ -310,11 +285,11 @@ class Leadership:
     def probed(self, key: Key, result: ProbeResult, started_s: float) -> None:
         """Act on the result of a probe, and schedule the next one."""
         checked = self._checked.get(key)
-        slot = self._of.catalog.slot(key)
+        slot = self._catalog.slot(key)
         if checked is None or slot is None:
             return  # It is gone, and `_reconcile` is about to follow.
         now_s = self._clock.now_s()
-        self._of.observer.observe_check(
+        self._context.observer.observe_check(
             kind=checked.plan.kind,
             passed=result.passed,
             latency_s=now_s - started_s,
@@ -330,7 +305,7 @@ class Leadership:
             self._seen(key)
         checked.findings = result.findings
         step = checked.judgement.observe(result, now_s)
-        share = self._of.random()
+        share = self._context.random()
         if step.is_first:
             # Instances that were registered together are not always probed together.
             delay_s = max(checked.judgement.soon_s, step.delay_s * share)
@@ -344,7 +319,7 @@ class Leadership:
             self._renewals.passed(checked)
             self._passed(checked, slot, step.action, step.cause)
             self._store_findings(checked, slot, Status.HEALTHY)
-            self._of.passed(key)
+            self._monitor.on_passed(key)
             return
         self._renewals.failed(checked)
         self._status_changes.withdraw(key, but=Status.UNHEALTHY)
@@ -377,7 +352,7 @@ class Leadership:
             return
         if self._status_changes.is_pending(checked.key):
             return
-        stored = {r.check_id: r for r in self._of.catalog.results(checked.service_id)}
+        stored = {r.check_id: r for r in self._catalog.results(checked.service_id)}
         if any(
             f.check_id in stored and is_news(f, stored[f.check_id])
             for f in checked.findings
@@ -424,7 +399,7 @@ class Leadership:
         self, checked: CheckedInstance, *, failed: tuple[str, ...], dead: bool
     ) -> None:
         """Act on what most replicas say about an instance that fails here."""
-        slot = self._of.catalog.slot(checked.key)
+        slot = self._catalog.slot(checked.key)
         if slot is None or self._checked.get(checked.key) is not checked:
             return
         is_reported = slot.cause.startswith(REPORTED)

@@ -50,12 +50,7 @@ class Scheduler:
     """
 
     def __init__(
-        self,
-        *,
-        owner: Owner,
-        prober: Prober,
-        clock: Clock,
-        max_at_once: int = MAX_AT_ONCE,
+        self, owner: Owner, prober: Prober, clock: Clock, max_at_once: int
     ) -> None:
         self._owner = owner
         self._prober = GuardedProber(prober, clock)

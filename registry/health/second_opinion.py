@@ -23,7 +23,6 @@ own questions.
 
 import asyncio
 from collections import OrderedDict
-from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -31,21 +30,19 @@ import structlog
 
 from registry.catalog.commands import Key, Opinion, Suspect, Suspicion, Verdict
 from registry.catalog.machine import Listener
-from registry.catalog.views import Catalog
 from registry.errors import RegistryError
 from registry.health.checked_instance import CheckedInstance
 from registry.health.guarded_prober import GuardedProber
 from registry.health.plan import CheckSettings, plan_of
 from registry.health.supervise import supervise
 from registry.model import ServiceId
-from registry.ports import Clock, ClusterView, DutyObserver, Prober, Target
-from registry.replication.proposals import Proposals
+from registry.ports import Prober, Target
+from registry.replication.context import ReplicaContext
 from registry.replication.work_queue import WorkQueue
 
 GATHER_S = 0.02
 # Of one command.
 MAX_ITEMS = 64
-DEADLINE_S = 5.0
 
 # The leader's questions that are open.
 MAX_OPEN = 256
@@ -115,20 +112,10 @@ class Asker(Protocol):
 class SecondOpinion:
     """Asks the other replicas about instances. Belongs to one leadership."""
 
-    def __init__(
-        self,
-        *,
-        asker: Asker,
-        proposals: Proposals,
-        clock: Clock,
-        view: Callable[[], ClusterView],
-        observer: DutyObserver,
-    ) -> None:
+    def __init__(self, context: ReplicaContext, asker: Asker) -> None:
+        self._context = context
+        self._clock = context.clock
         self._asker = asker
-        self._proposals = proposals
-        self._clock = clock
-        self._view = view
-        self._observer = observer
         # Not a WorkQueue: each verdict makes room for a question, not the end of a
         # task.
         self._waiting: OrderedDict[Key, CheckedInstance] = OrderedDict()
@@ -174,7 +161,9 @@ class SecondOpinion:
                 continue
             votes = question.passed if item.passed else question.failed
             votes.append(command.replica)
-            self._observer.observe_opinion("disagreed" if item.passed else "agreed")
+            self._context.observer.observe_opinion(
+                "disagreed" if item.passed else "agreed"
+            )
         asked.answered.set()
 
     async def run(self) -> None:
@@ -190,7 +179,7 @@ class SecondOpinion:
                     group.create_task(self._ask(questions))
 
     def _take(self) -> list[Question]:
-        me = self._view().node_id
+        me = self._context.view().node_id
         count = min(MAX_ITEMS, MAX_OPEN - len(self._open), len(self._waiting))
         questions = []
         for _ in range(count):
@@ -201,7 +190,7 @@ class SecondOpinion:
         return questions
 
     async def _ask(self, questions: list[Question]) -> None:
-        view = self._view()
+        view = self._context.view()
         others = frozenset(
             m.node_id for m in view.members if m.connected and m.node_id != view.node_id
         )
@@ -241,8 +230,7 @@ class SecondOpinion:
         at_ms = self._last_at_ms = max(self._clock.wall_ms(), self._last_at_ms + 1)
         command = Suspect(items=items, replica=me, at_ms=at_ms)
         self._proposed[(at_ms, items)] = asked
-        deadline_s = self._clock.now_s() + DEADLINE_S
-        await self._proposals.propose(command, deadline_s=deadline_s)
+        await self._context.propose(command)
 
     def _forget(self, asked: Round) -> None:
         for proposed in [k for k, r in self._proposed.items() if r is asked]:
@@ -283,6 +271,10 @@ class SecondOpinion:
         return True
 
 
+# The position of a Suspect, and one of its items.
+_AskedId = tuple[int, Suspicion]
+
+
 @dataclass(frozen=True, slots=True)
 class _Asked:
     """A question of the leader, as another replica got it."""
@@ -297,32 +289,17 @@ class OpinionGiver(Listener):
     """Answers the questions of another replica that leads."""
 
     def __init__(
-        self,
-        *,
-        node_id: str,
-        catalog: Catalog,
-        proposals: Proposals,
-        prober: Prober,
-        clock: Clock,
-        view: Callable[[], ClusterView],
-        settings: CheckSettings,
-        observer: DutyObserver,
+        self, context: ReplicaContext, prober: Prober, settings: CheckSettings
     ) -> None:
-        self._node_id = node_id
-        self._catalog = catalog
-        self._proposals = proposals
-        self._prober = GuardedProber(prober, clock)
-        self._clock = clock
-        self._view = view
+        self._context = context
+        self._clock = context.clock
+        self._node_id = context.view().node_id
+        self._prober = GuardedProber(prober, context.clock)
         self._settings = settings
-        self._observer = observer
-        self._questions: WorkQueue[tuple[int, Suspicion], _Asked] = WorkQueue(
-            capacity=MAX_WAITING
-        )
-        # By the question: the position of its Suspect, and the verdict.
-        self._verdicts: WorkQueue[tuple[int, Suspicion], tuple[int, Verdict]] = (
-            WorkQueue()
-        )
+        self._questions: WorkQueue[_AskedId, _Asked] = WorkQueue(capacity=MAX_WAITING)
+        # The verdicts to send, each with the position of its Suspect.
+        self._verdicts: WorkQueue[_AskedId, tuple[int, Verdict]] = WorkQueue()
+        context.listen(self)
 
     def restored(self) -> None:
         """Each question is compared with the catalog just before its probe."""
@@ -337,7 +314,7 @@ class OpinionGiver(Listener):
 
     async def run(self) -> None:
         """Answer until cancelled."""
-        await supervise(self._answer, name="opinions", observer=self._observer)
+        await supervise(self._answer, name="opinions", observer=self._context.observer)
 
     async def _answer(self) -> None:
         async with asyncio.TaskGroup() as group:
@@ -362,12 +339,12 @@ class OpinionGiver(Listener):
 
     def _target(self, asked: _Asked) -> Target | None:
         """Return what to probe, or None if the answer would be useless."""
-        view = self._view()
+        view = self._context.view()
         if not view.caught_up or view.leader != asked.leader:
             return None
         if self._clock.now_s() - asked.at_s > WORTH_S:
             return None
-        registration = self._catalog.registration(asked.suspicion.service_id)
+        registration = self._context.catalog.registration(asked.suspicion.service_id)
         if registration is None:
             return None
         if registration.generation != asked.suspicion.generation:
@@ -391,13 +368,12 @@ class OpinionGiver(Listener):
             suspect=position,
             at_ms=self._clock.wall_ms(),
         )
-        deadline_s = self._clock.now_s() + DEADLINE_S
         try:
-            await self._proposals.propose(command, deadline_s=deadline_s)
+            await self._context.propose(command)
         except RegistryError as error:
             log.info(
                 "Opinion not sent to the leader", reason=error.code, items=len(items)
             )
             return
         for _ in items:
-            self._observer.observe_opinion("given")
+            self._context.observer.observe_opinion("given")

@@ -5,14 +5,10 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
-from registry.catalog.machine import CatalogMachine
 from registry.config.files import read_password
 from registry.config.hana import transport_of
 from registry.config.settings import Config, HanaConfig
-from registry.ports import Clock, Consensus
-from registry.replication.proposals import Proposals
-from registry.telemetry import catalog_events, logs
-from registry.telemetry.catalog_events import CatalogEventLogger
+from registry.telemetry import logs
 from registry.telemetry.sinks import SINKS
 from registry.telemetry.sinks.login import LoginGuard, RefusedLogin
 from registry.telemetry.sinks.shipper import Shipper
@@ -67,25 +63,3 @@ def begin(config: Config) -> Shipper | None:
     shipper = Shipper(sink, directory, dropped=logs.dropped_line)
     logs.copy_to(shipper.writer)
     return shipper
-
-
-def catalog_event_logger(
-    machine: CatalogMachine,
-    proposals: Proposals,
-    clock: Clock,
-    consensus: Consensus,
-    shipper: Shipper | None,
-) -> CatalogEventLogger:
-    """Make the duty that logs changes of the catalog.
-
-    Where logs are shipped, an event counts as logged once it is on disk.
-    """
-    return CatalogEventLogger(
-        machine=machine,
-        proposals=proposals,
-        clock=clock,
-        cluster_id=lambda: consensus.view().cluster_id,
-        write=catalog_events.write_event,
-        logs_registrations=logs.is_written("info"),
-        make_safe=None if shipper is None else shipper.make_safe,
-    )

@@ -10,11 +10,12 @@ log. A second signal ends the waiting for clients.
 
 import asyncio
 import os
+import platform
 import time
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
-from random import Random, SystemRandom
+from random import Random
 from typing import NoReturn, TypeVar
 from uuid import uuid4
 
@@ -23,6 +24,7 @@ import uvloop
 
 from cluster.errors import DiskCorrupt, StartRefused
 from cluster.links.lifetimes import lifetime_in
+from registry.catalog.commands import SCHEMA
 from registry.config.rules import with_http_port
 from registry.config.settings import ADMIN_SOCKET, Config
 from registry.config.table import in_force
@@ -32,7 +34,7 @@ from registry.health.supervise import supervise
 from registry.http.connections.open_files import connections_allowed, read_limit
 from registry.http.server import ApiServer
 from registry.model import Status
-from registry.node import garbage, health_checks, log_shipping, systemd, vitals
+from registry.node import garbage, health_checks, log_shipping, systemd
 from registry.node.certificate_expiry import RAFT
 from registry.node.leader_duties import Duties
 from registry.node.reload import Reload
@@ -40,12 +42,13 @@ from registry.node.replica import EXIT_FATAL, FLUSH_S, Replication, end_process
 from registry.node.routing import Routing
 from registry.node.signals import Signals
 from registry.node.tls_and_tokens import Protection
-from registry.ports import ClusterView
+from registry.ports import ClusterView, Vitals
 from registry.protocols import PROTOCOLS
 from registry.protocols.frontend import CannotListen, Context
 from registry.protocols.host_addresses import HostAddresses
 from registry.protocols.native.endpoints.status import all_degraded
 from registry.replication.consensus import ReplicaConsensus
+from registry.replication.context import ReplicaContext
 from registry.replication.proposals import Proposals
 from registry.services.discovery import Discovery
 from registry.services.drains import Drains
@@ -55,13 +58,17 @@ from registry.services.watch import Watch
 from registry.services.why import Why
 from registry.telemetry import logs
 from registry.telemetry.activity import Activity
+from registry.telemetry.catalog_events import CatalogEventLogger
 from registry.telemetry.metrics import Metrics
 from registry.telemetry.sinks.shipper import Shipper
+from registry.version import VERSION
 
 EXIT_OK = 0
 EXIT_START_REFUSED = 1
 STOP_REQUESTS_WITHIN_S = 5.0
 SHIP_LAST_LINES_WITHIN_S = 3.0
+# How many partly reachable instances the vitals name.
+MAX_PARTLY_REACHABLE = 10
 
 log = structlog.get_logger()
 
@@ -190,62 +197,53 @@ class RegistryNode:
         if shipper is not None:
             shipper.start()
         loop = asyncio.get_running_loop()
-        self._clock = LoopClock(loop)
-        self._machine = self.replication.machine
+        replica, machine = self.replication.replica, self.replication.machine
+        self._clock = clock = LoopClock(loop)
         self.consensus = ReplicaConsensus(
-            self.replication.replica, loop, self.replication.links.troubles
+            replica, loop, self.replication.links.troubles
         )
-        self._metrics = Metrics(view=self.consensus.view, machine=self._machine)
-        self._activity = Activity(self._metrics, self._clock)
-        self._proposals = Proposals(self.consensus, self._clock, self._metrics)
+        self._metrics = Metrics(self.consensus.view, machine.catalog)
+        shared = ReplicaContext(
+            catalog=machine.catalog,
+            listen=machine.listen,
+            proposals=Proposals(self.consensus, clock, self._metrics),
+            clock=clock,
+            view=self.consensus.view,
+            observer=self._metrics,
+            random=Random().random,
+        )
+        self._freezer = garbage.Freezer(lambda: machine.catalog.registrations)
 
-        # Health checks and leases, then routing.
+        # Health checks, leases and routing, and what the leader does of them.
         self._check_rules = health_checks.rules_of(config.health_check)
         self._check_settings = health_checks.settings_of(config.health_check)
         self.prober = health_checks.prober_of(self._check_rules, check_tls)
         self.duties = Duties(
-            machine=self._machine,
-            consensus=self.consensus,
-            proposals=self._proposals,
-            clock=self._clock,
-            prober=self.prober,
-            settings=self._check_settings,
-            observer=self._metrics,
-            random=SystemRandom().random,
-            max_probes=health_checks.max_probes(),
-            passed=lambda key: self.routing.outliers.passed(key),
+            shared, self.prober, self._check_settings, health_checks.max_probes()
         )
         self.routing = Routing(
-            machine=self._machine,
-            consensus=self.consensus,
-            proposals=self._proposals,
-            clock=self._clock,
-            observer=self._metrics,
-            random=Random().random,
+            shared,
             incarnation=uuid4().hex[:12],
             strategy=config.load_balancing.strategy,
             has_breakers=config.load_balancing.enable_circuit_breaker,
-            check_soon=self.duties.check_soon,
+            check_soon=self.duties.monitor.check_soon,
             steady_s=self.duties.steady_s,
         )
-        self._watch = Watch(self._machine, self.consensus, self._clock)
-        self._hosts = HostAddresses(self._machine.catalog)
-        self._machine.listen(self._hosts)
-        self._metrics.register_source(self._hosts.counters)
-        context = self._make_context()
-        self.frontends = [make(context) for make in PROTOCOLS]
-        self.duties.add_to(self.replication.replica.add_duty)
-        self.routing.add_to(self.replication.replica.add_duty)
-        events = log_shipping.catalog_event_logger(
-            self._machine, self._proposals, self._clock, self.consensus, shipper
+        self.duties.monitor.on_passed = self.routing.outliers.passed
+        # Where logs are shipped, an event counts as logged once it is on disk.
+        make_safe = None if shipper is None else shipper.make_safe
+        events = CatalogEventLogger(
+            shared, machine, make_safe, logs_registrations=logs.is_written("info")
         )
-        self.replication.replica.add_duty("catalog events", events.run)
-        self._freezer = garbage.Freezer(lambda: self._machine.catalog.registrations)
+        self.duties.add_to(replica.add_duty)
+        replica.add_duty("breakers", self.routing.outliers.run)
+        replica.add_duty("catalog events", events.run)
 
-        # What others see of it: metrics and HTTP.
-        vitals.feed(self._metrics, self.replication, self.duties, self.routing, shipper)
-        self._metrics.register_families(self.protection.expiry.families)
-        self.api = self._make_api(context)
+        # What others see of the replica: the protocols and the metrics.
+        self._context = self._make_context(shared)
+        self.frontends = [make(self._context) for make in PROTOCOLS]
+        self._add_metrics()
+        self.api = self._make_api()
         self.replication.degraded = lambda: all_degraded(
             self.consensus.view(), self._troubles(), self._metrics
         )
@@ -321,7 +319,7 @@ class RegistryNode:
                 group.create_task(self.routing.run())
                 group.create_task(self.protection.run())
                 group.create_task(self._freezer.run())
-                group.create_task(self._hosts.run())
+                group.create_task(self._context.hosts.run())
                 for frontend in self.frontends:
                     group.create_task(frontend.run())
                 group.create_task(self._sample_activity())
@@ -331,7 +329,9 @@ class RegistryNode:
         end_process("a background task ended")
 
     async def _sample_activity(self) -> None:
-        await supervise(self._activity.run, name="activity", observer=self._metrics)
+        await supervise(
+            self._context.activity.run, name="activity", observer=self._metrics
+        )
 
     async def _stop_background_tasks(self) -> None:
         if self._background is not None:
@@ -339,11 +339,11 @@ class RegistryNode:
             await asyncio.wait([self._background])
         await self.prober.close()
 
-    def _make_api(self, context: Context) -> ApiServer:
+    def _make_api(self) -> ApiServer:
         config, certificates = self._config, self.protection.certificates
         elsewhere = sum(frontend.max_connections for frontend in self.frontends)
         return ApiServer(
-            context,
+            self._context,
             [frontend.mount() for frontend in self.frontends],
             host=config.bind_address.host,
             port=config.bind_address.port,
@@ -353,55 +353,47 @@ class RegistryNode:
             admin_socket=Path(config.cluster.data_dir) / ADMIN_SOCKET,
         )
 
-    def _make_context(self) -> Context:
-        config, machine, refusals = self._config, self._machine, Refusals()
+    def _make_context(self, shared: ReplicaContext) -> Context:
+        machine, refusals = self.replication.machine, Refusals()
+        hosts = HostAddresses(shared.catalog)
+        shared.listen(hosts)
         return Context(
-            config=config,
-            clock=self._clock,
+            config=self._config,
+            clock=shared.clock,
             metrics=self._metrics,
             discovery=Discovery(consensus=self.consensus, machine=machine),
-            registrar=self._make_registrar(),
+            registrar=self._make_registrar(shared),
             gate=self.protection.gate,
             refusals=refusals,
-            catalog=machine.catalog,
-            watch=self._watch,
-            hosts=self._hosts,
-            listen=machine.listen,
-            drains=Drains(
-                proposals=self._proposals, machine=machine, clock=self._clock
-            ),
+            catalog=shared.catalog,
+            watch=Watch(machine, self.consensus, shared.clock),
+            hosts=hosts,
+            listen=shared.listen,
+            drains=Drains(shared),
             picker=self.routing.picker,
             reports=self.routing.reports,
             policies=self.routing.policies,
             breakers=self.routing.breakers,
             why=Why(
-                catalog=machine.catalog,
+                catalog=shared.catalog,
                 refusals=refusals,
                 view=self._view_with_troubles,
                 settings=self._check_settings,
-                look_up_failure=self._hosts.failure_of,
+                look_up_failure=hosts.failure_of,
             ),
-            activity=self._activity,
+            activity=Activity(self._metrics, shared.clock),
             consensus=self.consensus,
             membership=self.consensus,
-            vitals=vitals.vitals(
-                self.replication,
-                self.duties,
-                self._clock,
-                lambda: self.protection.is_open_at(config.bind_address),
-                self._reasons,
-            ),
+            vitals=self._vitals,
             troubles=self._troubles,
             certificates=self.protection.certificates,
         )
 
-    def _make_registrar(self) -> Registrar:
+    def _make_registrar(self, shared: ReplicaContext) -> Registrar:
         config = self._config
         return Registrar(
-            proposals=self._proposals,
+            shared,
             renewer=self.duties.heartbeats,
-            machine=self._machine,
-            clock=self._clock,
             new_id=service_ids().__next__,
             settings=Settings(
                 ttl_seconds=config.service_ttl_seconds,
@@ -412,6 +404,44 @@ class RegistryNode:
                 kinds={kind: available(kind) for kind in KINDS},
                 literal_refusal=self._check_rules.literal_refusal,
             ),
+        )
+
+    def _add_metrics(self) -> None:
+        metrics, syncs = self._metrics, self.replication.syncs
+        loop = asyncio.get_running_loop()
+        metrics.build = (VERSION, str(SCHEMA), platform.python_version())
+        metrics.register_source(
+            self._context.hosts.counters,
+            self.replication.counters,
+            self.duties.counters,
+            self.routing.counters,
+            lambda: {"registry_tasks": float(len(asyncio.all_tasks(loop)))},
+        )
+        if self._shipper is not None:
+            metrics.register_source(self._shipper.counters)
+        metrics.register_histogram(
+            "registry_raft_sync_duration_seconds", lambda: {(): syncs.latencies}
+        )
+        metrics.register_families(self.protection.expiry.families)
+
+    def _vitals(self) -> Vitals:
+        replication = self.replication
+        counters = replication.replica.counters()
+        free_bytes = counters.get("disk_free_bytes")
+        free_inodes = counters.get("disk_free_inodes")
+        return Vitals(
+            version=VERSION,
+            schema=SCHEMA,
+            is_open=self.protection.is_open_at(self._config.bind_address),
+            at_ms=self._clock.wall_ms(),
+            disk_free_bytes=None if free_bytes is None else int(free_bytes),
+            disk_free_inodes=None if free_inodes is None else int(free_inodes),
+            sync_p99_s=replication.syncs.p99_s(),
+            partly_reachable=self.duties.monitor.partly_reachable(MAX_PARTLY_REACHABLE),
+            raft_security=replication.links.accepts(),
+            secured_by=replication.links.secured_by(),
+            ip_addresses=replication.ip_addresses(),
+            reasons=self._reasons(),
         )
 
     def _view_with_troubles(self) -> ClusterView:

@@ -6,7 +6,7 @@ Reports of the cluster become log lines here, and fatal errors end the process.
 import asyncio
 import os
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from random import SystemRandom
@@ -159,18 +159,17 @@ class Replication:
 
     def counters(self) -> dict[str, float]:
         """Return the metrics by name."""
-        return dict(self._counters())
-
-    def _counters(self) -> Iterator[tuple[str, float]]:
-        for name, value in self.replica.counters().items():
-            exposed = _GAUGES.get(name, f"registry_raft_{name}_total")
-            yield exposed, value
+        found = {
+            _GAUGES.get(name, f"registry_raft_{name}_total"): value
+            for name, value in self.replica.counters().items()
+        }
         if isinstance(self.links, TcpLinks):
             stats = self.links.stats()
-            yield "registry_raft_links_up", stats.outgoing_up
-            yield "registry_raft_links_rejected_total", sum(stats.refused.values())
-            yield "registry_raft_link_bytes_sent_total", stats.bytes_out
-            yield "registry_raft_link_bytes_received_total", stats.bytes_in
+            found["registry_raft_links_up"] = stats.outgoing_up
+            found["registry_raft_links_rejected_total"] = sum(stats.refused.values())
+            found["registry_raft_link_bytes_sent_total"] = stats.bytes_out
+            found["registry_raft_link_bytes_received_total"] = stats.bytes_in
+        return found
 
     def file_troubles(self) -> dict[str, str]:
         """Return what is wrong with our Raft key or certificate, by code."""

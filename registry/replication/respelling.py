@@ -12,10 +12,8 @@ import structlog
 
 from registry.catalog.commands import Key, Respell
 from registry.catalog.merging import canonical
-from registry.catalog.views import Catalog
 from registry.errors import RegistryError
-from registry.ports import Clock
-from registry.replication.proposals import Proposals
+from registry.replication.context import ReplicaContext
 from registry.replication.work_queue import in_slices
 
 # Keys to look at before other tasks get their turn: less than a millisecond.
@@ -24,7 +22,6 @@ PER_TURN = 2_000
 KEYS_AT_ONCE = 100
 # Between two looks whether the upgrade is finalized, and after a failure.
 LOOK_EACH_S = 1.0
-DEADLINE_S = 5.0
 
 _log = structlog.stdlib.get_logger("registry")
 
@@ -32,10 +29,9 @@ _log = structlog.stdlib.get_logger("registry")
 class Respelling:
     """A duty of the leader."""
 
-    def __init__(self, catalog: Catalog, proposals: Proposals, clock: Clock) -> None:
-        self._catalog = catalog
-        self._proposals = proposals
-        self._clock = clock
+    def __init__(self, context: ReplicaContext) -> None:
+        self._context = context
+        self._catalog = context.catalog
 
     async def run(self) -> None:
         """Move what is not canonical once the upgrade is finalized."""
@@ -48,7 +44,9 @@ class Respelling:
         keys = await self._others()
         try:
             for start in range(0, len(keys), KEYS_AT_ONCE):
-                await self._move(tuple(keys[start : start + KEYS_AT_ONCE]))
+                some = tuple(keys[start : start + KEYS_AT_ONCE])
+                at_ms = self._context.clock.wall_ms()
+                await self._context.propose(Respell(keys=some, at_ms=at_ms))
         except RegistryError as error:
             _log.info("Spellings of addresses are merged later", reason=error.code)
             return False
@@ -67,9 +65,3 @@ class Respelling:
         drained = (key for key, _ in self._catalog.drains())
         await in_slices(chain(drained, self._catalog.keys()), look, per_turn=PER_TURN)
         return list(found)
-
-    async def _move(self, keys: tuple[Key, ...]) -> None:
-        await self._proposals.propose(
-            Respell(keys=keys, at_ms=self._clock.wall_ms()),
-            deadline_s=self._clock.now_s() + DEADLINE_S,
-        )

@@ -13,7 +13,12 @@ A task with a rule of its own calls `wait` and `take` instead of `run`.
 import asyncio
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Hashable, Iterable
+from contextlib import suppress
+from math import inf
 from typing import Generic, TypeVar
+
+# A timer may fire a rounding error too early, and must not be set again at once.
+SHORTEST_WAIT_S = 0.001
 
 K = TypeVar("K", bound=Hashable)
 V = TypeVar("V")
@@ -128,6 +133,15 @@ class WorkQueue(Generic[K, V]):
             self._in_flight.discard(key)
             if key in self._postponed:
                 self.put(key, self._postponed.pop(key))
+
+
+async def wait_for_event(event: asyncio.Event, within_s: float) -> None:
+    """Wait for an event, but no longer than ``within_s``, and clear it."""
+    left_s = None if within_s == inf else max(SHORTEST_WAIT_S, within_s)
+    with suppress(TimeoutError):
+        async with asyncio.timeout(left_s):
+            await event.wait()
+    event.clear()
 
 
 async def in_slices(

@@ -15,7 +15,6 @@ import msgspec
 import structlog
 
 from registry.catalog.commands import Drain, Key, Undrain
-from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code
 from registry.catalog.records import key_of
 from registry.errors import (
@@ -26,8 +25,7 @@ from registry.errors import (
     UnknownServiceId,
 )
 from registry.model import ServiceId, Status
-from registry.ports import Clock
-from registry.replication.proposals import Proposals
+from registry.replication.context import ReplicaContext
 from registry.services.discovery import keys_of_host
 
 # In one command, so that it can be forwarded, and applied without a pause.
@@ -57,12 +55,10 @@ class Drained:
 class Drains:
     """Raises like the registrar, and TooManyDrains."""
 
-    def __init__(
-        self, *, proposals: Proposals, machine: CatalogMachine, clock: Clock
-    ) -> None:
-        self._proposals = proposals
-        self._catalog = machine.catalog
-        self._clock = clock
+    def __init__(self, context: ReplicaContext) -> None:
+        self._proposals = context.proposals
+        self._catalog = context.catalog
+        self._clock = context.clock
 
     async def drain(
         self,
@@ -119,9 +115,7 @@ class Drains:
         return instance is not None and instance.status is Status.DRAINING
 
     def _key(self, service_id: ServiceId, name: str) -> Key:
-        registration = self._catalog.registration(service_id)
-        if registration is None and (gone := self._catalog.gone(service_id)):
-            registration = gone.registration
+        registration = self._catalog.last_holder(service_id)
         if registration is None or name not in ("", registration.name):
             raise UnknownServiceId(f"no registration has the id {service_id}")
         return key_of(registration)

@@ -10,7 +10,6 @@ import os
 from collections import OrderedDict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Protocol
 
 import msgspec
 import structlog
@@ -28,7 +27,6 @@ from registry.catalog.commands import (
     SetMaintenance,
     SetStatus,
 )
-from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code
 from registry.catalog.records import Slot, key_of
 from registry.catalog.views import Catalog
@@ -47,6 +45,7 @@ from registry.errors import (
     UnknownCheck,
     UnknownServiceId,
 )
+from registry.health.leases.heartbeats import HeartbeatBatcher, Renewed
 from registry.model import (
     Check,
     Finding,
@@ -57,7 +56,8 @@ from registry.model import (
     description_of,
 )
 from registry.ports import Clock, Withdrawn
-from registry.replication.proposals import TOOK_EFFECT, Proposals, with_schema
+from registry.replication.context import ReplicaContext
+from registry.replication.proposals import TOOK_EFFECT, with_schema
 from registry.services.registration_queue import RegistrationQueue
 
 # The kind of check of a registration that names a health endpoint only.
@@ -225,14 +225,7 @@ class Settings:
 
 
 # The index of several renewals, and the outcome of each. It fails like a proposal.
-Renewal = asyncio.Future[tuple[int, Mapping[ServiceId, Code]]]
-
-
-class Renewals(Protocol):
-    """Gathers heartbeats into commands."""
-
-    def renew(self, service_id: ServiceId, *, deadline_s: float) -> Renewal:
-        """Begin one renewal."""
+Renewal = asyncio.Future[Renewed]
 
 
 class Prepared(msgspec.Struct, frozen=True, gc=False):
@@ -251,26 +244,24 @@ class Registrar:
 
     def __init__(
         self,
+        context: ReplicaContext,
         *,
-        proposals: Proposals,
-        renewer: Renewals,
-        machine: CatalogMachine,
-        clock: Clock,
+        renewer: HeartbeatBatcher,
         new_id: Callable[[], str],
         settings: Settings,
         checks: CheckRules,
     ) -> None:
-        self._proposals = proposals
+        self._proposals = context.proposals
         # Begins a heartbeat without a report, for callers that need no task to wait.
         self.renew = renewer.renew
-        self.has_leader = proposals.has_leader
-        self._catalog = machine.catalog
-        self._clock = clock
+        self.has_leader = context.proposals.has_leader
+        self._catalog = context.catalog
+        self._clock = context.clock
         self._new_id = new_id
         self._settings = settings
         self._checks = checks
-        self._shared = SharedAddresses(machine.catalog, clock)
-        self._queue = RegistrationQueue(clock, proposals.has_leader)
+        self._shared = SharedAddresses(context.catalog, context.clock)
+        self._queue = RegistrationQueue(context.clock, self.has_leader)
 
     async def register(
         self,
@@ -506,11 +497,9 @@ class Registrar:
 
     def _must_pass_check(self, slot: Slot) -> bool:
         """True if a check found it unhealthy: then only a check makes it healthy."""
-        newest = self._catalog.registration(slot.ids[-1])
-        is_found = slot.status is Status.UNHEALTHY and not slot.cause.startswith(
-            REPORTED
-        )
-        return is_found and newest is not None and newest.probed is not None
+        if slot.status is not Status.UNHEALTHY or slot.cause.startswith(REPORTED):
+            return False
+        return self._catalog.newest_lease(slot).registration.probed is not None
 
     async def _propose(
         self,

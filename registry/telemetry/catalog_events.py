@@ -24,8 +24,7 @@ from registry.catalog.machine import CatalogMachine, Listener
 from registry.catalog.records import POSITION_BITS
 from registry.errors import RegistryError
 from registry.model import BreakerState, Status
-from registry.ports import Clock
-from registry.replication.proposals import Proposals
+from registry.replication.context import ReplicaContext
 from registry.telemetry import logs
 
 MESSAGES = {
@@ -41,7 +40,6 @@ MESSAGES = {
 _WARNED = frozenset((Status.UNHEALTHY.value, f"breaker:{BreakerState.OPEN.value}"))
 
 SHIP_EACH_S = 1.0
-DEADLINE_S = 5.0
 MAX_WAITING = 100_000
 # Lines written in one turn of the loop: half a millisecond.
 PER_TURN = 50
@@ -85,13 +83,11 @@ class CatalogEventLogger(Listener):
 
     def __init__(
         self,
-        *,
+        context: ReplicaContext,
         machine: CatalogMachine,
-        proposals: Proposals,
-        clock: Clock,
-        cluster_id: Callable[[], str],
         make_safe: MakeSafe | None,
-        write: Write,
+        write: Write = write_event,
+        *,
         logs_registrations: bool = True,
     ) -> None:
         """``write`` gets each event, and its id if the log is shipped.
@@ -101,10 +97,8 @@ class CatalogEventLogger(Listener):
         ``logs_registrations`` is False if the log level hides their lines.
         """
         self._logs_registrations = logs_registrations
+        self._context = context
         self._machine = machine
-        self._proposals = proposals
-        self._clock = clock
-        self._cluster_id = cluster_id
         self._make_safe = make_safe
         self._write = write
         self._leads = False
@@ -160,7 +154,7 @@ class CatalogEventLogger(Listener):
             if self._lost:
                 log.warning("Events of the catalog may be lost", events=self._lost)
                 self._lost = 0
-            cluster_id = self._cluster_id()
+            cluster_id = self._context.view().cluster_id
             while waiting:
                 for _ in range(min(PER_TURN, len(waiting))):
                     event = waiting.popleft()
@@ -195,10 +189,9 @@ class CatalogEventLogger(Listener):
                 self._has_written.set()
 
     async def _propose(self, upto: int) -> bool:
-        command = Shipped(upto=upto, at_ms=self._clock.wall_ms())
-        deadline_s = self._clock.now_s() + DEADLINE_S
+        command = Shipped(upto=upto, at_ms=self._context.clock.wall_ms())
         try:
-            await self._proposals.propose(command, deadline_s=deadline_s)
+            await self._context.propose(command)
         except RegistryError:
             return False  # No leader, or a member does not know the command yet.
         return True

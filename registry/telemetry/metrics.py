@@ -19,7 +19,6 @@ from prometheus_client.core import (
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
-from registry.catalog.machine import CatalogMachine
 from registry.catalog.views import Catalog
 from registry.ports import ClusterView, MemberView
 from registry.telemetry import logs
@@ -42,12 +41,10 @@ Labels = TypeVar("Labels", bound=str | tuple[str, ...])
 class Metrics(Counters, Collector):
     """Counts what is observed, and reads the replica's state at each scrape."""
 
-    def __init__(
-        self, *, view: Callable[[], ClusterView], machine: CatalogMachine
-    ) -> None:
+    def __init__(self, view: Callable[[], ClusterView], catalog: Catalog) -> None:
         super().__init__()
         self._view = view
-        self._catalog = machine.catalog
+        self._catalog = catalog
         self._sources: list[Source] = []
         self._families: list[Families] = []
         self._histogram_sources: dict[str, HistogramSource] = {}

@@ -54,7 +54,7 @@ class DnsBed:
         self.hosts = HostAddresses(catalog, lambda: self.resolver, refresh_s=0.01)
         config = Config(dns=DnsConfig(zone=zone, ttl_seconds=ttl_s))
         self.server = DnsServer(config, catalog, self.hosts, lambda: self.is_caught_up)
-        self.driver.machine.listen(self.server, self.hosts)
+        self.driver.machine.listeners += (self.server, self.hosts)
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:

@@ -31,7 +31,6 @@ from registry.catalog.limits import GONE_FOR_S
 from registry.catalog.machine import Listener
 from registry.catalog.outcomes import Code
 from registry.catalog.records import POSITION_BITS
-from registry.catalog.views import Catalog
 from registry.errors import RegistryError
 from registry.health.leases.apply_times import ApplyTimes
 from registry.health.leases.clock import LeaseClock
@@ -41,8 +40,7 @@ from registry.health.leases.mass_expiry import MassExpiry
 from registry.health.plan import CheckSettings
 from registry.health.supervise import supervise
 from registry.model import CheckState, Drain, ServiceId
-from registry.ports import Clock, DutyObserver
-from registry.replication.proposals import Proposals
+from registry.replication.context import ReplicaContext
 from registry.replication.readiness import EVICTIONS_HELD
 from registry.replication.work_queue import in_slices
 
@@ -67,24 +65,18 @@ class LeaseExpiry(Listener):
 
     def __init__(
         self,
-        *,
-        catalog: Catalog,
-        proposals: Proposals,
-        clock: Clock,
+        context: ReplicaContext,
         lease_clock: LeaseClock,
         apply_times: ApplyTimes,
         settings: CheckSettings,
-        observer: DutyObserver,
     ) -> None:
-        self._catalog = catalog
-        self._proposals = proposals
-        self._clock = clock
+        self._context = context
+        self._catalog = context.catalog
+        self._clock = context.clock
+        self._observer = context.observer
         self._lease_clock = lease_clock
         self._apply_times = apply_times
         self._settings = settings
-        self._observer = observer
-        # The leases that were entered, by instance; the catalog's own tuples.
-        self._ids: dict[Key, tuple[ServiceId, ...]] = {}
         # Instances that changed since the last look; None while this replica does not
         # lead.
         self._changed: dict[Key, None] | None = None
@@ -92,12 +84,14 @@ class LeaseExpiry(Listener):
         # in flight no more is taken from them.
         self._room = asyncio.Semaphore(MAX_IN_FLIGHT)
         self._reset()
+        context.listen(self)
 
     def _reset(self) -> None:
         self._leases = ExpiryQueue(self._catalog, self._apply_times, self._settings)
         self._mass_expiry = MassExpiry(self._leases, self._observer, self._now_s)
         self._drains: Deadlines[Key] = Deadlines()
-        self._ids = {}
+        # The leases that were entered, by instance; the catalog's own tuples.
+        self._ids: dict[Key, tuple[ServiceId, ...]] = {}
 
     def restored(self) -> None:
         """Only followers get snapshots, and each leadership reads the catalog again."""
@@ -238,7 +232,9 @@ class LeaseExpiry(Listener):
         items: Sequence[Expiry | CheckExpiry] = command.items
         were_expired = {i.service_id for i in items if self._was_over(i)}
         try:
-            proposed = await self._proposals.propose(command, deadline_s=deadline_s)
+            proposed = await self._context.proposals.propose(
+                command, deadline_s=deadline_s
+            )
         except RegistryError:
             for item in items:
                 self._leases.examine_at(item.service_id, self._now_s() + RETRY_S)
@@ -274,12 +270,12 @@ class LeaseExpiry(Listener):
         if drain is None or ends_s is None or ends_s > self._now_s():
             self._enter_drain(key)  # It ended, or was replaced by another drain.
             return
-        at_ms, deadline_s = self._clock.wall_ms(), self._clock.now_s() + DEADLINE_S
+        at_ms = self._clock.wall_ms()
         command = Undrain(
             keys=(key,), cause=TIME_IS_OVER, at_ms=at_ms, drained_at=drain.position
         )
         try:
-            await self._proposals.propose(command, deadline_s=deadline_s)
+            await self._context.propose(command, DEADLINE_S)
         except RegistryError:
             self._drains.put(key, self._now_s() + RETRY_S)
 
@@ -299,8 +295,6 @@ class LeaseExpiry(Listener):
         before, oldest = (index + 1) << POSITION_BITS, self._catalog.oldest_gone()
         if not index or not oldest or oldest >= before:
             return False
-        await self._proposals.propose(
-            Forget(before=before, at_ms=self._clock.wall_ms()),
-            deadline_s=self._clock.now_s() + DEADLINE_S,
-        )
+        command = Forget(before=before, at_ms=self._clock.wall_ms())
+        await self._context.propose(command, DEADLINE_S)
         return self._catalog.oldest_gone() != oldest

@@ -17,8 +17,7 @@ from registry.catalog.commands import Renew
 from registry.catalog.outcomes import Code
 from registry.errors import InternalRefusal, OutcomeUnknown, Overloaded, RegistryError
 from registry.model import ServiceId
-from registry.ports import Clock, DutyObserver
-from registry.replication.proposals import Proposals
+from registry.replication.context import ReplicaContext
 
 GATHER_S = 0.02
 # With fewer ids, a Renew is worth an entry of its own only when the time is over.
@@ -62,14 +61,10 @@ class HeartbeatBatcher:
     Invariant: a timer runs exactly while there are heartbeats to send.
     """
 
-    def __init__(
-        self, proposals: Proposals, clock: Clock, observer: DutyObserver
-    ) -> None:
+    def __init__(self, context: ReplicaContext) -> None:
         # Looked up once: in Python 3.11 each look-up is a system call.
         self._loop = asyncio.get_running_loop()
-        self._proposals = proposals
-        self._clock = clock
-        self._observer = observer
+        self._context = context
         self._gathering = _Gathering(self._loop)
         # With so many ids they are sent at once, if no other Renew is in flight.
         self._enough = ENOUGH_IDS
@@ -77,6 +72,7 @@ class HeartbeatBatcher:
         self._timer: asyncio.Handle | None = None
         self._waiting = 0
         self._tasks: set[asyncio.Task[None]] = set()
+        context.proposals.before_each = self.flush
 
     def renew(
         self, service_id: ServiceId, *, deadline_s: float
@@ -156,17 +152,17 @@ class HeartbeatBatcher:
             self._waiting -= gathering.callers
             self._in_flight -= 1
             self._expect(len(gathering.ids))
-        self._observer.observe_revivals(codes.count(Code.REVIVED))
+        self._context.observer.observe_revivals(codes.count(Code.REVIVED))
         outcomes = dict(zip(gathering.ids, codes, strict=True))
         gathering.answer.set_result((index, outcomes))
 
     async def _renewed(self, gathering: _Gathering) -> tuple[int, tuple[Code, ...]]:
         ids, deadline_s = gathering.ids, gathering.deadline_s
-        command = Renew(service_ids=tuple(ids), at_ms=self._clock.wall_ms())
-        left_s = max(0.0, deadline_s - self._clock.now_s())
+        command = Renew(service_ids=tuple(ids), at_ms=self._context.clock.wall_ms())
+        left_s = max(0.0, deadline_s - self._context.clock.now_s())
         try:
             async with asyncio.timeout(left_s + GRACE_S):
-                proposed = await self._proposals.propose(
+                proposed = await self._context.proposals.propose(
                     command, deadline_s=deadline_s, alone=False
                 )
         except TimeoutError:

@@ -12,7 +12,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from registry.catalog.policy import DEFAULT, Balancing, Policy, Subset, ZoneUse
+from registry.catalog.policy import Balancing, Subset, ZoneUse
 from registry.catalog.records import ServiceView, is_forced_open
 from registry.catalog.views import Catalog, is_listed
 from registry.model import Registration, Status
@@ -37,12 +37,6 @@ class Group:
     is_weighted: bool
 
 
-def policy_of(catalog: Catalog, service: str) -> Policy:
-    """Return the policy that is in force for a service."""
-    record = catalog.policy(service)
-    return DEFAULT if record is None else record.policy
-
-
 def without_endpoints(cluster: str) -> Resource:
     return Resource.of(
         cluster,
@@ -61,7 +55,7 @@ class Endpoints:
     async def groups(self, cluster: str, zone: str) -> list[Group]:
         """Return the instances for a caller in a zone, the preferred ones first."""
         service = service_in(cluster)
-        policy = policy_of(self._catalog, service)
+        policy = self._catalog.policy_in_force(service)
         groups = await self._of_service(service, subsets_of(cluster, policy), zone)
         for other in policy.failover:
             groups += await self._of_service(other, [None], zone)
@@ -74,7 +68,7 @@ class Endpoints:
 
         ``strategy`` is the registry's default policy.
         """
-        balancing = policy_of(self._catalog, service_in(cluster)).balancing
+        balancing = self._catalog.policy_in_force(service_in(cluster)).balancing
         locality_of = _by_zone
         if client is Client.GRPC:
             is_ring = (balancing.policy or strategy) == "consistent_hash"
@@ -102,7 +96,7 @@ class Endpoints:
         view = self._catalog.service(service)
         if view is None:
             return []
-        balancing = policy_of(self._catalog, service).balancing
+        balancing = self._catalog.policy_in_force(service).balancing
         for subset in subsets:
             if sides := await self._sides(view, subset, balancing, zone):
                 is_weighted = balancing.policy != "round_robin"

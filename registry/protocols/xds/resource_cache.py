@@ -18,7 +18,7 @@ from registry.http.access.grants import EVERY
 from registry.protocols.frontend import Context
 from registry.protocols.xds import clusters, routes
 from registry.protocols.xds.changes import Changes, OnChange
-from registry.protocols.xds.endpoints import Endpoints, policy_of
+from registry.protocols.xds.endpoints import Endpoints
 from registry.protocols.xds.pacer import Pacer
 from registry.protocols.xds.resources import (
     ALL_ROUTES,
@@ -101,7 +101,7 @@ class ResourceCache:
         async for part in self.pacer.slices(self._catalog.policies()):
             for service in part:
                 for _, some in usable_routes(
-                    service, policy_of(self._catalog, service)
+                    service, self._catalog.policy_in_force(service)
                 ):
                     names += some
         self._clusters = (outline, tuple(names))
@@ -148,7 +148,7 @@ class ResourceCache:
         if service == EVERY:
             return self._changes.outline
         if kind is Kind.ENDPOINTS:
-            failover = policy_of(self._catalog, service).failover
+            failover = self._catalog.policy_in_force(service).failover
             return tuple(map(self._changes.stamp, (service, *failover)))
         return self._changes.stamp(service)
 
@@ -188,7 +188,7 @@ class ResourceCache:
             return Resource.of(name, routes.route_configuration(name, [host]))
         view = self._catalog.service(service) if client is Client.ENVOY else None
         is_http2 = view is not None and clusters.speaks_http2(view.instances)
-        policy = policy_of(self._catalog, service)
+        policy = self._catalog.policy_in_force(service)
         document = clusters.cluster(
             name, policy, self._defaults, client, caller, is_http2=is_http2
         )
@@ -235,7 +235,7 @@ class ResourceCache:
     def _virtual_host(
         self, service: str, domains: list[str], client: Client
     ) -> Document:
-        policy = policy_of(self._catalog, service)
+        policy = self._catalog.policy_in_force(service)
         strategy = self._defaults.strategy
         return routes.virtual_host(service, domains, policy, strategy, client)
 

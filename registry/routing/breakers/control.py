@@ -19,7 +19,6 @@ from msgspec.structs import replace
 
 from registry.addresses import host_port, split_host_port
 from registry.catalog.commands import Key, SetBreaker
-from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.records import key_of
 from registry.errors import (
@@ -30,8 +29,8 @@ from registry.errors import (
     UnknownService,
 )
 from registry.model import Breaker, BreakerState, Instance, ServiceName
-from registry.ports import Applied, Clock
-from registry.replication.proposals import Proposals
+from registry.ports import Applied
+from registry.replication.context import ReplicaContext
 
 # Records to look at before other tasks get their turn: a few milliseconds.
 PER_TURN = 2_000
@@ -108,12 +107,10 @@ class Ordered:
 class BreakerControl:
     """Lists and changes breakers. Changes raise NotReplicated or OutcomeUnknown."""
 
-    def __init__(
-        self, *, proposals: Proposals, machine: CatalogMachine, clock: Clock
-    ) -> None:
-        self._proposals = proposals
-        self._catalog = machine.catalog
-        self._clock = clock
+    def __init__(self, context: ReplicaContext) -> None:
+        self._proposals = context.proposals
+        self._catalog = context.catalog
+        self._clock = context.clock
 
     async def listed(self, wanted: BreakerWanted) -> BreakersAnswer:
         """List the breakers in this replica's catalog."""
@@ -153,11 +150,11 @@ class BreakerControl:
 
     async def _page(self, wanted: BreakerWanted) -> list[Key]:
         """Return the keys of a page, and one more if another page follows."""
-        most, page, keys = wanted.limit + 1, list[Key](), self._catalog.breakers()
+        page, keys = list[Key](), self._catalog.breakers()
         for start in range(0, len(keys), PER_TURN):
             part = keys[start : start + PER_TURN]
             found = [key for key in part if self._is_wanted(key, wanted)]
-            page = nsmallest(most, [*page, *found])
+            page = nsmallest(wanted.limit + 1, [*page, *found])
             await asyncio.sleep(0)
         return page
 
@@ -212,7 +209,7 @@ def _command(key: Key, shown: Instance, order: Order, at_ms: int) -> SetBreaker:
     return SetBreaker(
         key=key,
         generation=shown.registration.generation,
-        epoch=0 if former is None else former.epoch,
+        epoch=shown.epoch,
         state=state,
         cause=f"{what}: {order.reason}" if order.reason else what,
         ejections=former.ejections if former is not None and forced else 0,

@@ -17,29 +17,22 @@ import asyncio
 import math
 from collections import OrderedDict, deque
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import suppress
 
 import msgspec
 import structlog
 
 from registry.addresses import host_port
-from registry.catalog.commands import (
-    Heard,
-    Key,
-    Outcomes,
-    SetBreaker,
-)
+from registry.catalog.commands import Heard, Key, Outcomes, SetBreaker
 from registry.catalog.machine import Listener
 from registry.catalog.outcomes import Code
-from registry.catalog.policy import DEFAULT, BreakerMode, BreakerSettings
-from registry.catalog.views import Catalog
+from registry.catalog.policy import BreakerMode, BreakerSettings
 from registry.errors import RegistryError
 from registry.health.leases.deadlines import Deadlines
 from registry.health.supervise import supervise
 from registry.model import BreakerState
-from registry.ports import Clock, ClusterView, RoutingObserver
-from registry.replication.proposals import Proposals
-from registry.replication.work_queue import WorkQueue, in_slices
+from registry.ports import ClusterView
+from registry.replication.context import ReplicaContext
+from registry.replication.work_queue import WorkQueue, in_slices, wait_for_event
 from registry.routing.breakers.circuit_breaker import CircuitBreaker
 from registry.routing.breakers.transitions import Step
 
@@ -58,15 +51,12 @@ PER_TURN = 200
 # instance that was reported longest ago are dropped.
 MAX_CLOSED = 100_000
 
-PROPOSE_S = 5.0
 # After a proposal that failed or has an unknown outcome.
 RETRY_S = 1.0
 # After a refusal because too many instances are cut off; it doubles with each one.
 FIRST_WAIT_S, LONGEST_WAIT_S = 1.0, 8.0
 # The health check of an instance is brought forward at most this often.
 CHECK_EACH_S = 1.0
-# A timer may fire a rounding error too early.
-SHORTEST_SLEEP_S = 0.001
 
 _log = structlog.stdlib.get_logger("registry.routing")
 
@@ -76,26 +66,16 @@ class OutlierDetection(Listener):
 
     def __init__(
         self,
-        *,
-        catalog: Catalog,
-        proposals: Proposals,
-        clock: Clock,
-        view: Callable[[], ClusterView],
-        random: Callable[[], float],
-        observer: RoutingObserver,
-        is_enabled: bool,
+        context: ReplicaContext,
         check_soon: Callable[[Key], None],
+        *,
+        is_enabled: bool,
     ) -> None:
-        """``random``: uniform in [0, 1). ``is_enabled``: where a policy has no mode.
+        """``check_soon(key)`` brings the health check of an instance forward.
 
-        ``check_soon(key)``: check the health of an instance soon.
+        ``is_enabled``: whether breakers are on where a policy has no mode.
         """
-        self.catalog = catalog
-        self.proposals = proposals
-        self.clock = clock
-        self.view = view
-        self.random = random
-        self.observer = observer
+        self._context = context
         self.is_enabled = is_enabled
         self.check_soon = check_soon
         self.heard_total = 0
@@ -105,6 +85,7 @@ class OutlierDetection(Listener):
         self._leadership: _Leadership | None = None
         # Reports that came while this replica did not lead, and when.
         self._unjudged: deque[tuple[float, Outcomes]] = deque(maxlen=MAX_UNJUDGED)
+        context.listen(self)
 
     def changed(self, keys: list[Key]) -> None:
         if self._leadership is not None:
@@ -115,7 +96,7 @@ class OutlierDetection(Listener):
 
     def heard(self, position: int, command: Outcomes) -> None:
         if self._leadership is None:
-            self._unjudged.append((self.clock.now_s(), command))
+            self._unjudged.append((self._context.clock.now_s(), command))
         else:
             self._leadership.heard(command)
 
@@ -136,11 +117,12 @@ class OutlierDetection(Listener):
 
     async def run(self) -> None:
         """Judge until cancelled. After a defect it starts again from the catalog."""
-        await supervise(self._lead, name="outlier detection", observer=self.observer)
+        observer = self._context.observer
+        await supervise(self._lead, name="outlier detection", observer=observer)
 
     async def _lead(self) -> None:
-        self._leadership = _Leadership(self)
-        since_s = self.clock.now_s() - UNJUDGED_S
+        self._leadership = _Leadership(self._context, self)
+        since_s = self._context.clock.now_s() - UNJUDGED_S
         for heard_s, command in self._unjudged:
             if heard_s >= since_s:
                 self._leadership.heard(command)
@@ -235,8 +217,11 @@ class _Leadership:
     ``_transitions`` or ``_due``.
     """
 
-    def __init__(self, detection: OutlierDetection) -> None:
-        self._of = detection
+    def __init__(self, context: ReplicaContext, detection: OutlierDetection) -> None:
+        self._context = context
+        self._catalog = context.catalog
+        self._clock = context.clock
+        self._detection = detection
         self._instances = JudgedInstances()
         self._changed: dict[Key, None] = {}
         self._heard: deque[Outcomes] = deque(maxlen=MAX_UNREAD)
@@ -251,8 +236,8 @@ class _Leadership:
         return len(self._instances)
 
     def changed(self, keys: Iterable[Key]) -> None:
-        # Otherwise there is nothing to follow: ``_add`` reads the catalog anew.
-        if self._instances or self._of.catalog.has_breakers:
+        # Otherwise there is nothing to follow: ``_add`` reads the catalog itself.
+        if self._instances or self._catalog.has_breakers:
             self._changed.update(dict.fromkeys(keys))
             self._wake.set()
 
@@ -270,13 +255,11 @@ class _Leadership:
         """Start with the breakers that are not closed; then follow news and time."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._transitions.run(self._propose, in_flight=IN_FLIGHT))
-            await in_slices(
-                self._of.catalog.breakers(), self._follow, per_turn=PER_TURN
-            )
+            await in_slices(self._catalog.breakers(), self._follow, per_turn=PER_TURN)
             while True:
                 self._wake.clear()
                 await self._read_news()
-                due = self._due.pop_due(self._of.clock.now_s(), PER_TURN)
+                due = self._due.pop_due(self._clock.now_s(), PER_TURN)
                 self._ready.update(dict.fromkeys(due))
                 for key in list(self._ready)[:PER_TURN]:
                     del self._ready[key]
@@ -287,12 +270,9 @@ class _Leadership:
         if self._ready:
             await asyncio.sleep(0)
             return
-        next_s, left_s = self._due.next_s(), None
-        if next_s is not None:
-            left_s = max(SHORTEST_SLEEP_S, next_s - self._of.clock.now_s())
-        with suppress(TimeoutError):
-            async with asyncio.timeout(left_s):
-                await self._wake.wait()
+        next_s = self._due.next_s()
+        left_s = math.inf if next_s is None else next_s - self._clock.now_s()
+        await wait_for_event(self._wake, left_s)
 
     async def _read_news(self) -> None:
         # Reports name an epoch of the breaker, so the catalog must be followed first,
@@ -311,7 +291,7 @@ class _Leadership:
 
     def _follow(self, key: Key) -> None:
         """Take over an instance's record and policy from the catalog."""
-        instance, judged = self._of.catalog.shown(key), self._instances.get(key)
+        instance, judged = self._catalog.shown(key), self._instances.get(key)
         if instance is None:
             self._forget(key)
             return
@@ -324,18 +304,18 @@ class _Leadership:
         is_same = settings == breaker.settings
         if not is_same:
             breaker.change_settings(settings)
-        if breaker.follow(record, self._of.clock.now_s()) or not is_same:
+        if breaker.follow(record, self._clock.now_s()) or not is_same:
             judged.resume()
             self._put(judged)
             self._ready[key] = None
 
     def _add(self, key: Key) -> Judged | None:
-        instance = self._of.catalog.shown(key)
+        instance = self._catalog.shown(key)
         if instance is None:
             return None
-        now_s, settings = self._of.clock.now_s(), self._settings(key)
+        now_s, settings = self._clock.now_s(), self._settings(key)
         breaker = CircuitBreaker(settings, instance.breaker, now_s)
-        judged = Judged(key, breaker, turn=int(self._of.random() * 1_000))
+        judged = Judged(key, breaker, turn=int(self._context.random() * 1_000))
         self._put(judged)
         self._ready[key] = None
         return judged
@@ -352,22 +332,21 @@ class _Leadership:
         self._transitions.discard(key)
 
     def _settings(self, key: Key) -> BreakerSettings:
-        record = self._of.catalog.policy(key[0])
-        settings = DEFAULT.breaker if record is None else record.policy.breaker
-        if settings.mode is not None or self._of.is_enabled:
+        settings = self._catalog.policy_in_force(key[0]).breaker
+        if settings.mode is not None or self._detection.is_enabled:
             return settings
         return msgspec.structs.replace(settings, mode=BreakerMode.DISABLED)
 
     def _hear(self, heard: Heard) -> None:
-        self._of.heard_total += 1
+        self._detection.heard_total += 1
         judged = self._instances.get(heard.key) or self._add(heard.key)
         if judged is None:
             return
-        now_s = self._of.clock.now_s()
+        now_s = self._clock.now_s()
         is_due = now_s >= judged.checked_soon_s + CHECK_EACH_S
         if heard.counts.connect_errors and is_due:
             judged.checked_soon_s = now_s
-            self._of.check_soon(judged.key)
+            self._detection.check_soon(judged.key)
         if judged.breaker.hear(heard.reporter, heard.epoch, heard.counts, now_s):
             judged.has_news = True
             self._put(judged)
@@ -376,19 +355,19 @@ class _Leadership:
     def _take_passed(self, key: Key) -> None:
         judged = self._instances.get(key)
         if judged is not None:
-            judged.breaker.check_passed(self._of.clock.now_s())
+            judged.breaker.check_passed(self._clock.now_s())
             self._ready[key] = None
 
     def _look(self, key: Key) -> None:
         """Queue a transition if one is due; else note when to look again."""
-        judged, now_s = self._instances.get(key), self._of.clock.now_s()
+        judged, now_s = self._instances.get(key), self._clock.now_s()
         # After a proposal the instance is looked at again.
         if judged is None or key in self._transitions or not judged.has_news:
             return
         if now_s < judged.not_before_s:
             self._due.put(key, judged.not_before_s)
             return
-        if judged.breaker.next_step(now_s, self._of.random) is not None:
+        if judged.breaker.next_step(now_s, self._context.random) is not None:
             self._transitions.put(key, judged)
             return
         due_s = judged.breaker.due_s()
@@ -406,7 +385,9 @@ class _Leadership:
             return None
         permits: tuple[tuple[str, int], ...] = ()
         if step.permits:
-            permits = shared_out(step.permits, present(self._of.view()), judged.turn)
+            permits = shared_out(
+                step.permits, present(self._context.view()), judged.turn
+            )
             judged.turn += step.permits
         return SetBreaker(
             key=judged.key,
@@ -418,24 +399,22 @@ class _Leadership:
             open_ms=step.open_ms,
             permits=permits,
             limit_ms=step.limit_ms,
-            at_ms=self._of.clock.wall_ms(),
+            at_ms=self._clock.wall_ms(),
         )
 
     def _fence(self, key: Key) -> tuple[int, int] | None:
         """Return the generation and epoch that a transition must name."""
-        instance = self._of.catalog.shown(key)
+        instance = self._catalog.shown(key)
         if instance is None:
             return None
-        record = instance.breaker
-        epoch = 0 if record is None else record.epoch
-        return instance.registration.generation, epoch
+        return instance.registration.generation, instance.epoch
 
     async def _propose(self, judged: Judged) -> None:
         try:
             # Decided only now: while it waited in the queue, calls may have passed, or
             # the policy may have changed.
-            now_s = self._of.clock.now_s()
-            step = judged.breaker.next_step(now_s, self._of.random)
+            now_s = self._clock.now_s()
+            step = judged.breaker.next_step(now_s, self._context.random)
             command = None if step is None else self._command(judged, step)
             if step is not None and command is not None:
                 await self._propose_once(judged, step, command)
@@ -447,23 +426,20 @@ class _Leadership:
     async def _propose_once(
         self, judged: Judged, step: Step, command: SetBreaker
     ) -> None:
-        clock = self._of.clock
+        clock = self._clock
         began_s = clock.now_s()
         try:
-            proposed = await self._of.proposals.propose(
-                command, deadline_s=began_s + PROPOSE_S
-            )
+            code = (await self._context.propose(command)).code
         except RegistryError:
             judged.not_before_s = clock.now_s() + RETRY_S
             return
-        code = proposed.outcome.code
         if code is Code.OK:
-            self._of.propagation_s = clock.now_s() - began_s
-            self._of.observer.observe_transition(
+            self._detection.propagation_s = clock.now_s() - began_s
+            self._context.observer.observe_transition(
                 step.before.value, step.after.value, step.event.value
             )
         elif code is Code.EJECTION_LIMIT:
-            self._of.limit_refusals += 1
+            self._detection.limit_refusals += 1
             _log_limit(command, step)
             judged.refused(clock.now_s())
         elif self._fence(judged.key) == (command.generation, command.epoch):

@@ -12,23 +12,16 @@ counts twice could cut off a good instance.
 import asyncio
 import math
 from collections import deque
-from contextlib import suppress
 
 import structlog
 
-from registry.catalog.commands import (
-    Counts,
-    Key,
-    Outcomes,
-    PickReport,
-)
+from registry.catalog.commands import Counts, Key, Outcomes, PickReport
 from registry.catalog.machine import Listener
-from registry.catalog.policy import DEFAULT, BreakerSettings
-from registry.catalog.views import Catalog
+from registry.catalog.policy import BreakerSettings
 from registry.errors import NotReplicated, OutcomeUnknown, RegistryError
-from registry.model import Breaker, BreakerState
-from registry.ports import Clock
-from registry.replication.proposals import Proposals
+from registry.model import BreakerState
+from registry.replication.context import DEADLINE_S, ReplicaContext
+from registry.replication.work_queue import wait_for_event
 from registry.routing.outcomes.counting import (
     UNREPORTED,
     calls,
@@ -41,15 +34,12 @@ from registry.routing.outcomes.pending import PendingOutcomes
 from registry.routing.picks.leases import PickLeases
 
 SEND_EACH_S = 0.25
-DEADLINE_S = 5.0
 # Beyond the deadline, since the consensus answers by then and knows the outcome better.
 GRACE_S = 0.5
 # After a command that the log has not taken.
 RETRY_S = 1.0
 # Leases are ended together, at most this often.
 END_EACH_S = 0.05
-# A timer may fire a rounding error too early, and must not be set again at once.
-SHORTEST_WAIT_S = 0.001
 # Ends of leases that other replicas have reported: one for each lease. Beyond it they
 # are dropped, and the leases end by their time.
 MAX_ENDED = 100_000
@@ -70,20 +60,13 @@ class OutcomeGatherer(Listener):
     """Runs on every replica."""
 
     def __init__(
-        self,
-        *,
-        node_id: str,
-        catalog: Catalog,
-        proposals: Proposals,
-        clock: Clock,
-        leases: PickLeases,
-        is_enabled: bool = True,
+        self, context: ReplicaContext, leases: PickLeases, *, is_enabled: bool
     ) -> None:
         """``is_enabled``: whether breakers are on where a policy has no mode."""
-        self._node_id = node_id
-        self._catalog = catalog
-        self._proposals = proposals
-        self._clock = clock
+        self._context = context
+        self._catalog = context.catalog
+        self._clock = context.clock
+        self._node_id = context.view().node_id
         self._leases = leases
         self._is_enabled = is_enabled
         self._pending = PendingOutcomes()
@@ -101,13 +84,13 @@ class OutcomeGatherer(Listener):
         self._sent = 0
         self._lost = 0
         self._expired = 0
+        context.listen(self)
 
     def settings(self, name: str) -> BreakerSettings:
         """Return the breaker settings of a service's policy."""
-        record = self._catalog.policy(name)
-        return (DEFAULT if record is None else record.policy).breaker
+        return self._catalog.policy_in_force(name).breaker
 
-    def add(self, key: Key, *, epoch: int, reporter: str, counts: Counts) -> None:
+    def add(self, key: Key, epoch: int, reporter: str, counts: Counts) -> None:
         """Count calls that have just ended.
 
         They are ignored if the breaker's ``epoch`` has changed since the pick, if the
@@ -118,7 +101,7 @@ class OutcomeGatherer(Listener):
             return
         breaker, settings = instance.breaker, self.settings(key[0])
         is_counted = breaker is None or breaker.state not in NOT_COUNTED
-        if epoch != _epoch(breaker) or not is_counted:
+        if epoch != instance.epoch or not is_counted:
             return
         if not is_judged(settings, is_enabled=self._is_enabled):
             return
@@ -147,7 +130,7 @@ class OutcomeGatherer(Listener):
         if not self._skips:
             return False
         instance = self._catalog.shown(key)
-        epoch = 0 if instance is None else _epoch(instance.breaker)
+        epoch = 0 if instance is None else instance.epoch
         return self._skips.is_skipped(key, epoch, self._clock.now_s())
 
     def restored(self) -> None:
@@ -204,7 +187,7 @@ class OutcomeGatherer(Listener):
         while True:
             left_s = self._pending.due_s - self._clock.now_s()
             if left_s > 0:
-                await _wait(self._send_soon, left_s)
+                await wait_for_event(self._send_soon, left_s)
                 continue
             await asyncio.sleep(await self._send_once())
 
@@ -220,10 +203,9 @@ class OutcomeGatherer(Listener):
             picks=tuple(batch.picks),
             at_ms=self._clock.wall_ms(),
         )
-        deadline_s = self._clock.now_s() + DEADLINE_S
         try:
             async with asyncio.timeout(DEADLINE_S + GRACE_S):
-                await self._proposals.propose(command, deadline_s=deadline_s)
+                await self._context.propose(command)
         except NotReplicated:
             self._pending.give_back(batch, self._clock.now_s())
             return RETRY_S
@@ -242,7 +224,7 @@ class OutcomeGatherer(Listener):
             next_s = self._leases.next_end_s
             left_s = math.inf if next_s is None else next_s - self._clock.now_s()
             if left_s > 0:
-                await _wait(self._end_soon, left_s)
+                await wait_for_event(self._end_soon, left_s)
             self.end_leases()
             await asyncio.sleep(END_EACH_S)
 
@@ -257,7 +239,7 @@ class OutcomeGatherer(Listener):
         changed, self._changed = self._changed, set()
         for key in changed:
             instance = self._catalog.shown(key)
-            epoch = None if instance is None else _epoch(instance.breaker)
+            epoch = None if instance is None else instance.epoch
             if self._pending.epoch(key) != epoch:
                 self._pending.drop(key)
             if instance is None:
@@ -265,12 +247,7 @@ class OutcomeGatherer(Listener):
         for lease in self._leases.expire(self._clock.now_s()):
             self._expired += 1
             if lease.is_permit:
-                self.add(
-                    lease.key,
-                    epoch=lease.epoch,
-                    reporter=NO_REPORTER,
-                    counts=UNREPORTED,
-                )
+                self.add(lease.key, lease.epoch, NO_REPORTER, UNREPORTED)
 
     def _end_reported(self, replica: str, report: PickReport) -> None:
         lease = self._leases.end(report.pick)
@@ -285,19 +262,4 @@ class OutcomeGatherer(Listener):
         if lease.is_permit and not calls(counts):
             counts = UNREPORTED
         # The client that reported is not known here, so its replica stands for it.
-        self.add(
-            lease.key, epoch=lease.epoch, reporter=f"replica {replica}", counts=counts
-        )
-
-
-def _epoch(breaker: Breaker | None) -> int:
-    return 0 if breaker is None else breaker.epoch
-
-
-async def _wait(event: asyncio.Event, within_s: float) -> None:
-    """Wait for an event, but no longer than ``within_s``, and clear it."""
-    left_s = None if within_s == math.inf else max(SHORTEST_WAIT_S, within_s)
-    with suppress(TimeoutError):
-        async with asyncio.timeout(left_s):
-            await event.wait()
-    event.clear()
+        self.add(lease.key, lease.epoch, f"replica {replica}", counts)

@@ -1,25 +1,25 @@
 """Reports of clients on their calls: one call by the id of its pick, or many at once.
 
-| the report names | then | | --- | --- | | a pick of this replica, in flight | its
-lease ends, and the call counts | | a pick of this replica, reported before | nothing
-counts | | a pick of another replica | it is forwarded if it matters, as only that
-replica counts it | | a service and an instance | the calls count |
+    the report names                          then
+    a pick of this replica, in flight         its lease ends, and the call counts
+    a pick of this replica, reported before   nothing counts
+    a pick of another replica                 it is forwarded there if it matters
+    a service and an instance                 the calls count
 
 A report takes O(1) in memory and waits for nothing. The leader decides later, on the
 reports to all replicas, whether a breaker changes.
 """
 
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from registry.addresses import split_host_port
-from registry.catalog.commands import Counts, Key, PickReport
+from registry.catalog.commands import Counts, PickReport
 from registry.catalog.policy import BreakerSettings, WindowType
 from registry.catalog.records import key_of
-from registry.catalog.views import Catalog
 from registry.model import Breaker, BreakerState, Instance
-from registry.ports import ClusterView, RoutingObserver
+from registry.replication.context import ReplicaContext
 from registry.routing.outcomes.counting import (
     NOTHING,
     UNREPORTED,
@@ -88,19 +88,12 @@ class ReportAnswer:
 
 class Reports:
     def __init__(
-        self,
-        *,
-        catalog: Catalog,
-        leases: PickLeases,
-        gatherer: OutcomeGatherer,
-        view: Callable[[], ClusterView],
-        observer: RoutingObserver,
+        self, context: ReplicaContext, leases: PickLeases, gatherer: OutcomeGatherer
     ) -> None:
-        self._catalog = catalog
+        self._context = context
+        self._catalog = context.catalog
         self._leases = leases
         self._gatherer = gatherer
-        self._view = view
-        self._observer = observer
 
     def report(self, reports: Sequence[Report], *, reporter: str) -> ReportAnswer:
         """Take the reports of one client; breakers limit the weight of each."""
@@ -108,7 +101,7 @@ class Reports:
         ended: Counter[str] = Counter()
         others: frozenset[str] = frozenset()
         if any(report.pick for report in reports):
-            view = self._view()
+            view = self._context.view()
             others = frozenset(m.node_id for m in view.members) - {view.node_id}
         for report in reports:
             answer = (
@@ -120,7 +113,7 @@ class Reports:
             if answer not in ("unknown", "duplicates"):
                 _count(report, ended)
         for outcome, count in ended.items():
-            self._observer.observe_report(outcome, count)
+            self._context.observer.observe_report(outcome, count)
         return ReportAnswer(**answers)
 
     def service_of(self, report: Report) -> str | None:
@@ -139,9 +132,9 @@ class Reports:
         if lease.is_permit and not calls(counts):
             counts = UNREPORTED
         instance = self._catalog.shown(lease.key)
-        if instance is None or lease.epoch != _epoch(instance.breaker):
+        if instance is None or lease.epoch != instance.epoch:
             return "ignored"
-        self._add(lease.key, instance, reporter, counts)
+        self._gatherer.add(lease.key, lease.epoch, reporter, counts)
         return "ignored" if _is_cut_off(instance) else "accepted"
 
     def _without_lease(self, report: Report, others: frozenset[str]) -> str:
@@ -183,13 +176,8 @@ class Reports:
             return "ignored"
         key = key_of(instance.registration)
         counts = self._counts(report, self._gatherer.settings(key[0]))
-        self._add(key, instance, reporter, counts)
+        self._gatherer.add(key, instance.epoch, reporter, counts)
         return "accepted"
-
-    def _add(self, key: Key, instance: Instance, reporter: str, counts: Counts) -> None:
-        self._gatherer.add(
-            key, epoch=_epoch(instance.breaker), reporter=reporter, counts=counts
-        )
 
     def _instance(self, service: str, instance: str) -> Instance | None:
         shown = self._catalog.instance(instance)
@@ -240,10 +228,6 @@ def _count(report: Report, ended: Counter[str]) -> None:
     ):
         if count:
             ended[outcome.value] += count
-
-
-def _epoch(breaker: Breaker | None) -> int:
-    return 0 if breaker is None else breaker.epoch
 
 
 def _is_on_trial(breaker: Breaker | None) -> bool:

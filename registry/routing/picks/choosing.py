@@ -45,7 +45,7 @@ class Chooser:
     """``is_skipped``: whether this replica saw an instance fail a moment ago."""
 
     def __init__(
-        self, *, random: Callable[[], float], is_skipped: Callable[[Key], bool]
+        self, random: Callable[[], float], is_skipped: Callable[[Key], bool]
     ) -> None:
         self._random = random
         self._is_skipped = is_skipped
@@ -176,16 +176,16 @@ class Chooser:
         return _least_loaded(pool, start, load, is_allowed)
 
     def alternates(
-        self, choice: Choice, wanted: PickRequest, excluded: frozenset[str], most: int
+        self, choice: Choice, wanted: PickRequest, excluded: frozenset[str]
     ) -> tuple[Instance, ...]:
         """Return other instances that may take the call, first from the same side.
 
-        They use up no turns of the policy: the next pick must not depend on ``most``.
+        They use up no turns of the policy: their number must not change the next pick.
         """
         taken = {_address_of(choice.instance)}
         found: list[Instance] = []
         for side, place in self._others(choice, wanted.key):
-            if len(found) >= most:
+            if len(found) >= wanted.count - 1:
                 break
             instance = side.instances[place]
             address = _address_of(instance)

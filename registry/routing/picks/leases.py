@@ -48,26 +48,19 @@ class PickLeases:
     """
 
     def __init__(
-        self,
-        *,
-        node_id: str,
-        incarnation: str,
-        released: Callable[[Key], None],
-        most: int = MAX_LEASES,
+        self, node_id: str, incarnation: str, max_leases: int = MAX_LEASES
     ) -> None:
-        """``incarnation``: differs in each process, and contains no dot or colon.
-
-        ``released(key)`` is called for the instance of each lease that ends.
-        """
+        """``incarnation`` differs in each process, and contains no dot or colon."""
         self._node_id = node_id
         self._prefix = f"{node_id}.{incarnation}:"
-        self._released = released
-        self._most = most
+        self._max_leases = max_leases
         self._number = 0
         self._in_flight: dict[str, PickLease] = {}
         self._ends: list[tuple[float, str]] = []
         self._loads: dict[str, dict[str, int]] = {}
         self._ended: OrderedDict[str, None] = OrderedDict()
+        # Called with the instance of each lease that ends.
+        self.released: Callable[[Key], None] = lambda _: None
         # Called when a new lease ends before all others: ``next_end_s`` is earlier now.
         self.ends_earlier: Callable[[], None] = lambda: None
 
@@ -96,10 +89,10 @@ class PickLeases:
         now_s: float,
     ) -> PickLease:
         """Count a call from now on. Raises Overloaded: nothing was begun."""
-        if len(self._in_flight) >= self._most:
+        if len(self._in_flight) >= self._max_leases:
             raise Overloaded(
-                f"{self._most} picked calls are under way through this replica already;"
-                " report how calls ended, or pick without a lease"
+                f"{self._max_leases} picked calls are under way through this replica"
+                " already; report how calls ended, or pick without a lease"
             )
         self._number += 1
         pick = f"{self._prefix}{key[0].replace('.', ',')}.{self._number}"
@@ -179,7 +172,7 @@ class PickLeases:
             del loads[address]
             if not loads:
                 del self._loads[name]
-        self._released(lease.key)
+        self.released(lease.key)
 
 
 def _address(key: Key) -> str:

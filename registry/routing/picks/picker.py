@@ -16,9 +16,8 @@ import msgspec
 from registry.addresses import split_host_port
 from registry.balancing import POLICIES
 from registry.catalog.commands import Key
-from registry.catalog.policy import DEFAULT, Policy, ZoneUse
+from registry.catalog.policy import ZoneUse
 from registry.catalog.records import key_of
-from registry.catalog.views import Catalog
 from registry.errors import (
     InvalidField,
     NoAvailableInstance,
@@ -26,7 +25,7 @@ from registry.errors import (
     UnknownService,
 )
 from registry.model import Instance
-from registry.ports import Clock, RoutingObserver
+from registry.replication.context import ReplicaContext
 from registry.routing.picks.choosing import NEED_KEYS, Choice, Chooser, Parts
 from registry.routing.picks.explain import IN_WORDS, reasons, verdicts
 from registry.routing.picks.leases import PickLease, PickLeases
@@ -56,33 +55,29 @@ class Picker:
 
     def __init__(
         self,
+        context: ReplicaContext,
         *,
-        catalog: Catalog,
         leases: PickLeases,
         permits: TrialPermits,
         slow_start: SlowStart,
-        clock: Clock,
-        random: Callable[[], float],
         strategy: str,
         is_skipped: Callable[[Key], bool],
-        observer: RoutingObserver,
     ) -> None:
         """``strategy``: the balancing policy where the service's policy names none.
 
         ``is_skipped(key)``: whether this replica saw an instance fail, and the cluster
         has not decided yet.
         """
-        self._catalog = catalog
+        self._catalog = catalog = context.catalog
         self._leases = leases
         self._permits = permits
-        self._clock = clock
+        self._clock = context.clock
         self._strategy = strategy
         self._is_skipped = is_skipped
-        self._observer = observer
-        self._pools = Pools(
-            catalog=catalog, slow_start=slow_start, random=random, load=leases.load
-        )
-        self._chooser = Chooser(random=random, is_skipped=is_skipped)
+        self._observer = context.observer
+        self._pools = Pools(catalog, slow_start, context.random, leases.load)
+        self._chooser = Chooser(context.random, is_skipped)
+        leases.released = self._pools.released
 
     def pick(self, wanted: PickRequest) -> Picked:
         """Pick an instance.
@@ -98,10 +93,6 @@ class Picker:
         if picked.is_panic:
             self._observer.observe_panic()
         return picked
-
-    def released(self, key: Key) -> None:
-        """Tell the balancers that a call to an instance has ended."""
-        self._pools.released(key)
 
     def plain(self, name: str) -> PickPool | None:
         """Return the instances that take turns at plain picks; None if more must be
@@ -129,7 +120,7 @@ class Picker:
     def picked_plainly(self, name: str, index: int, instance: Instance) -> Picked:
         """Return the pick of an instance from ``plain``."""
         weight = float(instance.registration.weight or 1)
-        retry = self._policy(name).retry
+        retry = self._catalog.policy_in_force(name).retry
         return Picked(name, index, ROUND_ROBIN, instance, weight, retry)
 
     def _choose(
@@ -204,7 +195,7 @@ class Picker:
 
     def _fail_over(self, wanted: PickRequest) -> Choice:
         """Choose from another service, or raise why there is no instance."""
-        for other in self._policy(wanted.name).failover:
+        for other in self._catalog.policy_in_force(wanted.name).failover:
             choice = self._choose(other, wanted, is_failover=True)
             if choice is not None:
                 return choice
@@ -266,8 +257,7 @@ class Picker:
     def _detailed(self, picked: Picked, choice: Choice, wanted: PickRequest) -> Picked:
         excluded = self._excluded(picked.service, wanted)
         if wanted.count > 1:
-            most = wanted.count - 1
-            others = self._chooser.alternates(choice, wanted, excluded, most)
+            others = self._chooser.alternates(choice, wanted, excluded)
             picked = msgspec.structs.replace(picked, alternates=others)
         if wanted.is_explained:
             found = verdicts(choice, wanted, excluded, self._is_skipped)
@@ -282,16 +272,11 @@ class Picker:
         *,
         is_permit: bool = False,
     ) -> PickLease:
-        breaker = instance.breaker
         return self._leases.begin(
             key_of(instance.registration),
             instance.registration.service_id,
-            0 if breaker is None else breaker.epoch,
+            instance.epoch,
             is_permit=is_permit,
             lease_s=lease_s,
             now_s=now_s,
         )
-
-    def _policy(self, name: str) -> Policy:
-        record = self._catalog.policy(name)
-        return DEFAULT if record is None else record.policy

@@ -272,8 +272,8 @@ class ServicePools:
         return found
 
     def _max_balancers(self) -> int:
-        most = MAX_REMEMBERED // max(1, len(self.instances))
-        return min(MAX_BALANCERS, max(LEAST_BALANCERS, most))
+        fitting = MAX_REMEMBERED // max(1, len(self.instances))
+        return min(MAX_BALANCERS, max(LEAST_BALANCERS, fitting))
 
     def _drop_balancers(self) -> None:
         # All of them, as any single one may be in use by a pool.
@@ -345,7 +345,6 @@ class Pools:
 
     def __init__(
         self,
-        *,
         catalog: Catalog,
         slow_start: SlowStart,
         random: Callable[[], float],
@@ -378,7 +377,7 @@ class Pools:
             if not service.is_stale:
                 return service
             is_resting = now_s < service.rest_until_s and not is_fresh
-            if is_resting and service.policy is self._policy(name):
+            if is_resting and service.policy is self._catalog.policy_in_force(name):
                 return service
         view = self._catalog.service(name)
         if view is None:
@@ -395,12 +394,8 @@ class Pools:
                 shown=self._catalog.shown,
                 resized=self._resize,
             )
-        service.update(view, self._policy(name), now_s)
+        service.update(view, self._catalog.policy_in_force(name), now_s)
         return service
-
-    def _policy(self, name: str) -> Policy:
-        record = self._catalog.policy(name)
-        return DEFAULT if record is None else record.policy
 
     def released(self, key: Key) -> None:
         """Tell the balancers of a service that a call to an instance has ended."""

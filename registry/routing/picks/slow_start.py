@@ -6,14 +6,11 @@ from before the replica's start or from a snapshot get no slow start, as their t
 not known.
 """
 
-from collections.abc import Callable
-
 from registry.catalog.commands import Key
 from registry.catalog.machine import Listener
 from registry.catalog.records import key_of
-from registry.catalog.views import Catalog
 from registry.model import ServiceName, Status
-from registry.ports import Clock
+from registry.replication.context import ReplicaContext
 
 # The longest slow start; older times are not needed.
 MAX_S = 3_600.0
@@ -27,22 +24,15 @@ class SlowStart(Listener):
     Invariant: all instances in ``_since`` are in ``_available``.
     """
 
-    def __init__(
-        self,
-        *,
-        catalog: Catalog,
-        clock: Clock,
-        is_caught_up: Callable[[], bool] = lambda: True,
-    ) -> None:
-        """Until ``is_caught_up``, the replica replays changes of the past."""
-        self._catalog = catalog
-        self._clock = clock
-        self._is_caught_up = is_caught_up
+    def __init__(self, context: ReplicaContext) -> None:
+        self._context = context
+        self._catalog = context.catalog
         # By service, for those that are followed.
         self._available: dict[ServiceName, set[Key]] = {}
         self._since: dict[Key, float] = {}
         self._clean_at = CLEAN_EACH
         self.restored()
+        context.listen(self)
 
     def restored(self) -> None:
         """Follow the catalog of a snapshot; none of its instances is starting."""
@@ -57,7 +47,7 @@ class SlowStart(Listener):
 
     def policy_changed(self, name: ServiceName) -> None:
         """Begin or stop following a service. Its present instances are not starting."""
-        if not self._starts_slowly(name):
+        if self._catalog.policy_in_force(name).balancing.slow_start_ms <= 0:
             for key in self._available.pop(name, ()):
                 self._since.pop(key, None)
         elif name not in self._available:
@@ -77,16 +67,14 @@ class SlowStart(Listener):
                 self._since.pop(key, None)
             elif key not in available:
                 available.add(key)
-                if is_new is None:
-                    is_new = self._is_caught_up()
+                if (
+                    is_new is None
+                ):  # Until it has caught up, a replica replays the past.
+                    is_new = self._context.view().caught_up
                 if is_new:
-                    self._since[key] = self._clock.now_s()
+                    self._since[key] = self._context.clock.now_s()
         if len(self._since) > self._clean_at:
-            self._drop_old(self._clock.now_s() - MAX_S)
-
-    def _starts_slowly(self, name: ServiceName) -> bool:
-        record = self._catalog.policy(name)
-        return record is not None and record.policy.balancing.slow_start_ms > 0
+            self._drop_old(self._context.clock.now_s() - MAX_S)
 
     def _listed(self, name: ServiceName) -> set[Key]:
         view = self._catalog.service(name)

@@ -17,9 +17,8 @@ from dataclasses import dataclass
 from registry.catalog.commands import Key
 from registry.catalog.machine import Listener
 from registry.catalog.records import POSITION_BITS
-from registry.catalog.views import Catalog
 from registry.model import BreakerState, Instance, ServiceName, Status
-from registry.ports import Clock
+from registry.replication.context import ReplicaContext
 from registry.routing.breakers.circuit_breaker import LATE_S
 
 
@@ -38,20 +37,14 @@ class Deal:
 class TrialPermits(Listener):
     """Bounded by the number of half-open instances."""
 
-    def __init__(
-        self,
-        *,
-        node_id: str,
-        catalog: Catalog,
-        clock: Clock,
-        steady_s: Callable[[], float],
-    ) -> None:
+    def __init__(self, context: ReplicaContext, steady_s: Callable[[], float]) -> None:
         """``steady_s()``: how long this replica has kept up with the log."""
-        self._node_id = node_id
-        self._catalog = catalog
-        self._clock = clock
+        self._node_id = context.view().node_id
+        self._catalog = context.catalog
+        self._clock = context.clock
         self._steady_s = steady_s
         self._deals: dict[str, dict[Key, Deal]] = {}
+        context.listen(self)
 
     def restored(self) -> None:
         """Drop all permits, as they may be older than the catalog of a snapshot."""
@@ -113,9 +106,7 @@ class TrialPermits(Listener):
 
     def _instance(self, deal: Deal) -> Instance | None:
         instance = self._catalog.shown(deal.key)
-        if instance is None or instance.breaker is None:
-            return None
-        return instance if instance.breaker.epoch == deal.epoch else None
+        return instance if instance and instance.epoch == deal.epoch else None
 
     def _drop(self, key: Key) -> None:
         deals = self._deals.get(ServiceName(key[0]))

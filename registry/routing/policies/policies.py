@@ -8,7 +8,6 @@ since.
 from dataclasses import dataclass
 
 from registry.catalog.commands import SetPolicy
-from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code
 from registry.catalog.policy import Policy
 from registry.catalog.records import PolicyRecord
@@ -20,8 +19,7 @@ from registry.errors import (
     TooManyPolicies,
 )
 from registry.model import ServiceName
-from registry.ports import Clock
-from registry.replication.proposals import Proposals
+from registry.replication.context import ReplicaContext
 from registry.routing.policies.rules import read
 
 # Expected by a change that replaces any policy.
@@ -50,12 +48,10 @@ def parsed(document: object, name: ServiceName) -> Policy:
 class Policies:
     """Writes raise a leaf of NotReplicated, or OutcomeUnknown."""
 
-    def __init__(
-        self, *, proposals: Proposals, machine: CatalogMachine, clock: Clock
-    ) -> None:
-        self._proposals = proposals
-        self._catalog = machine.catalog
-        self._clock = clock
+    def __init__(self, context: ReplicaContext) -> None:
+        self._proposals = context.proposals
+        self._catalog = context.catalog
+        self._clock = context.clock
 
     @property
     def index(self) -> int:
@@ -69,26 +65,15 @@ class Policies:
     async def put(
         self,
         name: ServiceName,
-        policy: Policy,
+        policy: Policy | None,
         *,
         expected: int = WHATEVER,
         deadline_s: float,
     ) -> PolicyWritten:
-        """Replace the expected policy of a service.
+        """Replace the expected policy of a service; None returns to the default.
 
         Raises PolicyChanged, or TooManyPolicies.
         """
-        return await self._set(name, policy, expected, deadline_s)
-
-    async def delete(
-        self, name: ServiceName, *, expected: int = WHATEVER, deadline_s: float
-    ) -> PolicyWritten:
-        """Return to the default policy. Raises PolicyChanged."""
-        return await self._set(name, None, expected, deadline_s)
-
-    async def _set(
-        self, name: ServiceName, policy: Policy | None, expected: int, deadline_s: float
-    ) -> PolicyWritten:
         at_ms = self._clock.wall_ms()
         command = SetPolicy(name=name, policy=policy, expected=expected, at_ms=at_ms)
         try:
@@ -109,3 +94,9 @@ class Policies:
             case code:
                 raise InternalRefusal(f"refused: {code.name.lower()}")
         return PolicyWritten(proposed.outcome.generation, proposed.index, at_ms)
+
+    async def delete(
+        self, name: ServiceName, *, expected: int = WHATEVER, deadline_s: float
+    ) -> PolicyWritten:
+        """Return to the default policy. Raises PolicyChanged."""
+        return await self.put(name, None, expected=expected, deadline_s=deadline_s)

@@ -5,7 +5,7 @@ Composed of the real parts as `registry/node/node.py` composes them.
 
 import asyncio
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from random import Random
 
 from cluster.config import ClusterConfig
@@ -17,8 +17,6 @@ from registry.node.routing import Routing
 from tests.programs.simulation.duty_replica import (
     DutyReplica,
     Scene,
-    SignedConsensus,
-    SimClock,
 )
 from tests.programs.simulation.judge import Judge
 
@@ -78,25 +76,21 @@ class CallReplica(DutyReplica):
     ) -> None:
         parts = scene.duties
         super().__init__(config, machine, surroundings, scene=parts, make_duties=Duties)
-        loop, node_id = asyncio.get_running_loop(), config.node_id
         self.random = Random(surroundings.random.getrandbits(64))
         self._judge = parts.judge
         self.routing = scene.make_routing(
-            machine=self.machine,
-            consensus=SignedConsensus(
-                self, loop, node_id, parts.judge, parts.lease_judge
+            replace(
+                self.context,
+                observer=CountingCalls(parts.judge),
+                random=self.random.random,
             ),
-            proposals=self.proposals,
-            clock=SimClock(loop, lambda: parts.wall_ms(node_id)),
-            observer=CountingCalls(parts.judge),
-            random=self.random.random,
             incarnation=f"{surroundings.random.getrandbits(48):012x}",
             strategy=STRATEGY,
             has_breakers=True,
             check_soon=self._check_soon,
             steady_s=self.duties.steady_s,
         )
-        self.routing.add_to(self.add_duty)
+        self.add_duty("breakers", self.routing.outliers.run)
 
     def _check_soon(self, key: Key) -> None:
         self._judge.counts["checks hastened"] += 1

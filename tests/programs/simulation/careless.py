@@ -25,10 +25,10 @@ from registry.catalog.history import History as CatalogHistory
 from registry.catalog.policy import BreakerSettings
 from registry.catalog.records import Lease
 from registry.catalog.state import State
+from registry.health.check_writes import CheckRenewals
 from registry.health.checked_instance import CheckedInstance
 from registry.health.leases.clock import LeaseClock
 from registry.health.leases.expiry_queue import ExpiryQueue, Term
-from registry.health.renewals import CheckRenewals
 from registry.health.second_opinion import SecondOpinion
 from registry.model import Breaker
 from registry.replication.respelling import Respelling

@@ -21,7 +21,6 @@ from registry.node.leader_duties import Duties
 from registry.ports import ProbeResult, Target
 from registry.protocols.native.stream.catch_up import Feed
 from registry.replication.consensus import ReplicaConsensus
-from registry.replication.proposals import Proposals
 from registry.services.discovery import Discovery
 from registry.services.watch import Watch
 from tests.programs.simulation.judge import Judge
@@ -31,6 +30,7 @@ from tests.programs.simulation.services import PASSING, Mood, SimService
 from tests.programs.simulation.told_judge import ToldJudge
 from tests.programs.simulation.watch_truth import TruthEar, WatchTruth
 from tests.programs.simulation.watched_machine import inner_of
+from tests.support.fakes.context import replica_context
 from tests.support.simulation.network import SimNetwork
 
 SETTINGS = CheckSettings(
@@ -211,7 +211,10 @@ class DutyReplica(Replica):
         consensus = SignedConsensus(self, loop, node_id, scene.judge, scene.lease_judge)
         clock = SimClock(loop, lambda: scene.wall_ms(node_id))
         observer = Counting(scene.judge, node_id)
-        self.proposals = Proposals(consensus, clock, observer)
+        self.context = replica_context(
+            catalog, consensus, clock, observer, random=random.random
+        )
+        self.proposals = self.context.proposals
         self.machine = catalog
         self.catalog = catalog.catalog
         prober = SimProber(
@@ -221,17 +224,8 @@ class DutyReplica(Replica):
             scene.lease_judge,
             self._leads_term,
         )
-        self.duties = make_duties(
-            machine=catalog,
-            consensus=consensus,
-            proposals=self.proposals,
-            clock=clock,
-            prober=prober,
-            settings=SETTINGS,
-            observer=observer,
-            random=random.random,
-        )
-        events = scene.told.event_logger(catalog, self.proposals, clock, random)
+        self.duties = make_duties(self.context, prober, SETTINGS)
+        events = scene.told.event_logger(catalog, self.context, random)
         self.add_duty("catalog events", events.run)
         catalog.listen(TruthEar(scene.truth, catalog.catalog))
         self.watch = Watch(catalog, consensus, clock)

@@ -5,12 +5,12 @@ is let go of by a Shipped must be safe by then, whichever replica was killed in 
 """
 
 import asyncio
+from dataclasses import replace
 from random import Random
 
 from registry.catalog.event_log import CatalogEvent
 from registry.catalog.machine import CatalogMachine, Listener
-from registry.ports import Clock
-from registry.replication.proposals import Proposals
+from registry.replication.context import ReplicaContext
 from registry.telemetry.catalog_events import CatalogEventLogger
 from tests.programs.simulation.judge import Judge
 
@@ -62,11 +62,7 @@ class ToldJudge:
                 self._judge.violated(f"{event_id} is told in two ways: {event}")
 
     def event_logger(
-        self,
-        machine: CatalogMachine,
-        proposals: Proposals,
-        clock: Clock,
-        random: Random,
+        self, machine: CatalogMachine, context: ReplicaContext, random: Random
     ) -> CatalogEventLogger:
         """Make the real duty of one life; what it told dies with it, unless safe."""
         told: dict[str, CatalogEvent] = {}
@@ -83,14 +79,10 @@ class ToldJudge:
             told[event_id] = event
 
         machine.listen(_EventsEar(self, machine))
-        return CatalogEventLogger(
-            machine=machine,
-            proposals=proposals,
-            clock=clock,
-            cluster_id=lambda: "cafe",
-            make_safe=make_safe,
-            write=write,
+        named = replace(
+            context, view=lambda: replace(context.view(), cluster_id="cafe")
         )
+        return CatalogEventLogger(named, machine, make_safe, write)
 
 
 class _EventsEar(Listener):

@@ -4,6 +4,7 @@ import asyncio
 import itertools
 from math import inf
 from random import Random
+from typing import Any
 
 from registry.catalog.commands import AnyCommand, Renew
 from registry.catalog.machine import CatalogMachine
@@ -28,7 +29,6 @@ from registry.services.registration import (
     CheckRules,
     Registrar,
     Renewal,
-    Renewals,
     Settings,
     StatusReport,
 )
@@ -38,6 +38,7 @@ from registry.telemetry.activity import Activity
 from registry.telemetry.metrics import Metrics
 from tests.support.fakes.clock import FakeClock
 from tests.support.fakes.consensus import FakeConsensus
+from tests.support.fakes.context import replica_context
 
 DENIED_HOST = "169.254.169.254"
 NETWORKS = NetworkRules(allow=(), deny=(DENIED_HOST,))
@@ -82,20 +83,20 @@ class UseCases:
         self.clock: Clock = clock or self.fake_clock
         self.machine = machine or CatalogMachine()
         self.consensus = FakeConsensus(self.machine, self.clock)
-        self.metrics = Metrics(view=self.consensus.view, machine=self.machine)
+        self.metrics = Metrics(self.consensus.view, self.machine.catalog)
         self.activity = Activity(self.metrics, self.clock)
         self.discovery = Discovery(consensus=self.consensus, machine=self.machine)
-        self.proposals = Proposals(self.consensus, self.clock, self.metrics)
-        self.drains = Drains(
-            proposals=self.proposals, machine=self.machine, clock=self.clock
-        )
-        self.routing = Routing(
-            machine=self.machine,
-            consensus=self.consensus,
-            proposals=self.proposals,
-            clock=self.clock,
-            observer=self.metrics,
+        self.context = replica_context(
+            self.machine,
+            self.consensus,
+            self.clock,
+            self.metrics,
             random=Random(1).random,
+        )
+        self.proposals = self.context.proposals
+        self.drains = Drains(self.context)
+        self.routing = Routing(
+            self.context,
             incarnation="1",
             strategy="round_robin",
             has_breakers=True,
@@ -123,16 +124,12 @@ class UseCases:
             secured_by={"b": "key"},
             ip_addresses={"b": "10.0.0.2"},
         )
-        renewer: Renewals = DirectRenewer(self.proposals, self.clock)
+        renewer: Any = DirectRenewer(self.proposals, self.clock)
         if gathers:
-            gathering = HeartbeatBatcher(self.proposals, self.clock, self.metrics)
-            self.proposals.before_each = gathering.flush
-            renewer = gathering
+            renewer = HeartbeatBatcher(self.context)
         self.registrar = Registrar(
-            proposals=self.proposals,
+            self.context,
             renewer=renewer,
-            machine=self.machine,
-            clock=self.clock,
             new_id=lambda: f"id-{next(numbers)}",
             settings=settings or Settings(ttl_seconds=300.0),
             checks=CheckRules(

@@ -1,12 +1,9 @@
 """Failed calls bring health checks forward, and passed checks are reported."""
 
 import asyncio
-from dataclasses import replace
 
 from registry.catalog.commands import Key
-from registry.health.monitor import HealthMonitor
 from registry.model import Check, ServiceName, Status
-from tests.support.catalog_driver import unlisten
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.health.world import HOST, REFUSED, World
 
@@ -71,10 +68,7 @@ async def test_failures_of_early_checks_count() -> None:
 async def test_each_passed_check_is_reported() -> None:
     world = World()
     heard: list[Key] = []
-    dependencies = replace(world.monitor._dependencies, passed=heard.append)
-    unlisten(world.machine, world.monitor)
-    world.monitor = HealthMonitor(dependencies)
-    world.machine.listen(world.monitor)
+    world.monitor.on_passed = heard.append
     await world.register()
     async with world.leading():
         await asyncio.sleep(65.0)

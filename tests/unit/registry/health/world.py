@@ -16,14 +16,14 @@ from registry.catalog.commands import (
 )
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Outcome
-from registry.health.monitor import HealthMonitor, MonitorDependencies
+from registry.health.monitor import HealthMonitor
 from registry.health.plan import CheckSettings
 from registry.health.second_opinion import OpinionGiver
 from registry.model import Check, Instance, ServiceId, ServiceName, Status
 from registry.ports import Applied, ClusterView, MemberView, ProbeResult, Target
-from registry.replication.proposals import Proposals
 from tests.support.fakes.clock import START_WALL_MS
 from tests.support.fakes.consensus import FakeConsensus
+from tests.support.fakes.context import replica_context
 
 PASSED = ProbeResult(passed=True, cause="200")
 REFUSED = ProbeResult(passed=False, cause="connect refused", is_unreachable=True)
@@ -126,26 +126,23 @@ class World:
         self.machine = CatalogMachine()
         self.consensus = FakeConsensus(self.machine, self.clock)
         self.observer = Observer()
-        self.proposals = Proposals(self.consensus, self.clock, self.observer)
+        self.context = replica_context(
+            self.machine,
+            self.consensus,
+            self.clock,
+            self.observer,
+            view=self.view,
+            random=random,
+        )
+        self.proposals = self.context.proposals
         self.prober = FakeProber()
         self.members = ("a", *others)
         self.absent = tuple[MemberView, ...]()
         self.monitor = HealthMonitor(
-            MonitorDependencies(
-                catalog=self.machine.catalog,
-                proposals=self.proposals,
-                prober=self.prober,
-                clock=self.clock,
-                view=self.view,
-                settings=self.settings,
-                observer=self.observer,
-                random=random,
-                max_at_once=max_at_once,
-            )
+            self.context, self.prober, self.settings, max_at_once
         )
         self.probers = {name: FakeProber() for name in others}
         self.givers = {name: self._giver(name) for name in others}
-        self.machine.listen(self.monitor, *self.givers.values())
 
     def view(self) -> ClusterView:
         """Return a view in which all members are in contact, but the absent ones."""
@@ -226,13 +223,8 @@ class World:
         return sum(b"\xa4type" in c and tag in c[:40] for c in self.consensus.proposed)
 
     def _giver(self, name: str) -> OpinionGiver:
-        return OpinionGiver(
-            node_id=name,
-            catalog=self.machine.catalog,
-            proposals=self.proposals,
-            prober=self.probers[name],
-            clock=self.clock,
-            view=lambda: replace(self.view(), node_id=name, role=Role.FOLLOWER),
-            settings=self.settings,
-            observer=self.observer,
-        )
+        def view() -> ClusterView:
+            return replace(self.view(), node_id=name, role=Role.FOLLOWER)
+
+        context = replace(self.context, view=view)
+        return OpinionGiver(context, self.probers[name], self.settings)

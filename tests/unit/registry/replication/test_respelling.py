@@ -10,10 +10,10 @@ from registry.catalog.machine import CatalogMachine
 from registry.errors import NoLeader
 from registry.model import ServiceId, ServiceName
 from registry.replication import respelling
-from registry.replication.proposals import Proposals
 from registry.replication.respelling import KEYS_AT_ONCE, Respelling
 from tests.support.fakes.clock import FakeClock
 from tests.support.fakes.consensus import FakeConsensus
+from tests.support.fakes.context import replica_context
 from tests.support.fakes.observer import IgnoringObserver
 from tests.support.until import until
 
@@ -24,7 +24,7 @@ async def test_instances_converge_once_the_upgrade_is_finalized(
     monkeypatch.setattr(respelling, "LOOK_EACH_S", 0.001)
     machine, clock = CatalogMachine(), FakeClock()
     consensus = FakeConsensus(machine, clock)
-    proposals = Proposals(consensus, clock, IgnoringObserver())
+    context = replica_context(machine, consensus, clock, IgnoringObserver())
     count = KEYS_AT_ONCE + 1
     for number in range(count):
         for host in (f"FD00::{number:X}", f"fd00:0::{number:x}"):
@@ -37,7 +37,7 @@ async def test_instances_converge_once_the_upgrade_is_finalized(
                 ttl_seconds=0.0,
             )
             await consensus.propose(msgspec.msgpack.encode(command), deadline_s=0.0)
-    duty = asyncio.create_task(Respelling(machine.catalog, proposals, clock).run())
+    duty = asyncio.create_task(Respelling(context).run())
     await asyncio.sleep(0.01)
     assert machine.catalog.instances == 2 * count
 

@@ -4,6 +4,7 @@ import asyncio
 import io
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
+from dataclasses import replace
 
 import orjson
 import pytest
@@ -17,7 +18,6 @@ from registry.catalog.machine import CatalogMachine
 from registry.catalog.policy import Policy
 from registry.errors import UpgradePending
 from registry.model import BreakerState, ServiceId, ServiceName
-from registry.replication.proposals import Proposals
 from registry.telemetry import catalog_events, logs
 from registry.telemetry.catalog_events import (
     MAX_UNSAFE,
@@ -28,6 +28,7 @@ from registry.telemetry.catalog_events import (
 from tests.support.catalog_driver import KEY, T0_MS, CatalogDriver, OnEvents
 from tests.support.fakes.clock import START_WALL_MS, LoopClock
 from tests.support.fakes.consensus import FakeConsensus
+from tests.support.fakes.context import replica_context
 from tests.support.fakes.observer import IgnoringObserver
 from tests.support.simulation.virtual import virtually
 
@@ -39,7 +40,14 @@ class World:
         self.machine = CatalogMachine()
         clock = LoopClock()
         self.consensus = FakeConsensus(self.machine, clock)
-        self.proposals = Proposals(self.consensus, clock, IgnoringObserver())
+        self.context = replica_context(
+            self.machine,
+            self.consensus,
+            clock,
+            IgnoringObserver(),
+            view=lambda: replace(self.consensus.view(), cluster_id="cafe"),
+        )
+        self.proposals = self.context.proposals
         self.ships = ships
         self.is_safe = True
         # Service and event id.
@@ -48,14 +56,8 @@ class World:
     @asynccontextmanager
     async def leading(self) -> AsyncIterator[None]:
         """Lead for a while, and end like a killed process."""
-        events = CatalogEventLogger(
-            machine=self.machine,
-            proposals=self.proposals,
-            clock=LoopClock(),
-            cluster_id=lambda: "cafe",
-            make_safe=self._make_safe if self.ships else None,
-            write=self._write,
-        )
+        make_safe = self._make_safe if self.ships else None
+        events = CatalogEventLogger(self.context, self.machine, make_safe, self._write)
         task = asyncio.create_task(events.run())
         await asyncio.sleep(0.01)
         yield

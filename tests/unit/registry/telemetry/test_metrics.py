@@ -82,7 +82,7 @@ async def test_a_peer_that_hangs_is_not_up() -> None:
     """Its connection stands for a while."""
     me, peer, _ = LEADING.members
     view = replace(LEADING, members=(me, replace(peer, contact_age_s=12.0)))
-    metrics = Metrics(view=lambda: view, machine=UseCases().machine)
+    metrics = Metrics(lambda: view, UseCases().machine.catalog)
     text = metrics.exposition().decode()
 
     assert 'registry_raft_peer_up{peer="b"} 0.0' in text

@@ -15,7 +15,7 @@ from tests.unit.registry.health.leases.world import World
 
 
 def _batcher(world: World) -> HeartbeatBatcher:
-    batcher = HeartbeatBatcher(world.proposals, world.clock, world.observer)
+    batcher = HeartbeatBatcher(world.context)
     world.proposals.before_each = batcher.flush
     return batcher
 

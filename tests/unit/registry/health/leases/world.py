@@ -13,8 +13,8 @@ from registry.health.leases.expiry import LeaseExpiry
 from registry.health.plan import CheckSettings
 from registry.model import Check, ServiceId, ServiceName
 from registry.ports import Applied
-from registry.replication.proposals import Proposals
 from tests.support.fakes.consensus import FakeConsensus
+from tests.support.fakes.context import replica_context
 from tests.unit.registry.health.world import Observer, VirtualClock
 
 HOST = "10.0.0.1"
@@ -78,18 +78,17 @@ class World:
             self.machine, self.clock, self.lease_clock, self.apply_times
         )
         self.observer = LeaseObserver()
-        self.proposals = Proposals(self.consensus, self.clock, self.observer)
+        self.context = replica_context(
+            self.machine, self.consensus, self.clock, self.observer
+        )
+        self.proposals = self.context.proposals
         self.runs = True
         self.expiry = LeaseExpiry(
-            catalog=self.catalog,
-            proposals=self.proposals,
-            clock=self.clock,
-            lease_clock=self.lease_clock,
-            apply_times=self.apply_times,
-            settings=settings or CheckSettings(),
-            observer=self.observer,
+            self.context,
+            self.lease_clock,
+            self.apply_times,
+            settings or CheckSettings(),
         )
-        self.machine.listen(self.expiry)
 
     @asynccontextmanager
     async def leading(self) -> AsyncIterator[None]:

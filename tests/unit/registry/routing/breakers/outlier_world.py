@@ -24,10 +24,10 @@ from registry.catalog.outcomes import Outcome
 from registry.catalog.policy import BreakerSettings, Policy
 from registry.model import Breaker, BreakerState, ServiceId, ServiceName
 from registry.ports import Applied, ClusterView, MemberView
-from registry.replication.proposals import Proposals
 from registry.routing.breakers.outlier_detection import OutlierDetection
 from tests.support.fakes.clock import START_WALL_MS
 from tests.support.fakes.consensus import FakeConsensus
+from tests.support.fakes.context import replica_context
 from tests.unit.registry.routing.recorder import Recorder
 
 HOST = "10.0.0.1"
@@ -68,20 +68,20 @@ class World:
         self.catalog = self.machine.catalog
         self.consensus = FakeConsensus(self.machine, self.clock)
         self.observer = Recorder()
-        self.proposals = Proposals(self.consensus, self.clock, self.observer)
+        self.context = replica_context(
+            self.machine,
+            self.consensus,
+            self.clock,
+            self.observer,
+            view=self.view,
+            random=random,
+        )
+        self.proposals = self.context.proposals
         self.connected = ["a", "b", "c"]
         self.checked_soon: list[tuple[float, Key]] = []
         self.detection = OutlierDetection(
-            catalog=self.catalog,
-            proposals=self.proposals,
-            clock=self.clock,
-            view=self.view,
-            random=random,
-            observer=self.observer,
-            is_enabled=is_enabled,
-            check_soon=self._check_soon,
+            self.context, self._check_soon, is_enabled=is_enabled
         )
-        self.machine.listen(self.detection)
 
     def view(self) -> ClusterView:
         """Return a view of a cluster of three, with ``connected`` replicas."""

@@ -37,11 +37,7 @@ class World:
 
     def __init__(self) -> None:
         self.cases = UseCases()
-        self.breakers = BreakerControl(
-            proposals=self.cases.proposals,
-            machine=self.cases.machine,
-            clock=self.cases.clock,
-        )
+        self.breakers = BreakerControl(self.cases.context)
 
     def apply(self, command: AnyCommand) -> None:
         """Apply a command of another replica."""

@@ -22,13 +22,13 @@ from registry.catalog.machine import CatalogMachine
 from registry.catalog.policy import BreakerSettings, Policy
 from registry.model import BreakerState, ServiceId, ServiceName
 from registry.ports import Clock
-from registry.replication.proposals import Proposals
 from registry.routing.outcomes.counting import CONNECT_ERROR, ERROR, OK
 from registry.routing.outcomes.gatherer import OutcomeGatherer
 from registry.routing.outcomes.reports import Report, ReportAnswer, Reports
 from registry.routing.picks.leases import PickLease, PickLeases
 from tests.support.fakes.clock import FakeClock
 from tests.support.fakes.consensus import FakeConsensus
+from tests.support.fakes.context import replica_context
 from tests.unit.registry.routing.recorder import Recorder
 
 WEB = ServiceName("web")
@@ -63,30 +63,17 @@ class World:
         self.catalog = self.machine.catalog
         self.consensus = FakeConsensus(self.machine, self.clock)
         self.observer = Recorder()
-        self.proposals = Proposals(self.consensus, self.clock, self.observer)
+        self.context = replica_context(
+            self.machine, self.consensus, self.clock, self.observer
+        )
+        self.proposals = self.context.proposals
         self.released: list[Key] = []
-        self.leases = PickLeases(
-            node_id="a",
-            incarnation="1",
-            released=self.released.append,
-            most=most_leases,
-        )
+        self.leases = PickLeases("a", "1", most_leases)
+        self.leases.released = self.released.append
         self.gatherer = OutcomeGatherer(
-            node_id="a",
-            catalog=self.catalog,
-            proposals=self.proposals,
-            clock=self.clock,
-            leases=self.leases,
-            is_enabled=is_enabled,
+            self.context, self.leases, is_enabled=is_enabled
         )
-        self.machine.listen(self.gatherer)
-        self.reports = Reports(
-            catalog=self.catalog,
-            leases=self.leases,
-            gatherer=self.gatherer,
-            view=self.consensus.view,
-            observer=self.observer,
-        )
+        self.reports = Reports(self.context, self.leases, self.gatherer)
         for port in range(80, 80 + instances):
             self.register(port)
 

@@ -17,6 +17,8 @@ from registry.routing.picks.slow_start import SlowStart
 from registry.routing.picks.trial_calls import TrialPermits
 from tests.support.catalog_driver import T0_MS, CatalogDriver
 from tests.support.fakes.clock import FakeClock
+from tests.support.fakes.consensus import FakeConsensus
+from tests.support.fakes.context import replica_context
 from tests.unit.registry.routing.recorder import Recorder
 
 WEB = PickRequest("web")
@@ -52,34 +54,28 @@ class World:
         self.skipped: set[Key] = set()
         self.is_caught_up = True
         self.steady_s = 60.0
-        catalog = self.driver.catalog
-        self.leases = PickLeases(
-            node_id=node_id,
-            incarnation="i",
-            released=lambda key: self.picker.released(key),
-            most=most_leases,
+        machine = self.driver.machine
+        consensus = FakeConsensus(machine, self.clock)
+        view = replace(consensus.view(), node_id=node_id)
+        context = replica_context(
+            machine,
+            consensus,
+            self.clock,
+            self.observer,
+            view=lambda: replace(view, caught_up=self.is_caught_up),
+            random=random_module.Random(seed).random,
         )
-        self.permits = TrialPermits(
-            node_id=node_id,
-            catalog=catalog,
-            clock=self.clock,
-            steady_s=lambda: self.steady_s,
-        )
-        self.slow_start = SlowStart(
-            catalog=catalog, clock=self.clock, is_caught_up=lambda: self.is_caught_up
-        )
+        self.leases = PickLeases(node_id, "i", most_leases)
+        self.permits = TrialPermits(context, lambda: self.steady_s)
+        self.slow_start = SlowStart(context)
         self.picker = Picker(
-            catalog=catalog,
+            context,
             leases=self.leases,
             permits=self.permits,
             slow_start=self.slow_start,
-            clock=self.clock,
-            random=random_module.Random(seed).random,
             strategy=strategy,
             is_skipped=lambda key: key in self.skipped,
-            observer=self.observer,
         )
-        self.driver.machine.listen(self.permits, self.slow_start)
 
     def add(
         self,
@@ -136,26 +132,16 @@ class World:
 
 def picker_over(machine: CatalogMachine, clock: Clock) -> Picker:
     """Return the picker of a replica called a over an existing catalog."""
-    leases = PickLeases(
-        node_id="a", incarnation="i", released=lambda key: picker.released(key)
-    )
-    permits = TrialPermits(
-        node_id="a", catalog=machine.catalog, clock=clock, steady_s=lambda: 60.0
-    )
-    slow_start = SlowStart(catalog=machine.catalog, clock=clock)
-    machine.listen(permits, slow_start)
-    picker = Picker(
-        catalog=machine.catalog,
-        leases=leases,
-        permits=permits,
-        slow_start=slow_start,
-        clock=clock,
-        random=random_module.Random(1).random,
+    consensus, random = FakeConsensus(machine, clock), random_module.Random(1).random
+    context = replica_context(machine, consensus, clock, Recorder(), random=random)
+    return Picker(
+        context,
+        leases=PickLeases("a", "i"),
+        permits=TrialPermits(context, lambda: 60.0),
+        slow_start=SlowStart(context),
         strategy="round_robin",
         is_skipped=lambda key: False,
-        observer=Recorder(),
     )
-    return picker
 
 
 def key_of(port: int, name: str = "web") -> Key:

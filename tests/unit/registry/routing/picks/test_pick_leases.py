@@ -18,13 +18,9 @@ class Leases(PickLeases):
     """With defaults, and a list of what was released."""
 
     def __init__(self, *, node_id: str = "a", most: int = 1_000) -> None:
-        self.released: list[Key] = []
-        super().__init__(
-            node_id=node_id,
-            incarnation="7",
-            released=self.released.append,
-            most=most,
-        )
+        self.ended_keys: list[Key] = []
+        super().__init__(node_id, "7", most)
+        self.released = self.ended_keys.append
 
     def call(
         self, key: Key = KEY, *, lease_s: float = 30.0, now_s: float = 0.0
@@ -41,7 +37,7 @@ def test_a_call_is_in_flight_until_its_report() -> None:
     assert (leases.in_flight, leases.load("web", "10.0.0.1:80")) == (3, 2)
     assert leases.end(first.pick) == first
     assert leases.load("web", "10.0.0.1:80") == 1
-    assert leases.released == [KEY]
+    assert leases.ended_keys == [KEY]
     assert leases.end(second.pick) == second
     assert (leases.in_flight, leases.load("web", "10.0.0.1:80")) == (1, 0)
 
@@ -82,7 +78,7 @@ def test_a_lease_without_a_report_expires() -> None:
     assert leases.next_end_s == 3.0
     assert leases.expire(2.9) == []
     assert leases.expire(3.0) == [soon]
-    assert leases.released == [OTHER]
+    assert leases.ended_keys == [OTHER]
     assert leases.expire(100.0) == [late]
     assert leases.in_flight == 0
     assert not leases.was_ended(late.pick)
@@ -93,7 +89,7 @@ def test_a_reported_lease_does_not_expire() -> None:
     leases.end(leases.call().pick)
 
     assert leases.expire(100.0) == []
-    assert leases.released == [KEY]
+    assert leases.ended_keys == [KEY]
 
 
 def test_beyond_the_bound_leases_are_refused() -> None:
@@ -166,5 +162,5 @@ def test_in_flight_always_returns_to_zero(seed: int) -> None:
     ended += len(leases.expire(now_s + 30.0))
 
     assert (leases.in_flight, ended) == (0, begun), f"seed {seed}"
-    assert len(leases.released) == begun
+    assert len(leases.ended_keys) == begun
     assert not leases._loads

@@ -22,7 +22,7 @@ FAST = Policy(breaker=BreakerSettings(open_ms=1_000))
 
 def policies(cases: UseCases) -> Policies:
     """Return the use case."""
-    return Policies(proposals=cases.proposals, machine=cases.machine, clock=cases.clock)
+    return Policies(cases.context)
 
 
 async def test_a_policy_belongs_to_a_name_and_has_a_position() -> None:

@@ -1,0 +1,26 @@
+"""The context of a replica's parts, over a consensus that a test provides."""
+
+from typing import Any
+
+from registry.catalog.machine import CatalogMachine
+from registry.ports import Clock, Consensus
+from registry.replication.context import ReplicaContext
+from registry.replication.proposals import Proposals
+
+
+def replica_context(
+    machine: CatalogMachine,
+    consensus: Consensus,
+    clock: Clock,
+    observer: Any,
+    **fields: Any,
+) -> ReplicaContext:
+    """``observer`` needs only the methods that are called. ``fields`` replace parts."""
+    usual: dict[str, Any] = {
+        "catalog": machine.catalog,
+        "listen": machine.listen,
+        "proposals": Proposals(consensus, clock, observer),
+        "view": consensus.view,
+        "random": lambda: 0.0,
+    }
+    return ReplicaContext(clock=clock, observer=observer, **usual | fields)
