@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from registry.addresses import canonical_host, host_port, is_loopback, is_wildcard
 from registry.catalog import limits
-from registry.http.reading.fields import invalid
+from registry.fields import invalid
 from registry.http.reading.hosts import HOST_RULE, is_host
 from registry.model import NamedCheck
 
@@ -21,7 +21,7 @@ _THIS_MACHINE = frozenset(("", "localhost", "localhost.", "127.0.0.1", "::1"))
 
 
 class Address(NamedTuple):
-    """Of the service that is checked, or where its probe connects."""
+    """The address of the checked service, or the address that its probe connects to."""
 
     host: str
     port: int

@@ -17,7 +17,7 @@ from registry.protocols.registrations import registration
 # One of several writers wins each round, and a service may add all its checks at once.
 MAX_TRIES = 20
 
-_OUR_RULES = {field.name: field.rule for field in registration.FIELDS}
+_OUR_RULES = {field.name: field.kind.check for field in registration.FIELDS}
 
 
 class Rights:
@@ -27,11 +27,11 @@ class Rights:
         self._request = request
 
     def permit(self, *names: str) -> None:
-        """Raise NotPermitted unless it may register the services that it has named."""
+        """Raise NotPermitted unless the client may register these services."""
         permit(self._request, Right.REGISTER, *names)
 
     def permit_any(self) -> None:
-        """Raise NotPermitted if it may register no service at all."""
+        """Raise NotPermitted if the client may register no service at all."""
         grant = judged_grant(self._request)
         if grant and not grant.is_admin and not grant.services.get(Right.REGISTER):
             raise NotPermitted(
@@ -40,17 +40,17 @@ class Rights:
             )
 
     def covers(self, name: str) -> bool:
-        """True if it may register this service."""
+        """True if the client may register this service."""
         return may(self._request, Right.REGISTER, name)
 
     def covers_all(self) -> bool:
-        """True if it may register every service."""
+        """True if the client may register every service."""
         return self.covers(EVERY)
 
     def confined(self, request: RegistrationRequest) -> RegistrationRequest:
         """Return a registration whose probes can do no more than this client.
 
-        That includes the checks that it keeps, since it may have changed their host.
+        That includes the checks from before, as the client may have changed their host.
         """
         caller = caller_of(self._request)
         if caller.is_local or caller.is_by_socket:
@@ -71,7 +71,7 @@ def by_our_rule(
 
     ``sent_as`` is the protocol's name of the field; ``peer`` the client's address.
     """
-    reading = registration.Reading({}, {}, warn, peer, ())
+    reading = registration.Registering({}, warn=warn, peer=peer)
     return _OUR_RULES[field](value, sent_as, reading)
 
 
@@ -83,7 +83,7 @@ def label(value: object, max_length: int) -> str:
 
 
 async def repeated(attempt: Callable[[], Awaitable[None]]) -> None:
-    """Repeat a write that another has overtaken; this replica knows that one now."""
+    """Retry a write that lost a race. By then this replica has applied the winner."""
     for _ in range(MAX_TRIES - 1):
         with suppress(RegistrationChanged, ServiceIdTaken):
             return await attempt()

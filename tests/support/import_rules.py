@@ -27,6 +27,7 @@ ROOMS = (
     ("services", "telemetry"),
     ("health",),
     ("replication",),
+    ("fields",),
     ("catalog",),
     ("addresses", "balancing", "errors", "model", "ports", "texts", "version"),
 )

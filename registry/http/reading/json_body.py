@@ -13,16 +13,17 @@ from urllib.parse import parse_qsl
 import orjson
 
 from registry.errors import InvalidJson
+from registry.fields import kind_of
 from registry.texts import text_files
 
 Fields = dict[str, object]
 
 MAX_FORM_FIELDS = 100
-# Python compares and shows deeper values only up to a point, and none of ours is deep.
+# Python cannot compare or print very deep values, and none of our bodies is deep.
 MAX_DEPTH = 64
 
 _FORM = re.compile(r"[A-Za-z_][\w.%+\[\]-]*=[^\r\n]*")
-# How a body begins that is something else.
+# How bodies in other formats begin, and what to tell their senders.
 _OTHER_KINDS = (
     (r"\Z", "is empty: send a JSON object"),
     ("<", "is XML or HTML: send JSON"),
@@ -65,7 +66,7 @@ def _not_an_object(document: object) -> InvalidJson:
 def parse_json(body: bytes, first_line: int = 1) -> object:
     """Parse a body. Raises InvalidJson.
 
-    ``first_line`` is the number of its first line, if it is only a part of the body.
+    ``first_line`` is the number of the first line, if these bytes are part of a body.
     """
     try:
         document = orjson.loads(body)
@@ -144,19 +145,3 @@ def _cause(text: str, error: json.JSONDecodeError, first_line: int) -> str:
     mistake = text_files.json_mistake(text, error.pos) or error.msg
     place = f"line {error.lineno + first_line - 1}, column {error.colno}"
     return f"the body is not valid JSON in {place}: {mistake}"
-
-
-_KINDS: dict[type, str] = {
-    dict: "an object",
-    list: "a list",
-    str: "a string",
-    bool: "a boolean",
-    int: "an integer",
-    float: "a fraction or beyond 64 bits",
-    type(None): "null",
-}
-
-
-def kind_of(value: object) -> str:
-    """Say what kind of JSON value this is."""
-    return _KINDS[type(value)]

@@ -1,18 +1,18 @@
 """Which fields the names in a JSON object mean, and warnings about the others."""
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable
 from typing import TypeVar
 
 from registry.errors import InvalidField
+from registry.fields import Table, other_words
 from registry.http.reading.json_body import Fields
 from registry.http.warnings import Warn, ignore
 from registry.texts.spelling import MAX_SEARCHED, Names
 
 Parsed = TypeVar("Parsed")
 
-# Of a name that is not ours.
+# How much of an unknown name a warning shows.
 MAX_SHOWN_CHARS = 64
-_NOTHING: Mapping[str, str] = {}
 
 
 class KnownFields:
@@ -21,21 +21,12 @@ class KnownFields:
     Newer clients send fields that this version does not know, so those are allowed.
     """
 
-    def __init__(
-        self,
-        known: Iterable[str],
-        *,
-        also: Mapping[str, str] = _NOTHING,
-        suggested: Mapping[str, str] = _NOTHING,
-    ) -> None:
-        """``also`` maps other words to the field that they certainly mean.
-
-        ``suggested`` are words that may also mean something else, so they only cause a
-        warning.
-        """
-        self._known = frozenset(known)
-        self._names = Names(self._known, also)
-        self._suggested = Names(self._known, suggested)
+    def __init__(self, table: Table) -> None:
+        self._known = frozenset(field.name for field in table)
+        aliases = {alias: field.name for field in table for alias in field.aliases}
+        self._names = Names(self._known, aliases)
+        # These words may also mean something else, so they only cause a warning.
+        self._suggested = Names(self._known, other_words(table))
 
     def read(
         self,
@@ -56,7 +47,7 @@ class KnownFields:
     def renamed(
         self, sent: Fields, warn: Warn, path: str = ""
     ) -> tuple[Fields, dict[str, str]]:
-        """Return the known fields, and for those that were respelled how."""
+        """Return the known fields, and the sent names of those that were respelled."""
         if sent.keys() <= self._known:
             return sent, {}
         fields = {name: value for name, value in sent.items() if name in self._known}
@@ -77,7 +68,7 @@ class KnownFields:
                 if nearest is not None:
                     unknown[name[:MAX_SHOWN_CHARS]] = nearest
         for shown, nearest in unknown.items():
-            # Beside the field that it resembles, it is one of the client's own.
+            # If the similar field was sent too, the unknown name is no typing error.
             if fields.get(nearest) is None:
                 warn(f"{path}{shown} is unknown: did you mean {path}{nearest}?")
         return fields, respelled

@@ -1,36 +1,37 @@
-"""Reads the body of a request, and the names, ids and hosts in its path.
+"""Reads the body of a request, and finds out which service the request is about.
 
-What the bodies mean is in modules of their own, such as `registration.py`. The content
-type does not matter, since clients of the earlier registry send any.
+The content type does not matter, since clients of the earlier registry send any.
 """
 
 import asyncio
 
 from aiohttp import ClientError, web
 
-from registry.catalog import limits
 from registry.errors import (
     BodyTimeout,
     EncodedBody,
     InvalidJson,
     MalformedRequest,
-    UnknownServiceId,
 )
+from registry.fields import STRING, Field
 from registry.http.problems import body_too_large
-from registry.http.reading.fields import NAME, SERVICE_ID, invalid, unfilled
-from registry.http.reading.hosts import HOST_RULE, is_host
 from registry.http.reading.json_body import parse_json
 from registry.http.reading.known_fields import KnownFields
 from registry.http.warnings import ignore
-from registry.model import ServiceId, ServiceName
 
 # Where a request keeps its body, for the log of refusals.
 BODY = web.RequestKey("body", bytes)
 # The name, service_id and host of a request whose body has other words for them.
 SUBJECT = web.RequestKey("subject", dict[str, str])
 
-# Reports call the name of the service just that.
-_SUBJECT = KnownFields(("name", "service_id", "host"), also={"service": "name"})
+# Only the spellings of these fields matter here. Reports call the name ``service``.
+_SUBJECT = KnownFields(
+    (
+        Field("name", STRING, aliases=("service",)),
+        Field("service_id", STRING),
+        Field("host", STRING),
+    )
+)
 
 # People confuse Content-Encoding with the charset.
 _PLAIN = frozenset(("", "identity", "none", "utf-8", "utf8"))
@@ -64,7 +65,7 @@ def subject_of(request: web.Request) -> dict[str, str]:
 
 
 def claimed(body: bytes) -> dict[str, str]:
-    """Return what a body that may be anything says it is of: name, id and host."""
+    """Return the name, id and host in a body, even if the body is not valid."""
     if not body:
         return {}
     try:
@@ -74,26 +75,4 @@ def claimed(body: bytes) -> dict[str, str]:
     if not isinstance(document, dict):
         return {}
     fields, _ = _SUBJECT.renamed(document, ignore)
-    wanted = ((field, fields.get(field)) for field in ("name", "service_id", "host"))
-    return {field: value.strip() for field, value in wanted if isinstance(value, str)}
-
-
-def host_in_path(part: str) -> str:
-    """Check the host in a path. Raises InvalidField: none such can be registered."""
-    if not is_host(part):
-        raise invalid("host", HOST_RULE)
-    return part
-
-
-def service_name(part: str) -> ServiceName:
-    """Check the name in a path. Raises InvalidField: no such name can be registered."""
-    if NAME.fullmatch(part) is None:
-        raise invalid("service_name", limits.NAME_RULE + unfilled(part))
-    return ServiceName(part)
-
-
-def service_id(part: str) -> ServiceId:
-    """Check the id in a path. One that cannot exist is unknown like any other."""
-    if SERVICE_ID.fullmatch(part) is None:
-        raise UnknownServiceId("no registration can have that id")
-    return ServiceId(part)
+    return {name: v.strip() for name, v in fields.items() if isinstance(v, str)}

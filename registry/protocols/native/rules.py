@@ -10,24 +10,23 @@ from aiohttp import web
 from registry.http.access.grants import EVERY, Right
 from registry.http.access.rules import ADMIN, KNOWN, OPEN, Rule, every
 from registry.http.connections.request_queue import Priority
-from registry.http.reading import parse
-from registry.protocols.native.messages import options
+from registry.protocols.native.messages import options, parameters
 
 
 def named(request: web.Request) -> Iterable[str]:
-    """The service in the path. Raises InvalidField if there can be none."""
-    return (parse.service_name(request.match_info["service_name"]),)
+    """The service in the path. Raises InvalidField if the name is not valid."""
+    return (parameters.NAME.read(request),)
 
 
 def watched(request: web.Request) -> Iterable[str]:
     """The services in the query; without any: all."""
-    names = options.watched_services(request.rel_url)
+    names = options.WATCHED.read(request.query)
     return (EVERY,) if names is None else names
 
 
 def filtered(request: web.Request) -> Iterable[str]:
     """The service in the query; without one: all."""
-    return (options.filtered_service(request.rel_url) or EVERY,)
+    return (options.ONE_SERVICE.read(request.query) or EVERY,)
 
 
 # Metrics contain names of services. A setting can open them to everyone.

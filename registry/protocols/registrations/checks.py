@@ -6,6 +6,7 @@ lenient check. Some of these services send heartbeats and would fail any probe; 
 send none, and rely on a probe of their own port.
 """
 
+from dataclasses import replace
 from functools import partial
 from urllib.parse import urlsplit
 
@@ -15,9 +16,24 @@ import orjson
 from registry.addresses import canonical_host, host_port, is_loopback, is_wildcard
 from registry.catalog import limits
 from registry.errors import InvalidField
-from registry.http.reading.fields import integer, invalid, seconds, text
+from registry.fields import (
+    FLAG,
+    Field,
+    Kind,
+    Reading,
+    Table,
+    any_case,
+    described,
+    integer,
+    invalid,
+    kind_of,
+    other_words,
+    printable,
+    seconds,
+    text,
+)
 from registry.http.reading.hosts import ENDPOINT_RULE, is_endpoint
-from registry.http.reading.json_body import Fields, kind_of
+from registry.http.reading.json_body import Fields
 from registry.http.reading.known_fields import KnownFields, parse_leniently
 from registry.http.warnings import Warn
 from registry.model import Check, OtherProbe
@@ -28,21 +44,102 @@ from registry.texts.spelling import Names
 MAX_KIND_LENGTH = 32
 INTERVAL_S = (0.1, 86_400.0)
 TIMEOUT_S = (0.05, 300.0)
-# Of failures and of successes in a row.
+# The bound of ``failures`` and ``successes``.
 MAX_TIMES = 1_000
 HTTP_STATUS = (100, 599)
 DEFAULT_PATH = "/health"
-# Fields that a warning names.
+# How many ignored fields a warning names.
 MAX_NAMED = 8
 EXAMPLE = '{"kind": "http", "path": "/health", "interval_seconds": 10}'
 
-FIELDS = tuple(
-    name for name in Check.__struct_fields__ if name not in ("is_lenient", "other")
-)
 # Answers mark a lenient check with this field, and `registry import` sends it back.
 LENIENT = "lenient"
+
+
+class Checked(msgspec.Struct, frozen=True, gc=False):
+    """What a check needs to know of its instance."""
+
+    host: str
+    port: int
+    health_endpoint: str
+
+
+class _Checking(Reading, gc=False, kw_only=True):
+    checked: Checked
+
+
+def _kind(value: object, field: str, _: object) -> str:
+    return any_case(printable(value, field, MAX_KIND_LENGTH)) or DEFAULT_KIND
+
+
+def _path(value: object, field: str, reading: _Checking) -> str:
+    path = printable(value, field, limits.MAX_HEALTH_ENDPOINT_LENGTH)
+    is_http = reading.parsed.get("kind", DEFAULT_KIND) == DEFAULT_KIND
+    if is_http and not is_endpoint(path, reading.checked.host, reading.checked.port):
+        raise invalid(field, ENDPOINT_RULE)
+    return path
+
+
+# The other words are those of Consul, Nomad, Kubernetes, docker compose, Eureka and
+# load balancers. Here they are translated, not only suggested.
+_ROWS: Table = (
+    Field(
+        "kind",
+        Kind(_kind, {**text(MAX_KIND_LENGTH, 1).schema, "default": DEFAULT_KIND}),
+        "`http`, `tcp` or `grpc`",
+        other_words=("type", "protocol"),
+    ),
+    Field(
+        "path",
+        Kind(_path, text(limits.MAX_HEALTH_ENDPOINT_LENGTH).schema),
+        "For http the same as `health_endpoint`, for grpc the service",
+        other_words=(
+            *("url", "uri", "endpoint", "health_endpoint", "health_check_url"),
+            "grpc_service",
+        ),
+    ),
+    Field(
+        "interval_seconds",
+        seconds(*INTERVAL_S),
+        other_words=("interval", "period", "period_seconds"),
+    ),
+    Field("timeout_seconds", seconds(*TIMEOUT_S), other_words=("timeout",)),
+    Field(
+        "failures",
+        integer(1, MAX_TIMES),
+        "Failures in a row that make the instance unhealthy",
+        other_words=(
+            *("retries", "failure_threshold", "unhealthy_threshold"),
+            "failures_before_critical",
+        ),
+    ),
+    Field(
+        "successes",
+        integer(1, MAX_TIMES),
+        "Passes in a row that make the instance healthy again",
+        other_words=(
+            "success_threshold",
+            "healthy_threshold",
+            "success_before_passing",
+        ),
+    ),
+    Field(
+        "expected_status",
+        integer(*HTTP_STATUS),
+        "Default: any 2xx",
+        other_words=("status_code",),
+    ),
+)
+# Go writes an empty text or 0 for what is not set.
+_TABLE = tuple(replace(field, unset=("", 0)) for field in _ROWS)
+SCHEMA = described(
+    "Check",
+    "How an instance is checked. Defaults come from the registry's settings.",
+    (*_TABLE, Field(LENIENT, FLAG, "A pass proves life; heartbeats outrank a failure")),
+)
+FIELDS = tuple(field.name for field in _TABLE)
 _DOCUMENTED = frozenset(FIELDS)
-_KNOWN = KnownFields(FIELDS)
+_KNOWN = KnownFields(_TABLE)
 _OWN_NAMES = Names(FIELDS)
 
 # What is checked, in the words of others; the value says where.
@@ -50,30 +147,11 @@ _TARGETS = ("http", "https", "tcp", "grpc")
 _DEFAULT_PORTS = {"http": 80, "https": 443}
 # What the registry cannot do from outside.
 _IMPOSSIBLE = "impossible"
-# Words of Consul, Nomad, Kubernetes, docker compose, Eureka and load balancers.
+# All words that a check of other software may have, and what they mean.
 _WORDS = Names(
     (*FIELDS, *_TARGETS),
     also={
-        "type": "kind",
-        "protocol": "kind",
-        "interval": "interval_seconds",
-        "period": "interval_seconds",
-        "period_seconds": "interval_seconds",
-        "timeout": "timeout_seconds",
-        "retries": "failures",
-        "failure_threshold": "failures",
-        "unhealthy_threshold": "failures",
-        "failures_before_critical": "failures",
-        "success_threshold": "successes",
-        "healthy_threshold": "successes",
-        "success_before_passing": "successes",
-        "status_code": "expected_status",
-        "url": "path",
-        "uri": "path",
-        "endpoint": "path",
-        "health_endpoint": "path",
-        "health_check_url": "path",
-        "grpc_service": "path",
+        **other_words(_TABLE),
         LENIENT: LENIENT,
         "port": "port",
         "host": "host",
@@ -96,15 +174,8 @@ _WORDS = Names(
 )
 
 
+# By what they mean: the names that were sent, and their values.
 _Given = dict[str, tuple[str, object]]
-
-
-class Checked(msgspec.Struct, frozen=True, gc=False):
-    """What a check needs to know of its instance."""
-
-    host: str
-    port: int
-    health_endpoint: str
 
 
 def parse_check(value: object, checked: Checked, warn: Warn) -> Check | None:
@@ -121,30 +192,11 @@ def parse_check(value: object, checked: Checked, warn: Warn) -> Check | None:
 
 
 def _parse(checked: Checked, sent: Fields) -> Check:
-    """Parse the documented fields. Empty texts and 0 mean absent, as in Go."""
-    # With their full names, since errors name a field as ``check.path``.
-    fields = {
-        f"check.{name}": value for name, value in sent.items() if value not in ("", 0)
-    }
-    kind = text(fields, "check.kind", MAX_KIND_LENGTH).strip().lower() or DEFAULT_KIND
-    return Check(
-        kind=kind,
-        path=_path(fields, kind, checked),
-        interval_seconds=seconds(fields, "check.interval_seconds", *INTERVAL_S),
-        timeout_seconds=seconds(fields, "check.timeout_seconds", *TIMEOUT_S),
-        failures=integer(fields, "check.failures", 1, MAX_TIMES) or 0,
-        successes=integer(fields, "check.successes", 1, MAX_TIMES) or 0,
-        expected_status=integer(fields, "check.expected_status", *HTTP_STATUS) or 0,
-    )
-
-
-def _path(fields: Fields, kind: str, checked: Checked) -> str:
-    path = text(fields, "check.path", limits.MAX_HEALTH_ENDPOINT_LENGTH)
-    if kind != DEFAULT_KIND:
-        return path
-    if path and not is_endpoint(path, checked.host, checked.port):
-        raise invalid("check.path", ENDPOINT_RULE)
-    return path or checked.health_endpoint or DEFAULT_PATH
+    """Parse the documented fields."""
+    found = _Checking(sent, checked=checked).values(_TABLE, "check.")
+    if found.setdefault("kind", DEFAULT_KIND) == DEFAULT_KIND:
+        found.setdefault("path", checked.health_endpoint or DEFAULT_PATH)
+    return Check(**found)
 
 
 # -- checks of other software
@@ -164,7 +216,6 @@ def _is_foreign(name: str) -> bool:
 
 
 def _translated(sent: Fields, checked: Checked, warn: Warn) -> Check | None:
-    # By what they mean: the names that were sent, and their values.
     given: _Given = {}
     left_out: list[str] = []
     # Documented names come first, so they win.
@@ -175,7 +226,7 @@ def _translated(sent: Fields, checked: Checked, warn: Warn) -> Check | None:
             given.setdefault(meant, (name, value))
         else:
             left_out.append(name[:MAX_KIND_LENGTH])
-    as_sent = dict(given)  # ``_aim`` changes it.
+    as_sent = dict(given)  # ``_aim`` changes ``given``.
     impossible = _aim(given, checked)
     if impossible or sent.get(LENIENT) is True:
         if checked.health_endpoint:
@@ -207,7 +258,7 @@ def _why_lenient(field: str) -> str:
 
 
 def _lenient(sent: Fields, given: _Given, checked: Checked, warn: Warn) -> Check:
-    """Return what stands in for a check that cannot be made. It raises nothing.
+    """Return the lenient check that replaces an impossible one. Raises nothing.
 
     At the instance's own port only the documented fields count, as in version 0.1.0.
     """
@@ -247,7 +298,7 @@ def _port_in(place: object) -> int:
 
 
 def _aim(given: _Given, checked: Checked) -> str:
-    """Say what is checked as ``kind`` and ``path``.
+    """Set ``kind`` and ``path`` in ``given`` to what the client wants checked.
 
     If the registry cannot check that, return the name of the field with the cause.
     """
@@ -328,7 +379,7 @@ def here(
         port = url.port or _DEFAULT_PORTS.get(url.scheme, checked.port)
     except ValueError:
         return None
-    # Where such checks come from, they are made on the same machine.
+    # Consul and Kubernetes run such checks on the machine of the instance.
     host = canonical_host(url.hostname or "localhost")
     own = canonical_host(checked.host)
     is_same = _may_be_same(host, own) if by_any_name else host == own
@@ -362,7 +413,7 @@ def _is_address(host: str) -> bool:
 def _address(kind: str, probe: Fields, own_port: int) -> str:
     """Return the address of a probe in the words of Kubernetes."""
     port, host = str(probe.get("port")), probe.get("host") or "localhost"
-    if not port.isdigit():  # The name of one, as containers have them.
+    if not port.isdigit():  # A named port of a container.
         port = str(own_port)
     path = str(probe.get("path") or probe.get("service") or "").lstrip("/")
     scheme = str(probe.get("scheme") or kind).lower()

@@ -1,7 +1,7 @@
 """The quick way through ``registration.py`` for what nearly all clients send.
 
-It takes a body only if the rules would take it with the same values and without a
-warning. It leaves everything else to them. So that both agree:
+This parser takes a body only if the table would take it with the same values and
+without a warning. It leaves all other bodies to the table. It requires:
 
 - Text is ASCII without escapes. Then all of it is printable, as JSON allows no control
   characters, and as long in the body as in the value.
@@ -9,13 +9,16 @@ warning. It leaves everything else to them. So that both agree:
 - There is no unknown field, and no 0 that may mean that a field is not set.
 """
 
-from collections.abc import Callable, Iterable
-from typing import Any
+from collections.abc import Callable
+from functools import reduce
+from operator import or_
+from types import GenericAlias
+from typing import Annotated, Any
 
 import msgspec
 
 from registry.catalog import limits
-from registry.http.reading.fields import NAME, SERVICE_ID
+from registry.fields import NAME, SERVICE_ID, Schema, Table
 from registry.http.reading.hosts import is_endpoint, is_host
 from registry.model import RegistrationRequest
 
@@ -27,38 +30,32 @@ MAX_BODY_BYTES = min(
 )
 _BACKSLASH, _DELETE = 0x5C, 0x7F
 
-# The fields that are read here. A body with another one is left to the rules.
-FIELDS = frozenset(
-    (
-        "name",
-        "host",
-        "port",
-        "service_id",
-        "ttl_seconds",
-        "health_endpoint",
-        "metadata",
-        "tags",
-        "zone",
-        "weight",
-        "version",
-    )
+# The fields that ``parse`` below passes on. It names each of them, because that is a
+# fifth faster than any general way. A body with another field is left to the table.
+_FIELDS = (
+    *("name", "host", "port", "service_id", "ttl_seconds", "health_endpoint"),
+    *("metadata", "tags", "zone", "weight", "version"),
 )
+_TYPES = {"string": str, "integer": int, "number": float, "boolean": bool}
+# What msgspec calls the bounds of JSON Schema.
+_BOUNDS = {
+    "minimum": "ge",
+    "maximum": "le",
+    "exclusiveMinimum": "gt",
+    "exclusiveMaximum": "lt",
+    "minLength": "min_length",
+    **dict.fromkeys(("maxLength", "maxItems", "maxProperties"), "max_length"),
+}
 
 Typical = Callable[[bytes], RegistrationRequest | None]
 
 
-def typical(fields: Iterable[tuple[str, Any, bool]], near: tuple[str, ...]) -> Typical:
-    """Return the parser. Each field has a name, a type, and whether it is required.
-
-    Hosts that begin as in ``near`` are left to the rules.
-    """
+def typical(table: Table, near: tuple[str, ...]) -> Typical:
+    """Return the parser. It leaves hosts that begin as in ``near`` to the table."""
+    rows = [(f, _type_of(f.kind.schema)) for f in table if f.name in _FIELDS]
     body_type = msgspec.defstruct(
         "Typical",
-        [
-            (name, kind) if is_required else (name, kind | None, None)
-            for name, kind, is_required in fields
-            if name in FIELDS
-        ],
+        [(f.name, t) if f.is_required else (f.name, t | None, None) for f, t in rows],
         kw_only=True,
         forbid_unknown_fields=True,
         gc=False,
@@ -101,3 +98,19 @@ def typical(fields: Iterable[tuple[str, Any, bool]], near: tuple[str, ...]) -> T
         )
 
     return parse
+
+
+def _type_of(schema: Schema) -> Any:
+    """Return the type by which msgspec checks a schema, apart from its pattern."""
+    if "anyOf" in schema:
+        return reduce(or_, map(_type_of, schema["anyOf"]))
+    base: object
+    if "items" in schema:
+        base = GenericAlias(list, _type_of(schema["items"]))
+    elif "propertyNames" in schema:
+        parts = schema["propertyNames"], schema["additionalProperties"]
+        base = GenericAlias(dict, tuple(map(_type_of, parts)))
+    else:
+        base = _TYPES[schema.get("type", "string")]
+    bounds = {_BOUNDS[key]: bound for key, bound in schema.items() if key in _BOUNDS}
+    return Annotated[base, msgspec.Meta(**bounds)]

@@ -28,25 +28,31 @@ from registry.catalog.policy import (
     ZoneUse,
     attribute_name,
 )
-from registry.model import ServiceName
-from registry.routing.policies.fields import (
-    MAX_MISTAKES,
-    flag,
-    leaf,
-    many,
-    named,
+from registry.fields import (
+    FLAG,
+    SERVICE,
+    Field,
+    Kind,
     number,
-    once_each,
     one_of,
-    struct,
+    pattern_schema,
+    tested,
     text,
     whole,
 )
+from registry.routing.policies.fields import (
+    MAX_MISTAKES,
+    many,
+    named,
+    once_each,
+    struct,
+)
+from registry.texts.spelling import Names
 
-# As JSON, without defaults.
+# The size of a policy as JSON, without defaults.
 MAX_POLICY_BYTES = 16 * 1024
 MAX_ROUTES, MAX_SHARES, MAX_MATCH, MAX_FAILOVER = 32, 16, 16, 3
-# In a list of statuses or errors.
+# The length of a list of statuses or errors.
 MAX_WORDS = 64
 MAX_SUBSET_TAGS = MAX_SUBSET_METADATA = 16
 MAX_ATTRIBUTE_LENGTH = 256
@@ -60,7 +66,6 @@ _MIN_BUCKET_MS = 100
 _SIZES = {WindowType.TIME: (1_000, _HOUR_MS), WindowType.COUNT: (1, 10_000)}
 _SUM_SLACK = 1e-6
 _STATUS = re.compile(r"[1-5](?:xx|[0-9][0-9])")
-_NAME = re.compile(limits.NAME_PATTERN)
 
 
 def read(document: object, name: str) -> Policy | list[str]:
@@ -68,7 +73,7 @@ def read(document: object, name: str) -> Policy | list[str]:
     if not isinstance(document, dict):
         return ["the policy must be a JSON object"]
     mistakes: list[str] = []
-    policy = _POLICY(document, "", mistakes)
+    policy = _POLICY.check(document, "", mistakes)
     others = document.get("failover")
     if isinstance(others, list) and name in others:
         mistakes.append(f"failover[{others.index(name)}] may not be the service itself")
@@ -141,11 +146,23 @@ def _is_metadata(value: object) -> bool:
     return isinstance(value, int | float) and low <= value <= high
 
 
+def _word(*words: str) -> Kind[str]:
+    return one_of(words, Names(words).meant)
+
+
+def _number(low: float, high: float) -> Kind[float]:
+    return number(low, high).saying(f"must be a number from {low:g} to {high:g}")
+
+
+def _text(max_length: int, min_length: int = 0) -> Kind[str]:
+    rule = f"must be a string of {min_length} to {max_length} printable characters"
+    return text(max_length, min_length).saying(rule)
+
+
 _IN_A_ROW = whole(0, 10_000)
 _PCT = whole(0, 100)
 _MS = whole(0, _HOUR_MS)
-_FLAG = flag()
-_METADATA = leaf(
+_METADATA = tested(
     f"must be a string of at most {limits.MAX_METADATA_STRING_LENGTH} characters, "
     "a number of at most 64 bits or a boolean",
     {
@@ -157,115 +174,94 @@ _METADATA = leaf(
     _is_metadata,
 )
 _STATUSES = once_each(
-    leaf(
+    tested(
         "must be a status, as 503 or 5xx",
-        {"type": "string", "pattern": f"^{_STATUS.pattern}$"},
+        pattern_schema(_STATUS.pattern),
         lambda v: (
             (isinstance(v, str) and _STATUS.fullmatch(v) is not None)
             or (type(v) is int and 100 <= v <= 599)
         ),
-        str,
-    ),
+    ).then(str),
     MAX_WORDS,
 )
 _ON = once_each(
-    leaf(
+    tested(
         f"must be one of {', '.join(RETRIED)}, or a status, as 503 or 5xx",
-        {"type": "string", "pattern": f"^(?:{'|'.join(RETRIED)}|{_STATUS.pattern})$"},
+        pattern_schema(f"(?:{'|'.join(RETRIED)}|{_STATUS.pattern})"),
         lambda v: isinstance(v, str) and (v in RETRIED or bool(_STATUS.fullmatch(v))),
     ),
     MAX_WORDS,
 )
-_SERVICE = leaf(
-    limits.NAME_RULE,
-    {"type": "string", "pattern": f"^{_NAME.pattern}$"},
-    lambda v: isinstance(v, str) and _NAME.fullmatch(v) is not None,
-    ServiceName,
-)
+_SERVICE = SERVICE.saying(limits.NAME_RULE)
 _SUBSET = struct(
     Subset,
-    {
-        "version": text(limits.MAX_VERSION_LENGTH),
-        "tags": once_each(text(limits.MAX_TAG_LENGTH, 1), MAX_SUBSET_TAGS),
-        "zone": text(limits.MAX_ZONE_LENGTH),
-        "metadata": named(_METADATA, MAX_SUBSET_METADATA),
-    },
+    Field("version", _text(limits.MAX_VERSION_LENGTH)),
+    Field("tags", once_each(_text(limits.MAX_TAG_LENGTH, 1), MAX_SUBSET_TAGS)),
+    Field("zone", _text(limits.MAX_ZONE_LENGTH)),
+    Field("metadata", named(_METADATA, MAX_SUBSET_METADATA)),
 )
-_SHARE = struct(Share, {"subset": _SUBSET, "pct": number(0, 100)})
+_SHARE = struct(Share, Field("subset", _SUBSET), Field("pct", _number(0, 100)))
 _ROUTE = struct(
     Route,
-    {
-        "match": named(text(MAX_ATTRIBUTE_LENGTH), MAX_MATCH),
-        "subset": _SUBSET,
-        "split": many(_SHARE, MAX_SHARES),
-    },
-    _of_route,
+    Field("match", named(_text(MAX_ATTRIBUTE_LENGTH), MAX_MATCH)),
+    Field("subset", _SUBSET),
+    Field("split", many(_SHARE, MAX_SHARES)),
+    conflicts=_of_route,
 )
 _BALANCING = struct(
     Balancing,
-    {
-        "policy": one_of(("", *POLICIES)),
-        "zone": one_of(ZoneUse, ZoneUse),
-        "spill_factor": number(1, 10),
-        "slow_start_ms": _MS,
-        "slow_start_min_pct": whole(1, 100),
-        "panic_pct": _PCT,
-    },
+    Field("policy", _word("", *POLICIES)),
+    Field("zone", _word(*ZoneUse)),
+    Field("spill_factor", _number(1, 10)),
+    Field("slow_start_ms", _MS),
+    Field("slow_start_min_pct", whole(1, 100)),
+    Field("panic_pct", _PCT),
 )
 _WINDOW = struct(
     Window,
-    {
-        "type": one_of(WindowType, WindowType),
-        "size": whole(1, _HOUR_MS),
-        "buckets": whole(1, 100),
-    },
-    _of_window,
+    Field("type", _word(*WindowType)),
+    Field("size", whole(1, _HOUR_MS)),
+    Field("buckets", whole(1, 100)),
+    conflicts=_of_window,
 )
 _BREAKER = struct(
     BreakerSettings,
-    {
-        "mode": one_of(BreakerMode, BreakerMode),
-        "window": _WINDOW,
-        "min_calls": whole(1, 1_000_000),
-        "failure_rate_pct": whole(1, 100),
-        "slow_ms": whole(1, _HOUR_MS),
-        "slow_rate_pct": _PCT,
-        "consecutive_errors": _IN_A_ROW,
-        "consecutive_connect_errors": _IN_A_ROW,
-        "open_ms": whole(100, _HOUR_MS),
-        "open_multiplier": number(1, 10),
-        "open_max_ms": whole(100, _DAY_MS),
-        "jitter_pct": _PCT,
-        "half_open_permits": whole(1, 1_000),
-        "half_open_successes": whole(1, 1_000),
-        "half_open_timeout_ms": whole(_MIN_HALF_OPEN_MS, _HOUR_MS),
-        "max_ejection_pct": _PCT,
-        "min_healthy": whole(0, 10_000),
-        "half_open_on_check": _FLAG,
-        "error_statuses": _STATUSES,
-        "ignore_statuses": _STATUSES,
-    },
-    _of_breaker,
+    Field("mode", _word(*BreakerMode)),
+    Field("window", _WINDOW),
+    Field("min_calls", whole(1, 1_000_000)),
+    Field("failure_rate_pct", whole(1, 100)),
+    Field("slow_ms", whole(1, _HOUR_MS)),
+    Field("slow_rate_pct", _PCT),
+    Field("consecutive_errors", _IN_A_ROW),
+    Field("consecutive_connect_errors", _IN_A_ROW),
+    Field("open_ms", whole(100, _HOUR_MS)),
+    Field("open_multiplier", _number(1, 10)),
+    Field("open_max_ms", whole(100, _DAY_MS)),
+    Field("jitter_pct", _PCT),
+    Field("half_open_permits", whole(1, 1_000)),
+    Field("half_open_successes", whole(1, 1_000)),
+    Field("half_open_timeout_ms", whole(_MIN_HALF_OPEN_MS, _HOUR_MS)),
+    Field("max_ejection_pct", _PCT),
+    Field("min_healthy", whole(0, 10_000)),
+    Field("half_open_on_check", FLAG),
+    Field("error_statuses", _STATUSES),
+    Field("ignore_statuses", _STATUSES),
+    conflicts=_of_breaker,
 )
 _RETRY = struct(
     Retry,
-    {
-        "attempts": whole(1, 10),
-        "budget_pct": _PCT,
-        "idempotent_only": _FLAG,
-        "on": _ON,
-    },
+    Field("attempts", whole(1, 10)),
+    Field("budget_pct", _PCT),
+    Field("idempotent_only", FLAG),
+    Field("on", _ON),
 )
 _POLICY = struct(
     Policy,
-    {
-        "balancing": _BALANCING,
-        "breaker": _BREAKER,
-        "retry": _RETRY,
-        "routes": many(_ROUTE, MAX_ROUTES),
-        "failover": once_each(_SERVICE, MAX_FAILOVER),
-    },
-    _of_policy,
+    Field("balancing", _BALANCING),
+    Field("breaker", _BREAKER),
+    Field("retry", _RETRY),
+    Field("routes", many(_ROUTE, MAX_ROUTES)),
+    Field("failover", once_each(_SERVICE, MAX_FAILOVER)),
+    conflicts=_of_policy,
 )
-# Of a policy, as JSON Schema.
 SCHEMA = _POLICY.schema

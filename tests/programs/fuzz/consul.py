@@ -5,7 +5,7 @@ import math
 import msgspec
 
 from registry.catalog import limits
-from registry.http.reading.fields import NAME, SERVICE_ID
+from registry.fields import NAME, SERVICE_ID
 from registry.http.reading.hosts import is_endpoint, is_host
 from registry.http.warnings import ignore
 from registry.model import NamedCheck, RegistrationRequest

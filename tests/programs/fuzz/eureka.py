@@ -5,7 +5,7 @@ import gzip
 import msgspec
 
 from registry.catalog import limits
-from registry.http.reading.fields import NAME, SERVICE_ID
+from registry.fields import NAME, SERVICE_ID
 from registry.http.reading.hosts import is_endpoint, is_host
 from registry.model import RegistrationRequest
 from registry.protocols.eureka.stored import original_of

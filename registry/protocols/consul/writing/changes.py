@@ -13,7 +13,7 @@ from registry.addresses import canonical_host
 from registry.catalog import limits
 from registry.catalog.cause_texts import REPORTED
 from registry.catalog.records import Slot
-from registry.http.reading.fields import invalid
+from registry.fields import invalid
 from registry.model import (
     COPY_MARK,
     CheckState,

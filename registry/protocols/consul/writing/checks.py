@@ -6,7 +6,7 @@ from urllib.parse import SplitResult
 from msgspec.structs import replace
 
 from registry.catalog import limits
-from registry.http.reading.fields import remark
+from registry.fields import remark
 from registry.http.reading.hosts import HOST_RULE, is_host
 from registry.model import REPORTED_KIND, CheckState, Finding, NamedCheck
 from registry.protocols.consul.writing.document import Document

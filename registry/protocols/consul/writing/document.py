@@ -9,9 +9,10 @@ import re
 from collections.abc import Iterable
 from typing import Self
 
+from registry import fields
 from registry.errors import InvalidField
-from registry.http.reading import fields
-from registry.http.reading.json_body import Fields, json_object, kind_of
+from registry.fields import kind_of
+from registry.http.reading.json_body import Fields, json_object
 from registry.texts import scalars
 from registry.texts.visible import visible
 
@@ -115,10 +116,7 @@ class Document:
 
     def flag(self, key: str) -> bool:
         """Return a boolean."""
-        found = scalars.flag(self.get(key) or False)
-        if found is None:
-            raise self.invalid(key, "must be true or false")
-        return found
+        return fields.FLAG.check(self.get(key) or False, self.name(key), None)
 
     def seconds(self, key: str, low_s: float, high_s: float) -> float:
         """Return a duration; 0 if it is absent or negative.
@@ -142,13 +140,13 @@ class Document:
         """Return an object; an empty one if it is absent."""
         return Document(self.mapping(key), f"{self.name(key)}.")
 
-    def children(self, key: str, most: int) -> list["Document"]:
+    def children(self, key: str, max_items: int) -> list["Document"]:
         """Return a list of objects."""
         name, values = self.name(key), self.get(key) or []
         if not isinstance(values, list):
             raise self.invalid(key, f"must be a list, not {kind_of(values)}")
-        if len(values) > most:
-            raise self.invalid(key, f"may hold at most {most}")
+        if len(values) > max_items:
+            raise self.invalid(key, f"may hold at most {max_items}")
         return [
             Document(_object(value or {}, f"{name}[{place}]"), f"{name}[{place}].")
             for place, value in enumerate(values)

@@ -9,12 +9,12 @@ from aiohttp.typedefs import Handler
 
 from registry.catalog import limits
 from registry.errors import NotFound, UnknownCheck, UnknownServiceId
+from registry.fields import invalid, remark
 from registry.http.access.grants import Right
 from registry.http.access.rules import Rule
 from registry.http.connections.request_queue import Priority
 from registry.http.mounts import Route
 from registry.http.reading import parse
-from registry.http.reading.fields import invalid, remark
 from registry.http.warnings import Warn, warn
 from registry.model import CheckState, Finding, NamedCheck, Registration
 from registry.protocols.consul.conventions import PREFIX

@@ -24,7 +24,7 @@ from registry.catalog.cause_texts import DEREGISTERED
 from registry.catalog.commands import Key
 from registry.catalog.records import key_of
 from registry.catalog.views import Catalog
-from registry.http.reading.fields import SERVICE_ID
+from registry.fields import SERVICE_ID
 from registry.model import Registration, ServiceId
 from registry.protocols.consul import annotations
 from registry.protocols.consul.writing.checks import ID_PREFIX

@@ -20,7 +20,7 @@ from registry.errors import (
     UnknownCheck,
     UnknownServiceId,
 )
-from registry.http.reading.fields import invalid
+from registry.fields import invalid
 from registry.http.warnings import Warn
 from registry.model import (
     CheckState,

@@ -10,8 +10,8 @@ from dataclasses import dataclass
 import orjson
 
 from registry.catalog import limits
-from registry.http.reading.fields import invalid, printable, whole_number
-from registry.http.reading.json_body import Fields, kind_of
+from registry.fields import invalid, kind_of, printable, whole_number
+from registry.http.reading.json_body import Fields
 from registry.protocols.eureka.stored import EurekaStatus, Original
 from registry.protocols.plain_errors import shown
 from registry.texts import scalars

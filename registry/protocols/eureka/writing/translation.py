@@ -11,7 +11,7 @@ import msgspec
 
 from registry.addresses import is_wildcard
 from registry.catalog import limits
-from registry.http.reading.fields import invalid
+from registry.fields import invalid
 from registry.http.reading.hosts import HOST_RULE, is_host
 from registry.model import REPORTED_KIND, NamedCheck, RegistrationRequest, Status
 from registry.protocols.eureka import stored

@@ -19,7 +19,7 @@ from msgspec import structs
 from registry.catalog.named_checks import NOT_REPORTED
 from registry.catalog.records import key_of
 from registry.errors import RegistrationChanged, UnknownCheck, UnknownServiceId
-from registry.http.reading.fields import invalid
+from registry.fields import invalid
 from registry.http.warnings import Warn
 from registry.model import (
     CheckState,

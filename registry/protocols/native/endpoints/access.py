@@ -10,9 +10,7 @@ import orjson
 from aiohttp import web
 
 from registry.http.access.grants import EVERY, PER_SERVICE, Right
-from registry.http.answers import (
-    json_response,
-)
+from registry.http.answers import json_response
 from registry.http.guard import grant_of, page_obstacle
 from registry.model import FROM_ELSEWHERE, Instance
 from registry.protocols.native.endpoints import Endpoints
@@ -24,7 +22,7 @@ _ANYONE = (Right.REGISTER, Right.DISCOVER, Right.REPORT)
 
 
 class AccessApi(Endpoints):
-    """The handlers of one replica."""
+    """Handlers that show the rights of clients."""
 
     def routes(self) -> list[web.RouteDef]:
         return [
@@ -64,7 +62,7 @@ class AccessApi(Endpoints):
         return json_response(orjson.dumps({"readers": readers, "exposed": exposed}))
 
     async def _services_with_secrets(self) -> list[str]:
-        """Return the first few of them. Other tasks get their turns meanwhile."""
+        """Return the first few such services. Other tasks get their turns meanwhile."""
         found: list[str] = []
         seen = 0
         for name in self._context.discovery.names():

@@ -1,7 +1,7 @@
 """Drains and undrains one instance, or all instances on a host.
 
-They are looked up in this replica's catalog. So the replica first catches up with all
-acknowledged writes, such as a registration at another replica.
+The instances are looked up in this replica's catalog. So the replica first catches up
+with all acknowledged writes, such as a registration at another replica.
 """
 
 from contextlib import suppress
@@ -11,19 +11,15 @@ import orjson
 from aiohttp import web
 
 from registry.errors import IndexNotReached, NotCaughtUp, NotReplicated
-from registry.http.answers import (
-    INDEX_HEADER,
-    json_response,
-)
+from registry.http.answers import INDEX_HEADER, json_response
 from registry.http.guard import judged_service
-from registry.http.reading import parse
 from registry.http.warnings import warn
 from registry.protocols.native.endpoints import Endpoints
-from registry.protocols.native.messages import orders, render
+from registry.protocols.native.messages import orders, parameters, render
 from registry.services.discovery import CONSISTENT, Consistency
 from registry.services.drains import Drained, DrainRequest
 
-# Services in the answer for a host.
+# How many services the answer for a host names.
 MAX_NAMED = 100
 
 
@@ -40,7 +36,7 @@ class DrainingApi(Endpoints):
 
     async def drain(self, request: web.Request) -> web.Response:
         """``POST /instances/{service_id}/drain``, with or without a body."""
-        service_id = parse.service_id(request.match_info["service_id"])
+        service_id = parameters.ID.read(request)
         wanted = await self._request(request)
         deadline_s = await self._caught_up()
         index = await self._context.drains.drain(
@@ -50,7 +46,7 @@ class DrainingApi(Endpoints):
 
     async def undrain(self, request: web.Request) -> web.Response:
         """``POST /instances/{service_id}/undrain``."""
-        service_id = parse.service_id(request.match_info["service_id"])
+        service_id = parameters.ID.read(request)
         deadline_s = await self._caught_up()
         index = await self._context.drains.undrain(
             service_id, deadline_s=deadline_s, name=judged_service(request)
@@ -59,7 +55,7 @@ class DrainingApi(Endpoints):
 
     async def drain_host(self, request: web.Request) -> web.Response:
         """``POST /hosts/{host}/drain``: all instances that are registered there."""
-        host = parse.host_in_path(request.match_info["host"])
+        host = parameters.HOST.read(request)
         wanted = await self._request(request)
         deadline_s = await self._caught_up()
         done = await self._context.drains.drain_host(
@@ -71,7 +67,7 @@ class DrainingApi(Endpoints):
 
     async def undrain_host(self, request: web.Request) -> web.Response:
         """``POST /hosts/{host}/undrain``."""
-        host = parse.host_in_path(request.match_info["host"])
+        host = parameters.HOST.read(request)
         deadline_s = await self._caught_up()
         done = await self._context.drains.undrain_host(host, deadline_s=deadline_s)
         return await self._done(host, "undrained", done, deadline_s)
@@ -94,10 +90,10 @@ class DrainingApi(Endpoints):
     async def _done(
         self, host: str, what: str, done: Drained, deadline_s: float
     ) -> web.Response:
-        """Answer with the services on the host that nobody can call now."""
+        """Answer with the host's services that have no healthy instance now."""
         fields: dict[str, object] = {"host": host, what: done.count}
-        # The drains took effect, so their answer must not fail. Without these fields,
-        # the client knows that it was not told.
+        # The drains took effect, so their answer must not fail. If these fields are
+        # missing, the client knows that the replica could not find out.
         with suppress(NotReplicated, NotCaughtUp, IndexNotReached):
             applied = Consistency(min_index=done.index)
             await self._context.discovery.reach(applied, deadline_s=deadline_s)

@@ -1,6 +1,6 @@
-"""Explains states: `/why`, what has changed, and single registrations.
+"""Explains states: `/why`, the history of changes, and single registrations.
 
-Like other reads they take ``min_index``, ``consistent`` and ``stale``.
+Like other reads, these take ``min_index``, ``consistent`` and ``stale``.
 """
 
 import re
@@ -12,23 +12,16 @@ from msgspec.structs import asdict, replace
 
 from registry.catalog.records import POSITION_BITS, Lease
 from registry.errors import UnknownServiceId
+from registry.fields import NAME
 from registry.health.plan import Plan
 from registry.http.access.grants import EVERY, Right
-from registry.http.answers import (
-    json_response,
-    read_headers,
-)
+from registry.http.answers import json_response, read_headers
 from registry.http.guard import may, permit, permit_found
 from registry.http.problems import problem_response
-from registry.http.reading import parse
-from registry.http.reading.fields import NAME
 from registry.model import CheckResult, Drain, Instance, Transition
 from registry.protocols.native.endpoints import Endpoints
-from registry.protocols.native.messages import options
-from registry.protocols.native.messages.render import (
-    instance_fields,
-    timestamp,
-)
+from registry.protocols.native.messages import options, parameters
+from registry.protocols.native.messages.render import instance_fields, timestamp
 from registry.protocols.registrations.checks import lenient_fields
 from registry.replication.readiness import degraded
 from registry.services.findings import Explanation
@@ -36,7 +29,7 @@ from registry.services.refusals import Refusal
 from registry.services.why import Sees, cause_for, line_for
 
 MAX_HISTORY = 50
-# What begins like an IP address, which could also be the name of a service.
+# The beginning of an IP address. Such a text would also be a valid service name.
 _IP = re.compile(r"\d+\.\d+\.\d+\.\d+|[0-9a-fA-F]*:[0-9a-fA-F:]*:")
 
 
@@ -54,7 +47,8 @@ class ExplainApi(Endpoints):
 
     async def latest(self, request: web.Request) -> web.Response:
         """``GET /history``: the last changes of all services, newest first."""
-        names, limit = options.history_options(request.rel_url)
+        limit = options.LIMIT.read(request.query) or options.SHOWN_CHANGES
+        names = options.WATCHED.read(request.query)
         headers = await self._reach(request)
         lines = self._context.catalog.latest(limit, names)
         sees = _sees(request)
@@ -66,7 +60,7 @@ class ExplainApi(Endpoints):
 
     async def history(self, request: web.Request) -> web.Response:
         """``GET /services/{service_name}/history``: newest first."""
-        name = parse.service_name(request.match_info["service_name"])
+        name = parameters.NAME.read(request)
         headers = await self._reach(request)
         lines = self._context.catalog.history(name)[::-1][:MAX_HISTORY]
         shown = [_line(line_for(line, _sees(request))) for line in lines]
@@ -75,7 +69,7 @@ class ExplainApi(Endpoints):
 
     async def instance(self, request: web.Request) -> web.Response:
         """``GET /instances/{service_id}``: one registration, also after its end."""
-        service_id = parse.service_id(request.match_info["service_id"])
+        service_id = parameters.ID.read(request)
         headers = await self._reach(request)
         if (name := self._context.discovery.name_of(service_id)) is not None:
             # The id may have moved to another service during the wait.
@@ -116,20 +110,21 @@ class ExplainApi(Endpoints):
 
     async def why(self, request: web.Request) -> web.Response:
         """``GET /why?q=NAME|ID|HOST|HOST:PORT``."""
-        asked = options.question(request.rel_url)
+        asked = options.QUESTION.read(request.query) or ""
         headers = await self._reach(request)
         sees = _sees(request)
         explanation = await self._context.why.explain(asked, sees)
         if explanation.matched == "nothing":
-            # There may be something that the client must not know of.
+            # The question may match something that the client is not allowed to see.
             permit(request, Right.DISCOVER, _service_of(asked))
         return json_response(orjson.dumps(_document(explanation)), headers)
 
     async def refusals(self, request: web.Request) -> web.Response:
-        """``GET /refusals``: those of this replica, newest first."""
-        name, limit = options.refusals_options(request.rel_url)
+        """``GET /refusals``: the writes that this replica refused, newest first."""
+        limit = options.REFUSED_LIMIT.read(request.query) or options.SHOWN_REFUSALS
+        name = options.REFUSED_NAME.read(request.query) or ""
         latest = self._context.refusals.latest(name, limit)
-        shown = [_refused(refusal) for refusal in latest]
+        shown = [{k: v for k, v in _refusal(r).items() if v} for r in latest]
         return json_response(orjson.dumps({"refusals": shown}))
 
     async def _reach(self, request: web.Request) -> dict[str, str]:
@@ -242,19 +237,5 @@ def _drain(drain: Drain) -> dict[str, object]:
 
 
 def _refusal(refusal: Refusal) -> dict[str, object]:
-    return {
-        "at": timestamp(refusal.at_ms),
-        "peer": refusal.peer,
-        "request": refusal.request,
-        "name": refusal.name,
-        "service_id": refusal.service_id,
-        "host": refusal.host,
-        "code": refusal.code,
-        "detail": refusal.detail,
-    }
-
-
-def _refused(refusal: Refusal) -> dict[str, object]:
-    at = timestamp(refusal.at_ms)
-    kept = asdict(refusal)
-    return {"at": at, **{k: v for k, v in kept.items() if v and k != "at_ms"}}
+    fields = asdict(refusal)
+    return {"at": timestamp(fields.pop("at_ms")), **fields}

@@ -14,6 +14,7 @@ from aiohttp import web
 from registry.catalog.policy import DEFAULT, Policy
 from registry.catalog.records import PolicyRecord
 from registry.errors import InvalidField, InvalidPolicy, PolicyChanged
+from registry.fields import STRING, Kind, one_of, pattern_schema
 from registry.http.access.grants import Right
 from registry.http.answers import (
     INDEX_HEADER,
@@ -23,11 +24,11 @@ from registry.http.answers import (
     without_encoding,
 )
 from registry.http.guard import permit
-from registry.http.reading import parse
 from registry.http.reading.json_body import Fields, json_object
 from registry.model import ServiceName
 from registry.protocols.native.endpoints import Endpoints
-from registry.protocols.native.messages import options
+from registry.protocols.native.messages import options, parameters
+from registry.protocols.native.messages.parameters import Header
 from registry.protocols.native.messages.render import timestamp
 from registry.routing.policies.document import full
 from registry.routing.policies.policies import NONE, WHATEVER, parsed
@@ -35,6 +36,15 @@ from registry.services.discovery import CONSISTENT
 from registry.texts.spelling import Names
 
 ETAG = re.compile(r'(?:W/)?"([0-9A-Za-z]{1,8})-([0-9]{1,19})"')
+# ``_expected`` checks these headers together.
+CONDITIONS = (
+    Header(
+        "If-Match",
+        Kind(STRING.check, pattern_schema(f"(?:[*]|{ETAG.pattern})")),
+        "The `ETag` of the policy to replace. 412 if it has changed",
+    ),
+    Header("If-None-Match", one_of("*"), "Write only if the service has no policy"),
+)
 # Fields that an answer has in addition to the policy.
 _ANSWERED = Names(("service_name", "default", "position", "updated_at", "warnings"))
 
@@ -51,8 +61,8 @@ class PolicyApi(Endpoints):
         ]
 
     async def get(self, request: web.Request) -> web.Response:
-        """``GET /services/{service_name}/policy``; by default it has the defaults."""
-        name = parse.service_name(request.match_info["service_name"])
+        """``GET /services/{service_name}/policy``: its own policy, or the defaults."""
+        name = parameters.NAME.read(request)
         _, consistency = options.services_options(request.rel_url)
         provenance = await self._context.reach(consistency)
         record = self._context.policies.get(name)
@@ -66,7 +76,7 @@ class PolicyApi(Endpoints):
 
     async def put(self, request: web.Request) -> web.Response:
         """``PUT /services/{service_name}/policy``, with ``If-Match`` or without."""
-        name = parse.service_name(request.match_info["service_name"])
+        name = parameters.NAME.read(request)
         body = await self._context.read_body(request)
         fields = json_object(body)
         policy, position = _taken(fields, name)
@@ -87,7 +97,7 @@ class PolicyApi(Endpoints):
 
     async def delete(self, request: web.Request) -> web.Response:
         """``DELETE /services/{service_name}/policy``; may be repeated."""
-        name = parse.service_name(request.match_info["service_name"])
+        name = parameters.NAME.read(request)
         deadline_s = self._context.deadline_s()
         expected = await self._expected(request, name, deadline_s)
         written = await self._context.policies.delete(
@@ -133,7 +143,7 @@ class PolicyApi(Endpoints):
     def _positions(self, if_match: str) -> set[int]:
         """Return the positions in a list of ETags.
 
-        Clients of earlier versions still have weak ETags. They are taken, too.
+        Weak ETags are accepted too, as clients of earlier versions still have them.
         """
         cluster = self._context.discovery.cluster_id()[:8]
         positions = set()
@@ -152,16 +162,16 @@ class PolicyApi(Endpoints):
 
 
 def etag(cluster_id: str, position: int) -> str:
-    """Return what names one state of one policy; 0: that of none.
+    """Return the ETag of one state of one policy; position 0: the default policy.
 
-    It is strong, since proxies and libraries refuse a weak one in ``If-Match`` (RFC
-    9110, 13.1.1).
+    The ETag is strong, since proxies and libraries refuse weak ones in ``If-Match``
+    (RFC 9110, 13.1.1).
     """
     return f'"{cluster_id[:8]}-{position}"'
 
 
 def _taken(fields: Fields, name: ServiceName) -> tuple[Policy, int | None]:
-    """Return the policy of a body, and the position that it says to be of.
+    """Return the policy in a body, and the ``position`` that the client sent back.
 
     Raises InvalidPolicy.
     """

@@ -15,23 +15,16 @@ from aiohttp import web
 
 from registry.addresses import host_port
 from registry.errors import InvalidField, Overloaded
-from registry.http.answers import (
-    pieces_response,
-    read_headers,
-)
+from registry.http.answers import pieces_response, read_headers
 from registry.model import Instance
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints
 from registry.protocols.native.messages import options
-from registry.services.discovery import (
-    PLAIN,
-    InstanceFilter,
-    as_text,
-)
+from registry.services.discovery import PLAIN, InstanceFilter, as_text
 
 # Far more than one Prometheus can scrape.
 MAX_TARGETS = 50_000
-# In time, not in instances: one with much metadata takes as long as a dozen others.
+# A time, not a count: an instance with much metadata takes as long as a dozen others.
 MAX_TURN_S = 0.002
 # Instances whose filter is checked in one turn of the loop: less than a millisecond.
 MATCHED_AT_ONCE = 1_000
@@ -55,8 +48,9 @@ class PrometheusApi(Endpoints):
         return [web.get("/sd/prometheus", self.targets)]
 
     async def targets(self, request: web.Request) -> web.Response:
-        """``GET /sd/prometheus``, filtered by services and as lists are."""
-        names, wanted, consistency = options.targets_options(request.rel_url)
+        """``GET /sd/prometheus``, with ``service`` and the filters of lists."""
+        names, consistency = options.watched_options(request.rel_url)
+        wanted = options.instance_filter(request.rel_url, default_status="all")
         deadline_s = self._context.deadline_s()
         await self._context.discovery.reach(consistency, deadline_s=deadline_s)
         try:

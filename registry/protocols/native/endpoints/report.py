@@ -14,10 +14,10 @@ import orjson
 from aiohttp import web
 
 from registry.errors import NotPermitted
+from registry.fields import NAME
 from registry.http.access.grants import EVERY, Right
 from registry.http.guard import may, permit
 from registry.http.reading import parse
-from registry.http.reading.fields import NAME
 from registry.http.warnings import warn
 from registry.protocols.native.endpoints import Endpoints
 from registry.protocols.native.messages import report_rules
@@ -41,7 +41,7 @@ class ReportApi(Endpoints):
     async def report(self, request: web.Request) -> web.Response:
         """``POST /report``: takes all reports of a body, or none if one is invalid.
 
-        Those that the client may not send are ignored. Raises NotPermitted if it may
+        Reports that the client may not send are ignored. Raises NotPermitted if it may
         send none of them.
         """
         body = await self._context.read_large_body(request, MAX_BODY_BYTES, _TOO_LARGE)
@@ -75,7 +75,7 @@ def _is_permitted(request: web.Request, service: str | None) -> bool:
     """``service``: see ``Reports.service_of``."""
     if service is None:
         return may(request, Right.REPORT, EVERY)
-    # No service has another name, so the report will be counted as unknown.
+    # An invalid name belongs to no service, so its report will be counted as unknown.
     return NAME.fullmatch(service) is None or may(request, Right.REPORT, service)
 
 

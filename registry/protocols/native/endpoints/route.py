@@ -11,33 +11,24 @@ from functools import partial
 
 import orjson
 from aiohttp import web
+from msgspec.structs import asdict
 
-from registry.catalog.policy import Retry
 from registry.errors import RegistryError
 from registry.http.access.grants import Right
-from registry.http.answers import (
-    INDEX_HEADER,
-    age_headers,
-    json_response,
-)
+from registry.http.answers import INDEX_HEADER, age_headers, json_response
 from registry.http.guard import permit
 from registry.http.problems import problem_document, problem_response
-from registry.http.reading import parse
 from registry.http.warnings import warn
 from registry.model import BreakerState, Instance
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints
-from registry.protocols.native.messages import options, route_options
+from registry.protocols.native.messages import options, parameters, route_options
 from registry.routing.picks.request import Picked, PickRequest, Verdict
-from registry.services.discovery import (
-    EVERY,
-    PLAIN,
-    Consistency,
-)
+from registry.services.discovery import EVERY, PLAIN, Consistency
 
 PICK_HEADER = "X-Registry-Pick"
 NO_STORE = {"Cache-Control": "no-store"}
-# Of one request with many picks, in one turn of the event loop.
+# How long a request with many picks may work in one turn of the event loop.
 MAX_TURN_S = 0.005
 
 
@@ -57,7 +48,7 @@ class RouteApi(Endpoints):
 
     async def route(self, request: web.Request) -> web.Response:
         """``GET /route/{service_name}``."""
-        name = parse.service_name(request.match_info["service_name"])
+        name = parameters.NAME.read(request)
         query = request.rel_url.query
         wanted = route_options.by_query(name, query)
         consistency = _consistency(request)
@@ -147,7 +138,7 @@ class RouteApi(Endpoints):
         document["instance"] = _chosen_fields(picked)
         if picked.alternates:
             document["alternates"] = [_fields(i) for i in picked.alternates]
-        document["retry"] = _retry(picked.retry)
+        document["retry"] = asdict(picked.retry)
         if picked.verdicts:
             document["candidates"] = [_verdict(v) for v in picked.verdicts]
         return document
@@ -166,7 +157,7 @@ def _chosen_fields(picked: Picked) -> dict[str, object]:
 
 
 def _fields(instance: Instance) -> dict[str, object]:
-    """Return the fields of an instance that are not empty and no renewal changes."""
+    """Return an instance's fields, without empty ones and those a renewal changes."""
     registration, breaker = instance.registration, instance.breaker
     state = BreakerState.CLOSED if breaker is None else breaker.state
     fields: dict[str, object] = {
@@ -185,15 +176,6 @@ def _fields(instance: Instance) -> dict[str, object]:
     if registration.metadata:
         fields["metadata"] = registration.metadata
     return fields
-
-
-def _retry(retry: Retry) -> dict[str, object]:
-    return {
-        "attempts": retry.attempts,
-        "budget_pct": retry.budget_pct,
-        "idempotent_only": retry.idempotent_only,
-        "on": retry.on,
-    }
 
 
 def _verdict(verdict: Verdict) -> dict[str, object]:

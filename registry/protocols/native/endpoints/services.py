@@ -20,19 +20,20 @@ from registry.http.answers import (
 )
 from registry.http.connections.connection import ApiProtocol
 from registry.http.guard import judged_service, may, permit, permit_found
-from registry.http.reading import parse
 from registry.http.warnings import warn, warnings_of
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints
-from registry.protocols.native.messages import heartbeat, options, render, service_lists
+from registry.protocols.native.messages import (
+    heartbeat,
+    options,
+    parameters,
+    render,
+    service_lists,
+)
 from registry.protocols.native.messages.render import written_response
 from registry.protocols.registrations import registration
 from registry.services.discovery import EVERY as EVERY_INSTANCE
-from registry.services.discovery import (
-    HEALTHY,
-    PLAIN,
-    InstanceFilter,
-)
+from registry.services.discovery import HEALTHY, PLAIN, InstanceFilter
 
 
 class ServicesApi(Endpoints):
@@ -70,7 +71,7 @@ class ServicesApi(Endpoints):
 
     async def deregister(self, request: web.Request) -> web.Response:
         """``DELETE /deregister/{service_id}``."""
-        service_id = parse.service_id(request.match_info["service_id"])
+        service_id = parameters.ID.read(request)
         index = await self._context.registrar.deregister(
             service_id,
             deadline_s=self._context.deadline_s(),
@@ -80,7 +81,7 @@ class ServicesApi(Endpoints):
 
     async def heartbeat(self, request: web.Request) -> web.Response:
         """``POST /heartbeat/{service_id}``, with or without a body."""
-        service_id = parse.service_id(request.match_info["service_id"])
+        service_id = parameters.ID.read(request)
         within_s = self._context.body_within_s
         report = await heartbeat.read_status_report(request, within_s=within_s)
         index = await self._context.registrar.heartbeat(
@@ -93,7 +94,7 @@ class ServicesApi(Endpoints):
 
     async def service(self, request: web.Request) -> web.Response:
         """``GET /services/{service_name}``."""
-        name = parse.service_name(request.match_info["service_name"])
+        name = parameters.NAME.read(request)
         wanted, consistency = options.service_options(request.rel_url)
         blocking = options.blocking_options(request.rel_url)
         if blocking is not None:
@@ -152,7 +153,7 @@ class ServicesApi(Endpoints):
             await context.watchers.hold(request, asyncio.ensure_future(waiting))
 
     def _former(self, service_id: str | None) -> tuple[str, ...]:
-        """Return the service that holds an id: it must be permitted, too."""
+        """Return the service that holds an id: the client needs rights for it too."""
         former = (
             None
             if service_id is None

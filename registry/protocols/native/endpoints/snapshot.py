@@ -1,12 +1,12 @@
 """`GET /snapshot`: the whole catalog as a file, for backups.
 
-It has the state at the beginning of the answer. The state is encoded while the client
+The file has the state at the beginning of the answer. It is encoded while the client
 reads, so neither a large catalog nor a slow client delays other requests.
 
 A replica sees what it has sent, but not whether it was stored: the client's disk may be
 full. So `registry snapshot save` confirms a file that it has verified, by `POST
-/snapshot/saved`. Other programs do not, and count once they have read all; a second
-metric says when that was.
+/snapshot/saved`. Other programs do not confirm. Their backup counts once they have read
+the whole file, and a second metric says when that was.
 """
 
 import asyncio
@@ -18,11 +18,7 @@ import structlog
 from aiohttp import web
 
 from registry.errors import Overloaded
-from registry.http.answers import (
-    INDEX_HEADER,
-    age_headers,
-    json_response,
-)
+from registry.http.answers import INDEX_HEADER, age_headers, json_response
 from registry.http.connections.connection import ApiProtocol
 from registry.http.connections.middleware import NODE_HEADER
 from registry.ports import Clock
@@ -30,16 +26,16 @@ from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints
 from registry.protocols.native.messages import options
 
-# Each keeps its state in memory until the client has read it.
+# Each snapshot keeps its state in memory until the client has read it.
 MAX_AT_ONCE = 2
-# For the disk's worker to encode a piece, and for the client to read it.
+# The time for the disk's worker to encode a piece, and for the client to read it.
 PIECE_WITHIN_S = 30.0
 WHOLE_WITHIN_S = 1_800.0
 # The `registry` commands that do not confirm are older than this schema. They read the
 # file to verify it, and then refuse it.
 CONFIRMED_SINCE_SCHEMA = 6
 COMMAND_AGENT = "registry-cli"
-# More than the two clocks drift apart between two backups.
+# The wall clock and the monotonic clock drift apart less than this between two backups.
 CLOCK_SET_S = 10.0
 
 _log = structlog.stdlib.get_logger()
@@ -50,7 +46,7 @@ class _Moment:
     """A wall time that stays right if the clock is corrected later."""
 
     wall_s: float
-    # By the clock that nobody sets.
+    # By the monotonic clock.
     at_s: float
 
     @classmethod
@@ -97,7 +93,7 @@ class SnapshotApi(Endpoints):
     async def saved(self, request: web.Request) -> web.Response:
         """``POST /snapshot/saved``: a client has stored and verified a snapshot.
 
-        Perhaps that of another replica, as a load balancer may stand in between.
+        Behind a load balancer, the snapshot may have come from another replica.
         """
         self._saved = _Moment.now(self._context.clock)
         return json_response(b'{"status":"saved"}')
@@ -107,7 +103,7 @@ class SnapshotApi(Endpoints):
 
         With ``confirm`` the client promises to say when it has saved the snapshot.
         """
-        will_confirm = options.flag(request.rel_url, "confirm")
+        will_confirm = options.CONFIRM.read(request.query)
         wanted = options.consistency(request.rel_url)
         provenance = await self._context.reach(wanted)
         if self._running >= MAX_AT_ONCE:

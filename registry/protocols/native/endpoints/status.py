@@ -14,9 +14,7 @@ from aiohttp import web
 
 from registry.addresses import canonical_host
 from registry.http.access.grants import EVERY, Right
-from registry.http.answers import (
-    json_response,
-)
+from registry.http.answers import json_response
 from registry.http.guard import may
 from registry.ports import ClusterView
 from registry.protocols.frontend import Context
@@ -74,7 +72,8 @@ class StatusApi(Endpoints):
     async def ready(self, request: web.Request) -> web.Response:
         """``GET /ready``; with ``?leader=1`` writes must be possible, too."""
         view = self._context.view()
-        refusal = unready(view, leader_required=options.flag(request.rel_url, "leader"))
+        needs_leader = bool(options.LEADER.read(request.query))
+        refusal = unready(view, leader_required=needs_leader)
         if refusal is not None:
             raise refusal
         document: dict[str, object] = {"status": "ready"}
@@ -119,7 +118,7 @@ def all_degraded(
 ) -> list[str]:
     """Return the codes of everything that is wrong with this replica.
 
-    ``troubles`` are those outside of the cluster.
+    ``troubles`` are the codes of problems outside of the cluster.
     """
     codes = [*degraded(view), *troubles]
     if metrics.is_task_failing:

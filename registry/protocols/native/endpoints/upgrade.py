@@ -3,9 +3,7 @@
 import orjson
 from aiohttp import web
 
-from registry.http.answers import (
-    json_response,
-)
+from registry.http.answers import json_response
 from registry.protocols.native.endpoints import Endpoints
 from registry.replication import upgrade
 from registry.replication.readiness import not_caught_up

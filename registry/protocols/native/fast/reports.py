@@ -1,8 +1,8 @@
 """``POST /report`` with the report of one call.
 
 Clients that report each call by itself send as many reports as calls. The same rules
-and the same use case apply as in the ordinary handler. That one answers whenever the
-report may have to be refused, and nothing has been done before.
+and the same use case apply as in the ordinary handler. If the report may have to be
+refused, this file does nothing and leaves the answer to that handler.
 """
 
 from functools import partial
@@ -36,11 +36,11 @@ class FastReports:
         self._reports = reports
         self._periods = periods
         self._node_id = node_id
-        # By the body of the answer: there are only a few different ones.
+        # The heads of answers by their bodies, of which there are only a few.
         self._heads: dict[bytes, bytes] = {}
-        # Since the last scrape.
+        # Reports since the last scrape.
         self.taken = 0
-        # Of one answer in some milliseconds.
+        # Sampled from one answer every few milliseconds.
         self.latencies = SampledLatencies()
 
     def knows(self, request: PlainRequest) -> bool:

@@ -7,29 +7,20 @@ proxies add some.
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
-from registry.http.reading.fields import unfilled
+from registry.fields import unfilled
 from registry.http.reading.known_fields import MAX_SHOWN_CHARS
 from registry.http.warnings import warn
 from registry.protocols.native.hints.known_options import ALL, BY_REQUEST, Options
 from registry.protocols.native.hints.wrong_paths import refusal
 from registry.texts.spelling import MAX_SEARCHED
 
-# A body of a GET that says nothing, as some libraries send it: {}, [] or "".
+# Some libraries send an empty body with a GET: {}, [] or "".
 MAX_EMPTY_BYTES = 2
 _LIST = "GET /services"
 # What programs write for a variable without a value.
 _NO_VALUES = frozenset(("null", "undefined", "None", "nil"))
 
-# What other software calls an option.
-_OTHER_WORDS = {
-    "algorithm": "policy",
-    "datacenter": "zone",
-    "dc": "zone",
-    "region": "zone",
-    "strategy": "policy",
-    "timeout": "wait",
-}
-# Of a call's attributes, as policies name them.
+# In policies, the attributes of a call that are headers begin with this.
 _HEADER = "header."
 
 
@@ -59,7 +50,7 @@ def _operation(request: web.Request) -> str:
 
 
 def warn_of_options(request: web.Request, operation: str) -> None:
-    """Warn of options that have no effect, or of a value that nobody wants."""
+    """Warn of options that have no effect, and of values that look like mistakes."""
     options = BY_REQUEST.get(operation)
     if options is None:
         return
@@ -97,8 +88,8 @@ def _warn_of_unknown(
             request, f"{shown} is no option of {operation}: did you mean attr.{shown}?"
         )
         return
-    near = _OTHER_WORDS.get(option.lower())
-    if near not in options.known:
+    near = options.other_words.get(option.lower())
+    if near is None:
         near = options.names.nearest(option) or options.prefixes.nearest(option)
     if near is not None:
         suffix = ".KEY" if options.known[near].is_prefix else ""

@@ -1,50 +1,39 @@
 """The options of each request in any spelling, as `operations.py` describes them."""
 
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from collections.abc import Iterable
+from typing import Any
 
-import msgspec
-
+from registry.fields import other_words
+from registry.protocols.native.messages.parameters import Option
 from registry.protocols.native.openapi.operations import OPERATIONS
-from registry.protocols.native.openapi.parameters import Parameter
 from registry.texts.spelling import Names
 
 
-@dataclass(frozen=True, slots=True)
 class Options:
     """The options of one operation, or of all."""
 
-    known: Mapping[str, Parameter]
-    # Of options whose rest the client chooses, such as ``metadata`` of metadata.KEY.
-    prefixes: Names
-    names: Names
-    # Fields of the body, which have no effect in the query.
-    fields: Names
-
-    @classmethod
-    def of(cls, parameters: Iterable[Parameter], body: object = None) -> "Options":
-        """Return the options among these parameters. ``body`` may be a type."""
-        known = {p.name: p for p in parameters if p.where == "query"}
-        prefixes = [name for name, p in known.items() if p.is_prefix]
-        fields = msgspec.structs.fields(body) if isinstance(body, type) else ()
-        return cls(
-            known,
-            Names(prefixes),
-            Names(known.keys() - set(prefixes)),
-            Names(field.name for field in fields),
+    def __init__(self, taken: Iterable[object], body: object = None) -> None:
+        """``taken`` may include headers. ``body`` may be a schema."""
+        self.known = {o.name: o for o in taken if isinstance(o, Option)}
+        prefixes = [name for name, option in self.known.items() if option.is_prefix]
+        # Options whose rest the client chooses, such as ``metadata`` of metadata.KEY.
+        self.prefixes = Names(prefixes)
+        self.names = Names(self.known.keys() - set(prefixes))
+        self.other_words = other_words(list(self.known.values()))
+        # Fields of the body, which have no effect in the query.
+        self.fields = Names(
+            body.get("properties", ()) if isinstance(body, dict) else ()
         )
 
-    def find(self, option: str) -> Parameter | None:
-        """Return the parameter that an option belongs to."""
+    def find(self, option: str) -> Option[Any] | None:
+        """Return the row that an option belongs to."""
         found = self.known.get(option.partition(".")[0])
         return found if found is None or found.is_prefix == ("." in option) else None
 
     def is_list(self, option: str) -> bool:
         """Return True if the option may be there several times."""
         found = self.find(option)
-        return found is not None and (
-            found.is_prefix or found.schema.get("type") == "array"
-        )
+        return found is not None and found.is_list
 
     def meant(self, option: str) -> str | None:
         """Return the only known option that this one can mean.
@@ -67,10 +56,8 @@ class Options:
 
 
 BY_REQUEST = {
-    request: Options.of(operation.takes, operation.body)
+    request: Options(operation.takes, operation.body)
     for operations in OPERATIONS.values()
     for request, operation in operations.items()
 }
-ALL = Options.of(
-    parameter for options in BY_REQUEST.values() for parameter in options.known.values()
-)
+ALL = Options(row for options in BY_REQUEST.values() for row in options.known.values())

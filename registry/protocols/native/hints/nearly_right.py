@@ -1,7 +1,7 @@
 """Takes requests that are nearly right as they were meant.
 
-Before a request is routed, what has only one meaning is put right: a slash or blanks at
-the end of the path, and options in another spelling.
+Before a request is routed, mistakes with only one meaning are corrected: a slash or
+blanks at the end of the path, and options in another spelling.
 """
 
 from collections.abc import Sequence
@@ -19,9 +19,9 @@ from registry.protocols.native.hints.known_options import ALL
 
 AnyRequest = TypeVar("AnyRequest", bound=web.BaseRequest)
 
-# Its links are relative, so it has only one address.
+# The page's links are relative, so it must have only one address.
 _PAGE = "/docs/"
-# Perhaps the name of one is missing, as in a script with an empty variable.
+# Perhaps the name of a service is missing, as in a script with an empty variable.
 _ALL_SERVICES = "/services/"
 _BLANKS = ("%20", "%09", "%0A", "%0a", "%0D", "%0d")
 
@@ -99,8 +99,8 @@ async def leave_out_wrong_values(
     Earlier versions ignored these options, so a wrong value is no reason to refuse what
     they accepted. All values are checked before anything is done.
 
-    It belongs outside the guard, which must judge the request as it is answered:
-    without its ``service`` it is about all services.
+    This runs before the guard, which must judge the request as it is answered: without
+    its ``service``, a request is about all services.
     """
     respelled = request.get(_RESPELLED)
     while respelled:

@@ -1,22 +1,48 @@
-"""Parses the query options of reads, and the condition of a conditional GET.
+"""The options of reads: their tables, and what they mean together.
 
-A known option with an invalid value is refused, and so is one that is given twice but
-can have only one value. To ignore it would answer another question. For unknown options
-see `registry/protocols/native/hints/advice.py`.
+A known option with an invalid value is refused, and so is a repeated option that can
+have only one value. To ignore it would answer another question. For unknown options see
+`registry/protocols/native/hints/advice.py`; for those of picks, `route_options.py`.
 """
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from typing import Any
 
-from multidict import MultiMapping
 from yarl import URL
 
+from registry.addresses import split_host_port
 from registry.catalog import limits
-from registry.errors import InvalidField
-from registry.http.reading import parse
+from registry.catalog.commands import Key
+from registry.fields import (
+    FLAG,
+    SERVICE,
+    STRING,
+    Kind,
+    any_case,
+    any_text,
+    invalid,
+    list_schema,
+    one_of,
+    pattern_schema,
+    seconds,
+    text,
+    whole,
+)
 from registry.http.warnings import Warn
-from registry.model import Instance, Status
+from registry.model import BreakerState, Instance, ServiceName, Status
+from registry.protocols.native.messages import route_options
+from registry.protocols.native.messages.parameters import (
+    IGNORED,
+    NAME,
+    Header,
+    Option,
+    Query,
+    values,
+)
+from registry.protocols.native.messages.route_options import METADATA, TAG, VERSION
+from registry.routing.breakers.control import BreakerWanted
 from registry.services.discovery import (
     EVERY,
     HEALTHY,
@@ -25,11 +51,10 @@ from registry.services.discovery import (
     InstanceFilter,
 )
 from registry.services.refusals import KEPT
-from registry.texts import scalars
 
-# Services in one page of ``GET /services``: the maximum, and the default.
+# The entries in one page: the maximum, and the default for services and breakers.
 MAX_PAGE = 1_000
-# Refusals, and changes of all services, that are shown by default.
+# The default limits of ``GET /refusals`` and ``GET /history``.
 SHOWN_REFUSALS = 100
 SHOWN_CHANGES = 50
 
@@ -37,34 +62,133 @@ DEFAULT_WAIT_S = 30.0
 MAX_WAIT_S = 600.0
 # Services that one stream of events can name.
 MAX_WATCHED = 100
-# Of the question of ``GET /why``.
+# The length of the question in ``GET /why``.
 MAX_QUERY_CHARS = 512
-
+MAX_CURSOR_CHARS = 1_024
 # Instances whose metadata tells what the unknown options of a read may mean.
 MAX_SAMPLED = 10
 
-_MAX_INDEX = 2**63 - 1
-# All options of a list and of a pick.
-_OF_ONE_SERVICE = frozenset(
-    (
-        *("status", "tag", "zone", "version", "consistent", "min_index", "stale"),
-        *("index", "wait", "policy", "key", "exclude", "n"),
-        *("lease", "lease_ms", "explain"),
-    )
+_FLAG = FLAG.saying("must be true or false (also 1/0, yes/no, on/off)")
+_INDEX = whole(0, 2**63 - 1)
+
+# -- what every read has
+
+CONSISTENT = Option(
+    "consistent",
+    _FLAG,
+    "The answer holds every write that was acknowledged before this request",
 )
-# What JavaScript makes of a variable that has no id yet.
-_NO_ID = ("null", "undefined")
-_METADATA = "metadata."
+MIN_INDEX = Option(
+    "min_index", _INDEX, "Wait until this replica has applied this index"
+)
+CONSISTENCY = (
+    CONSISTENT,
+    MIN_INDEX,
+    Option(
+        "stale", _FLAG, "Answer even if this replica has not caught up since its start"
+    ),
+)
+
+
+def consistency(url: URL) -> Consistency:
+    """Parse the options that every read has."""
+    found = values(CONSISTENCY, url.query)
+    if not any(found.values()):
+        return PLAIN
+    wanted = Consistency(**found)
+    if wanted.stale and wanted.consistent:
+        raise invalid("stale", "contradicts consistent")
+    return wanted
+
+
+# -- the instances of a service
+
 _STATUSES: dict[str, Status | None] = {"all": None, **{s.value: s for s in Status}}
 _CACHED = {wanted: wanted for wanted in (HEALTHY, EVERY)}
 
 
-@dataclass(frozen=True, slots=True)
-class Page:
-    """A part of the list of services: ``limit`` names after ``after``."""
+def _sorted_set(given: list[object], *_: object) -> tuple[Any, ...]:
+    return tuple(sorted(set(given)))
 
-    after: str
-    limit: int
+
+def _only_one(given: list[str], *_: object) -> str | None:
+    """Version 0.1.0 ignored the option, so several values must not be refused."""
+    return given[0] if len(given) == 1 else None
+
+
+# Unlike picks, lists do not refuse a filter that is too long: it matches nothing.
+FILTERS: tuple[Option[Any], ...] = (
+    Option(
+        "status",
+        one_of(_STATUSES, any_case),
+        "Default: `healthy`. With any other value, instances also show their cause",
+    ),
+    replace(TAG, kind=Kind(_sorted_set, TAG.kind.schema)),
+    Option(
+        "zone",
+        Kind(STRING.check, text(limits.MAX_ZONE_LENGTH).schema),
+        "Only instances in this zone",
+        if_empty="only instances without a zone match",
+        other_words=route_options.ZONE_WORDS,
+    ),
+    replace(VERSION, kind=Kind(_only_one, VERSION.kind.schema), may_repeat=True),
+    replace(METADATA, kind=Kind(_sorted_set, METADATA.kind.schema)),
+)
+UNCHANGED = Header(
+    "If-None-Match", STRING, "The `ETag` of the last answer. 304 if nothing has changed"
+)
+
+
+def service_options(url: URL) -> tuple[InstanceFilter, Consistency]:
+    """Parse the options of ``GET /services/{name}``; without any: HEALTHY and PLAIN."""
+    if not url.raw_query_string:
+        return HEALTHY, PLAIN
+    return instance_filter(url, default_status="healthy"), consistency(url)
+
+
+def instance_filter(url: URL, *, default_status: str) -> InstanceFilter:
+    """Parse the ``FILTERS``."""
+    found = values(FILTERS, url.query)
+    wanted = InstanceFilter(_STATUSES[found.pop("status", default_status)], **found)
+    # The same object for the same filter: its answers are cached.
+    return _CACHED.get(wanted, wanted)
+
+
+def doubt_filters(query: Query, instances: Sequence[Instance], warn: Warn) -> None:
+    """Warn of ``env=prod`` where ``metadata.env=prod`` would filter, and so on."""
+    for name in _SINGLE_FILTERS:
+        if len(query.getall(name, ())) > 1:
+            warn(f"{name} was given more than once, so it does not filter")
+    unknown = {option for option in query if option not in _OF_ONE_SERVICE}
+    if unknown:
+        sample = instances[:MAX_SAMPLED]
+        known = {key for one in sample for key in one.registration.metadata}
+        for key in sorted(unknown & known):
+            warn(f"{key} is no option: did you mean metadata.{key}?")
+
+
+# -- blocking queries
+
+_AFTER_INDEX = Option(
+    "index", _INDEX, "Wait for a change after this index, which the last answer had"
+)
+_DURATION = seconds(0, MAX_WAIT_S).saying(
+    f"must be a duration such as 500ms, 30s or 5m, at most {MAX_WAIT_S:.0f}s"
+)
+_WAIT = Option(
+    "wait",
+    Kind(_DURATION.check, pattern_schema("[0-9]{1,9}([.][0-9]{1,9})?(ms|s|m)?")),
+    f"The longest wait, as `500ms`, `30s` or `5m`; up to {MAX_WAIT_S:g} s",
+    other_words=("timeout",),
+)
+BLOCKING = (_AFTER_INDEX, _WAIT)
+
+_SINGLE_FILTERS = tuple(option.name for option in FILTERS if option.may_repeat)
+_OF_ONE_SERVICE = frozenset(
+    option.name
+    for option in (*FILTERS, *CONSISTENCY, *BLOCKING, *route_options.OPTIONS)
+    if not option.is_prefix
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,94 +199,127 @@ class Blocking:
     wait_s: float
 
 
-def service_options(url: URL) -> tuple[InstanceFilter, Consistency]:
-    """Parse the options of ``GET /services/{name}``; without any: HEALTHY and PLAIN."""
-    if not url.raw_query_string:
-        return HEALTHY, PLAIN
-    query = url.query
-    return _filter(query), _consistency(query)
-
-
-def doubt_filters(
-    query: MultiMapping[str], instances: Sequence[Instance], warn: Warn
-) -> None:
-    """Warn of ``env=prod`` where ``metadata.env=prod`` would filter, and so on."""
-    if len(query.getall("version", ())) > 1:
-        warn("version was given more than once, so it does not filter")
-    unknown = {option for option in query if option not in _OF_ONE_SERVICE}
-    if unknown:
-        sample = instances[:MAX_SAMPLED]
-        known = {key for one in sample for key in one.registration.metadata}
-        for key in sorted(unknown & known):
-            warn(f"{key} is no option: did you mean metadata.{key}?")
-
-
-def services_options(url: URL) -> tuple[Page, Consistency]:
-    """Parse the options of ``GET /services``."""
-    query = url.query
-    after = _single(query, "after") or ""
-    if len(after) > limits.MAX_NAME_LENGTH:
-        rule = f"may have at most {limits.MAX_NAME_LENGTH} characters"
-        raise _invalid("after", rule)
-    page = Page(after, _number(query, "limit", low=1, high=MAX_PAGE, default=MAX_PAGE))
-    return page, _consistency(query)
-
-
 def blocking_options(url: URL) -> Blocking | None:
     """Parse ``index`` and ``wait``; None: answer at once."""
     if not url.raw_query_string:
         return None
-    query = url.query
-    index, wait = _single(query, "index"), _single(query, "wait")
+    index, wait = _AFTER_INDEX.sent(url.query), _WAIT.sent(url.query)
     if index is None:
         if wait is not None:
-            raise _invalid("wait", "needs an index: that of the last answer, or 0")
+            raise invalid("wait", "needs an index: that of the last answer, or 0")
         return None
-    after = _number(query, "index", low=0, high=_MAX_INDEX, default=0)
-    return Blocking(after, DEFAULT_WAIT_S if wait is None else _seconds("wait", wait))
+    after = _AFTER_INDEX.check(index)
+    return Blocking(after, DEFAULT_WAIT_S if wait is None else _WAIT.check(wait))
+
+
+# -- pages of services and of breakers
+
+_NEXT = "The `next` of the previous page"
+LIMIT = Option("limit", whole(1, MAX_PAGE), "The largest number of entries")
+PAGE = (Option("after", any_text(limits.MAX_NAME_LENGTH), _NEXT), LIMIT)
+
+
+@dataclass(frozen=True, slots=True)
+class Page:
+    """A part of the list of services: ``limit`` names after ``after``."""
+
+    after: str = ""
+    limit: int = MAX_PAGE
+
+
+def services_options(url: URL) -> tuple[Page, Consistency]:
+    """Parse the options of ``GET /services``."""
+    return Page(**values(PAGE, url.query)), consistency(url)
+
+
+_STATES = one_of(("all", *BreakerState))
+
+
+def _state(value: str, field: str, _: object) -> str | None:
+    word = any_case(value).replace("-", "_")
+    return _STATES.check(word, field, None) if word else None
+
+
+def _cursor(value: str, field: str, _: object) -> Key:
+    name, _, address = value.partition("/")
+    place = split_host_port(address)
+    if len(value) > MAX_CURSOR_CHARS or place is None:
+        raise invalid(field, "must be the next of the previous page: SERVICE/HOST:PORT")
+    return ServiceName(name), *place
+
+
+ONE_SERVICE = Option(
+    "service",
+    Kind(lambda name, *_: NAME.check(name), SERVICE.schema),
+    "Only breakers of this service",
+    unset=("",),
+    if_empty=IGNORED,
+)
+_CURSOR = Option(
+    "after", Kind(_cursor, pattern_schema("[^/]+/.+:[0-9]{1,5}")), _NEXT, unset=("",)
+)
+BREAKERS: tuple[Option[Any], ...] = (
+    ONE_SERVICE,
+    Option("state", Kind(_state, _STATES.schema), "Default: all but `closed`"),
+    _CURSOR,
+    LIMIT,
+)
+
+
+def breakers_options(url: URL) -> tuple[BreakerWanted, Consistency]:
+    """Parse the options of ``GET /breakers``."""
+    found = values((option for option in BREAKERS if option is not _CURSOR), url.query)
+    wanted = consistency(url)
+    if found.get("state") == "all":
+        found |= {"state": None, "every": True}
+    found.setdefault("limit", MAX_PAGE)
+    return BreakerWanted(**found, after=_CURSOR.read(url.query)), wanted
+
+
+# -- streams, and other reads of several services
+
+
+def _services(given: list[str], field: str, _: object) -> frozenset[str] | None:
+    names: set[str] = set()
+    for value in given:
+        # Names have no commas, so each value may be a list.
+        listed = [name for part in value.split(",") if (name := part.strip())]
+        if not listed:
+            raise invalid(field, "is empty; leave it out for all services")
+        names.update(map(NAME.check, listed))
+    if len(names) > MAX_WATCHED:
+        rule = (
+            f"may be given at most {MAX_WATCHED} times; leave it out for all services"
+        )
+        raise invalid(field, rule)
+    return frozenset(names) or None
+
+
+# Its value is None for all services.
+WATCHED = Option(
+    "service",
+    Kind(_services, list_schema(SERVICE.schema, MAX_WATCHED)),
+    "Default: all services",
+)
+_LAST_ID = Option(
+    "last_event_id",
+    STRING,
+    "The same as `Last-Event-ID`, for clients that cannot set headers",
+)
+_LAST_ID_HEADER = Header(
+    "Last-Event-ID", STRING, "The id of the last event that the client has seen"
+)
+RESUMED = (_LAST_ID, _LAST_ID_HEADER)
+# What JavaScript makes of a variable that has no id yet.
+_NO_ID = ("null", "undefined")
 
 
 def watched_options(url: URL) -> tuple[frozenset[str] | None, Consistency]:
     """Parse the options of ``GET /events``: names of services; None: all."""
-    query = url.query
-    names = watched_services(url)
-    wanted = _consistency(query)
+    names, wanted = WATCHED.read(url.query), consistency(url)
     if wanted.stale:
-        raise _invalid("stale", "is only possible for plain reads")
+        raise invalid("stale", "is only possible for plain reads")
     return names, wanted
-
-
-def watched_services(url: URL) -> frozenset[str] | None:
-    """Return the services that the query names; None: all."""
-    query = url.query
-    names = frozenset(
-        parse.service_name(name)
-        for value in query.getall("service", ())
-        for name in _services(value)
-    )
-    if len(names) > MAX_WATCHED:
-        raise _invalid(
-            "service",
-            f"may be given at most {MAX_WATCHED} times; leave it out for all services",
-        )
-    return names or None
-
-
-def targets_options(
-    url: URL,
-) -> tuple[frozenset[str] | None, InstanceFilter, Consistency]:
-    """Parse the options of ``GET /sd/prometheus``: those of a stream, and filters.
-
-    By default instances of every status are wanted.
-    """
-    names, consistency = watched_options(url)
-    return names, _filter(url.query, default="all"), consistency
-
-
-def filtered_service(url: URL) -> str:
-    """Return the only service that ``GET /breakers`` is about; empty: all."""
-    name = _single(url.query, "service")
-    return parse.service_name(name) if name else ""
 
 
 def last_event_id(headers: Mapping[str, str], url: URL) -> str:
@@ -172,126 +329,43 @@ def last_event_id(headers: Mapping[str, str], url: URL) -> str:
     When the browser reconnects it repeats the option and sets the header, which is then
     the newer one.
     """
-    option = _single(url.query, "last_event_id")
-    last_id = headers.get("Last-Event-ID") or option or ""
+    option = _LAST_ID.read(url.query)
+    last_id = headers.get(_LAST_ID_HEADER.name) or option or ""
     return "" if last_id in _NO_ID else last_id
 
 
-def question(url: URL) -> str:
-    """Parse ``q`` of ``GET /why``. Of a URL, only the address counts."""
-    asked = [text.strip() for text in url.query.getall("q", ())]
-    if len(asked) != 1 or not 1 <= len(asked[0]) <= MAX_QUERY_CHARS:
-        raise _invalid(
-            "q",
+# -- options of one request each
+
+
+def _question(given: list[str], field: str, _: object) -> str:
+    asked = given[0].strip() if len(given) == 1 else ""
+    if not 1 <= len(asked) <= MAX_QUERY_CHARS:
+        raise invalid(
+            field,
             f"must be given once, with 1 to {MAX_QUERY_CHARS} characters: a service, a "
             "service_id, a host or host:port",
         )
-    _, scheme_end, rest = asked[0].partition("://")
-    return re.split("[/?#]", rest)[0].rpartition("@")[2] if scheme_end else asked[0]
+    # In a URL only the address counts.
+    _, scheme_end, rest = asked.partition("://")
+    return re.split("[/?#]", rest)[0].rpartition("@")[2] if scheme_end else asked
 
 
-def history_options(url: URL) -> tuple[frozenset[str] | None, int]:
-    """Parse the options of ``GET /history``: services (None: all), and a limit."""
-    limit = _number(url.query, "limit", low=1, high=MAX_PAGE, default=SHOWN_CHANGES)
-    return watched_services(url), limit
-
-
-def refusals_options(url: URL) -> tuple[str, int]:
-    """Parse the options of ``GET /refusals``: a name, id or host, and a limit."""
-    query = url.query
-    limit = _number(query, "limit", low=1, high=KEPT, default=SHOWN_REFUSALS)
-    return _single(query, "name") or "", limit
-
-
-def consistency(url: URL) -> Consistency:
-    """Parse the options that every read has."""
-    return _consistency(url.query)
-
-
-def flag(url: URL, name: str) -> bool:
-    """Return a boolean option. Without a value it is true."""
-    return _flag(url.query, name)
-
-
-def _filter(
-    query: MultiMapping[str], *, default: str = Status.HEALTHY.value
-) -> InstanceFilter:
-    """``default`` is the status if the query has none."""
-    status = _single(query, "status")
-    status = default if status is None else status.strip().lower()
-    if status not in _STATUSES:
-        raise _invalid("status", f"must be one of {', '.join(_STATUSES)}")
-    metadata = [
-        (name.removeprefix(_METADATA), value)
-        for name, value in query.items()
-        if name.startswith(_METADATA)
-    ]
-    versions = query.getall("version", ())
-    wanted = InstanceFilter(
-        status=_STATUSES[status],
-        tags=tuple(sorted(set(query.getall("tag", ())))),
-        zone=_single(query, "zone"),
-        metadata=tuple(sorted(set(metadata))),
-        # 0.1.0 ignored this option, so several are no reason to refuse the request.
-        version=versions[0] if len(versions) == 1 else "",
-    )
-    # The same object for the same filter: its answers are cached.
-    return _CACHED.get(wanted, wanted)
-
-
-def _consistency(query: MultiMapping[str]) -> Consistency:
-    wanted = Consistency(
-        consistent=_flag(query, "consistent"),
-        min_index=_number(query, "min_index", low=0, high=_MAX_INDEX, default=0),
-        stale=_flag(query, "stale"),
-    )
-    if wanted.stale and wanted.consistent:
-        raise _invalid("stale", "contradicts consistent")
-    return PLAIN if wanted == PLAIN else wanted
-
-
-def _single(query: MultiMapping[str], name: str) -> str | None:
-    values = query.getall(name, ())
-    if len(values) > 1:
-        raise _invalid(name, "may be given once only")
-    return values[0] if values else None
-
-
-def _flag(query: MultiMapping[str], name: str) -> bool:
-    value = _single(query, name)
-    found = scalars.flag("false" if value is None else value or "true")
-    if found is None:
-        raise _invalid(name, "must be true or false (also 1/0, yes/no, on/off)")
-    return found
-
-
-def _number(
-    query: MultiMapping[str], name: str, *, low: int, high: int, default: int
-) -> int:
-    value = _single(query, name)
-    if value is None:
-        return default
-    number = scalars.whole_number(value)
-    if number is None or not low <= number <= high:
-        raise _invalid(name, f"must be a whole number from {low} to {high}")
-    return number
-
-
-def _services(value: str) -> list[str]:
-    """Return the names in one option: names have no commas, so it may be a list."""
-    names = [name for part in value.split(",") if (name := part.strip())]
-    if not names:
-        raise _invalid("service", "is empty; leave it out for all services")
-    return names
-
-
-def _seconds(name: str, value: str) -> float:
-    seconds = scalars.seconds(value)
-    if seconds is None or seconds > MAX_WAIT_S:
-        rule = f"must be a duration such as 500ms, 30s or 5m, at most {MAX_WAIT_S:.0f}s"
-        raise _invalid(name, rule)
-    return seconds
-
-
-def _invalid(name: str, rule: str) -> InvalidField:
-    return InvalidField(f"{name} {rule}", field=name)
+QUESTION = Option(
+    "q",
+    Kind(_question, text(MAX_QUERY_CHARS, 1).schema),
+    "A service, a `service_id`, a host or `host:port`",
+    is_required=True,
+    may_repeat=True,
+)
+REFUSED_NAME = Option(
+    "name", STRING, "Only writes for this service, id or host", if_empty=IGNORED
+)
+REFUSED_LIMIT = replace(LIMIT, kind=whole(1, KEPT))
+CONFIRM = Option(
+    "confirm",
+    _FLAG,
+    "The client will say when it has stored the snapshot: `POST /snapshot/saved`",
+)
+LEADER = Option(
+    "leader", _FLAG, "Ready only if a leader is in contact, so that writes work"
+)

@@ -5,8 +5,17 @@ other name.
 """
 
 from registry.catalog.limits import MAX_REASON_LENGTH
-from registry.http.reading.fields import invalid, remark, seconds, string
-from registry.http.reading.json_body import Fields, optional_object
+from registry.fields import (
+    Field,
+    Reading,
+    Table,
+    any_text,
+    described,
+    invalid,
+    remark,
+    seconds,
+)
+from registry.http.reading.json_body import optional_object
 from registry.http.reading.known_fields import KnownFields
 from registry.http.warnings import Warn, ignore
 from registry.routing.breakers.control import Action, Order
@@ -18,7 +27,7 @@ MAX_DRAIN_SECONDS = 2_592_000.0
 # Seven days, in case the operator forgets the order.
 MAX_BREAKER_SECONDS = 604_800.0
 
-# What else people call the time limit. Without one the order holds for ever.
+# What else people call the time limit. An order without a limit holds for ever.
 _TIME_LIMITS = (
     "duration",
     "expires_in",
@@ -31,42 +40,40 @@ _TIME_LIMITS = (
     "until",
 )
 
+_REASON = Field(
+    "reason",
+    any_text(MAX_REASON_LENGTH).then(lambda r: remark(r, MAX_REASON_LENGTH).strip()),
+    "The reason, for other people",
+)
 
-def _fields(limit: str, *, also: str) -> KnownFields:
-    suggested = dict.fromkeys(_TIME_LIMITS, limit)
-    return KnownFields(("reason", limit), also={also: limit}, suggested=suggested)
+
+def _limit(name: str, alias: str, max_s: float) -> Field[float]:
+    kind = seconds(MIN_SECONDS, max_s)
+    return Field(name, kind, aliases=(alias,), other_words=_TIME_LIMITS)
 
 
-_DRAIN = _fields("seconds", also="limit_seconds")
-_BREAKER = _fields("limit_seconds", also="seconds")
+_DRAIN: Table = (_REASON, _limit("seconds", "limit_seconds", MAX_DRAIN_SECONDS))
+_BREAKER: Table = (_REASON, _limit("limit_seconds", "seconds", MAX_BREAKER_SECONDS))
+DRAIN_SCHEMA = described("DrainOrder", "The reason, and a time limit.", _DRAIN)
+BREAKER_SCHEMA = described(
+    "BreakerOrder", "The reason, and a time limit. A reset needs no reason.", _BREAKER
+)
+_KNOWN_OF_DRAIN, _KNOWN_OF_BREAKER = KnownFields(_DRAIN), KnownFields(_BREAKER)
 
 
 def drain(body: bytes, warn: Warn = ignore) -> DrainRequest:
     """Parse the optional body of a drain."""
-    fields, _ = _DRAIN.renamed(optional_object(body), warn)
-    reason = _reason(fields)
-    limit_s = seconds(fields, "seconds", MIN_SECONDS, MAX_DRAIN_SECONDS)
-    return DrainRequest(reason, limit_s)
+    sent, _ = _KNOWN_OF_DRAIN.renamed(optional_object(body), warn)
+    found = Reading(sent).values(_DRAIN)
+    return DrainRequest(limit_seconds=found.pop("seconds", 0.0), **found)
 
 
 def breaker(action: Action, body: bytes, warn: Warn = ignore) -> Order:
-    """Parse the body of an order to a breaker. Only a reset needs none."""
-    fields, _ = _BREAKER.renamed(optional_object(body), warn)
-    reason = _reason(fields)
+    """Parse the body of an order to a breaker. Only a reset needs no body."""
+    sent, _ = _KNOWN_OF_BREAKER.renamed(optional_object(body), warn)
+    reason = Reading(sent).values([_REASON]).get("reason", "")
     if action is Action.RESET:
         return Order(action, reason)
     if not reason:
         raise invalid("reason", "is missing: it tells other people why")
-    limit_s = seconds(fields, "limit_seconds", MIN_SECONDS, MAX_BREAKER_SECONDS)
-    return Order(action, reason, limit_s)
-
-
-def _reason(fields: Fields) -> str:
-    """Return the reason, which other people read; empty if absent."""
-    value = fields.get("reason")
-    if value is None:
-        return ""
-    reason = string(value, "reason")
-    if len(reason) > MAX_REASON_LENGTH:
-        raise invalid("reason", f"may have at most {MAX_REASON_LENGTH} characters")
-    return remark(reason, MAX_REASON_LENGTH).strip()
+    return Order(action, **Reading(sent).values(_BREAKER))

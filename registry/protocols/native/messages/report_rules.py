@@ -8,24 +8,33 @@ absent, since serializers write them for fields that are not set.
 
 from codecs import BOM_UTF8
 from collections.abc import Iterator
+from dataclasses import replace
 
 import orjson
 
 from registry.addresses import canonical_host
 from registry.catalog import limits
 from registry.errors import InvalidField, InvalidJson
-from registry.http.reading.fields import (
+from registry.fields import (
+    Field,
+    Kind,
+    Reading,
+    Table,
+    any_case,
+    described,
     integer,
     invalid,
+    kind_of,
+    list_schema,
     number,
+    one_of,
     printable,
-    required_text,
-    whole_number,
+    reordered,
+    text,
 )
 from registry.http.reading.json_body import (
     Fields,
     decoded,
-    kind_of,
     parse_json,
 )
 from registry.http.reading.known_fields import KnownFields
@@ -35,43 +44,112 @@ from registry.routing.outcomes.reports import Report
 
 MAX_REPORTS = 1_000
 MAX_PICK_LENGTH = 512
-# ``host:port``; a service_id is shorter.
+# The length of ``host:port``; a service_id is shorter.
 MAX_INSTANCE_LENGTH = limits.MAX_HOST_LENGTH + 6
-# In one report, for each outcome.
+# The calls that one report may count for each outcome.
 MAX_CALLS = 1_000_000
 MAX_LATENCY_MS = 86_400_000.0
 MAX_WINDOW_MS = 3_600_000
 
 COUNTED = ("ok", "error", "timeout", "connect_error", "slow")
+_COUNTED = frozenset(COUNTED)
 UNKNOWN_REPORTER = "unknown"
 NDJSON = "application/x-ndjson"
 
-FIELDS = frozenset(
-    (
-        "pick",
-        "service",
-        "instance",
-        "outcome",
-        "status",
-        "latency_ms",
-        "window_ms",
-        *COUNTED,
-    )
-)
-_KNOWN = KnownFields(
-    FIELDS,
-    suggested={
-        "service_name": "service",
-        "name": "service",
-        "service_id": "instance",
-        "host": "instance",
-        "result": "outcome",
-        "duration_ms": "latency_ms",
-        "status_code": "status",
+_EMPTY: tuple[object, ...] = ("", 0, [], {})
+_COUNT = integer(0, MAX_CALLS)
+
+
+def _word(max_length: int) -> Kind[str]:
+    """Return the kind of a text that is not empty. Blanks around it are removed."""
+
+    def check(value: object, field: str, _: object) -> str:
+        word = printable(value, field, max_length).strip()
+        if not word:
+            raise invalid(field, "must not be empty")
+        return word
+
+    return Kind(check, text(max_length, 1).schema)
+
+
+def _slow(value: object, field: str, reading: Reading) -> int:
+    slow = _COUNT.check(value, field, reading)
+    if slow > reading.parsed.get("ok", 0):
+        rule = "may be at most ok, because it counts the slow ones of those"
+        raise invalid(field, rule)
+    return slow
+
+
+INSTANCE = _word(MAX_INSTANCE_LENGTH)
+_OUTCOME = Kind(
+    one_of((outcome.value for outcome in CallOutcome), any_case).check,
+    {
+        "title": "CallOutcome",
+        "description": "How a call ended for its caller.",
+        "enum": sorted(CallOutcome),
     },
 )
-_OUTCOMES = frozenset(outcome.value for outcome in CallOutcome)
-_OUTCOME_RULE = f"must be one of {', '.join(outcome.value for outcome in CallOutcome)}"
+
+# Which instance was called: a report has the rows of one of these two tables.
+_BY_NAME: Table = (
+    Field(
+        "service",
+        _word(limits.MAX_NAME_LENGTH),
+        is_required=True,
+        other_words=("service_name", "name"),
+    ),
+    Field(
+        "instance",
+        INSTANCE,
+        "The `service_id` or the `host:port`",
+        is_required=True,
+        other_words=("service_id", "host"),
+    ),
+)
+_BY_PICK: Table = (
+    Field("pick", _word(MAX_PICK_LENGTH)),
+    # Other replicas do not know the pick, so they need the names, too.
+    *(replace(field, is_required=False, unset=_EMPTY) for field in _BY_NAME),
+)
+# How the calls ended: again one of two tables.
+_ONE_CALL: Table = (
+    Field("outcome", _OUTCOME, is_required=True, other_words=("result",)),
+    Field(
+        "status",
+        integer(100, 599),
+        "The HTTP status, which takes precedence over `outcome`",
+        unset=_EMPTY,
+        other_words=("status_code",),
+    ),
+    Field("latency_ms", number(0, MAX_LATENCY_MS), other_words=("duration_ms",)),
+)
+_MANY_CALLS: Table = (
+    *(Field(name, _COUNT) for name in COUNTED if name != "slow"),
+    Field("slow", Kind(_slow, _COUNT.schema), "How many of those in `ok` were slow"),
+    Field("window_ms", integer(1, MAX_WINDOW_MS), unset=_EMPTY),
+)
+_MANY_CALLS_CHECKED = reordered(_MANY_CALLS, "ok", "slow")
+_ALL = (*_BY_PICK, *_ONE_CALL, *_MANY_CALLS)
+FIELDS = frozenset(field.name for field in _ALL)
+_KNOWN = KnownFields(_ALL)
+
+_ONE = [
+    described(
+        "CallReport",
+        "The outcome of one call. It names the pick, or the service and the instance.",
+        (*_BY_PICK, *_ONE_CALL),
+    ),
+    described(
+        "CallsReport", "The outcomes of several calls.", (*_BY_NAME, *_MANY_CALLS)
+    ),
+]
+_LIST = list_schema({"anyOf": _ONE}, MAX_REPORTS)
+_WRAPPED = {"type": "object", "properties": {"reports": _LIST}, "required": ["reports"]}
+SCHEMA = {
+    "title": "Reports",
+    "description": "One report or a list. Each is about one call or about many.",
+    "anyOf": [*_ONE, _LIST, _WRAPPED],
+}
 
 
 def documents(body: bytes, content_type: str) -> list[tuple[str, object]]:
@@ -138,72 +216,23 @@ def _check_count(count: int) -> None:
         raise invalid("reports", f"may hold at most {MAX_REPORTS} reports")
 
 
-def _report(fields: Fields) -> Report:
-    pick = service = instance = ""
-    if fields.get("pick"):
-        pick = _word(fields, "pick", MAX_PICK_LENGTH)
-    # With a pick they are optional. They name its instance for other replicas, which do
-    # not know the pick.
-    if not pick or fields.get("service"):
-        service = _word(fields, "service", limits.MAX_NAME_LENGTH)
-    if not pick or fields.get("instance"):
-        instance = _word(fields, "instance", MAX_INSTANCE_LENGTH)
-    is_single = bool(pick or fields.get("outcome"))
-    if not is_single and any(fields.get(name) is not None for name in COUNTED):
-        ok, slow = _count(fields, "ok"), _count(fields, "slow")
-        if slow > ok:
-            raise invalid(
-                "slow", "may be at most ok, because it counts the slow ones of those"
-            )
-        return Report(
-            service=service,
-            instance=instance,
-            ok=ok,
-            error=_count(fields, "error"),
-            timeout=_count(fields, "timeout"),
-            connect_error=_count(fields, "connect_error"),
-            slow=slow,
-            window_ms=_given(fields, "window_ms", 1, MAX_WINDOW_MS),
-        )
-    if given := [name for name in COUNTED if fields.get(name)]:
-        rule = "is not possible with pick or outcome, which are about one call"
-        raise invalid(given[0], rule)
-    outcome = required_text(fields, "outcome")
-    if outcome not in _OUTCOMES:
-        outcome = outcome.strip().lower()
-        if outcome not in _OUTCOMES:
-            raise invalid("outcome", _OUTCOME_RULE)
-    return Report(
-        pick=pick,
-        service=service,
-        instance=instance,
-        outcome=outcome,
-        status=_given(fields, "status", 100, 599),
-        latency_ms=number(fields, "latency_ms", 0.0, MAX_LATENCY_MS) or 0.0,
-    )
-
-
-def _given(fields: Fields, field: str, low: int, high: int) -> int:
-    """Return a whole number; 0 if absent."""
-    return whole_number(value, field, low, high) if (value := fields.get(field)) else 0
-
-
-def _count(fields: Fields, field: str) -> int:
-    return integer(fields, field, 0, MAX_CALLS) or 0
-
-
-def _word(fields: Fields, field: str, max_length: int) -> str:
-    """Return a required text that is not empty."""
-    value = printable(required_text(fields, field), field, max_length).strip()
-    if not value:
-        raise invalid(field, "must not be empty")
-    return value
+def _report(sent: Fields) -> Report:
+    reading = Reading(sent)
+    found = reading.values(_BY_PICK if sent.get("pick") else _BY_NAME)
+    if not _COUNTED.isdisjoint(sent):
+        is_single = "pick" in found or sent.get("outcome")
+        if not is_single and any(sent.get(name) is not None for name in COUNTED):
+            return Report(**reading.values(_MANY_CALLS_CHECKED))
+        if given := [name for name in COUNTED if sent.get(name)]:
+            rule = "is not possible with pick or outcome, which are about one call"
+            raise invalid(given[0], rule)
+    return Report(**reading.values(_ONE_CALL))
 
 
 def parsed(found: list[tuple[str, object]], warn: Warn = ignore) -> Iterator[Report]:
     """Yield the reports one by one. Raises like ``report``.
 
-    The first ones show what the client gets wrong, so only they cause warnings.
+    Only the first reports cause warnings: they show what the client gets wrong.
     """
     for place, (where, document) in enumerate(found):
         yield report(where, document, warn if place < MAX_WARNINGS else ignore)

@@ -1,26 +1,40 @@
-"""Parses the options of a pick, from a query (GET) or from JSON (POST).
+"""The options of a pick, in a query (GET) or as the fields of a JSON object (POST).
 
-A query is first turned into the fields that the JSON would have: `tag=` into `tags`,
-`metadata.k=` into `metadata`, `attr.k=` into `attrs`, and numbers and flags into
-values. Then the same rules apply to both.
+One table serves both. A query is first turned into the fields that the JSON would have:
+`tag=` into `tags`, `metadata.k=` into `metadata`, and `attr.k=` into `attrs`.
 """
 
 from collections.abc import Mapping
-
-from multidict import MultiMapping
+from typing import Any
 
 from registry.balancing import POLICIES
 from registry.catalog import limits
 from registry.errors import InvalidField, RegistryError
-from registry.http.reading.fields import integer as integer_of
-from registry.http.reading.fields import invalid, text
-from registry.http.reading.json_body import Fields, json_object, kind_of
+from registry.fields import (
+    FLAG,
+    SERVICE,
+    Field,
+    Kind,
+    Reading,
+    Schema,
+    any_text,
+    described,
+    integer,
+    invalid,
+    kind_of,
+    list_schema,
+    map_schema,
+    one_of,
+    reordered,
+    tested,
+    text,
+)
+from registry.http.reading.json_body import Fields, json_object
 from registry.http.reading.known_fields import KnownFields
-from registry.http.reading.parse import service_name
 from registry.http.warnings import MAX_WARNINGS, Warn, ignore
+from registry.protocols.native.messages.parameters import IGNORED, NAME, Option, Query
 from registry.routing.picks.request import MAX_PICKED, NO_FILTERS, Filters, PickRequest
 from registry.services.discovery import as_text
-from registry.texts import scalars
 
 MAX_KEY_LENGTH = 512
 MAX_ATTRIBUTES = 32
@@ -28,24 +42,9 @@ MAX_EXCLUDED = 64
 MAX_EXCLUDED_LENGTH = limits.MAX_HOST_LENGTH + len(":65535")
 DEFAULT_LEASE_MS = 30_000
 MIN_LEASE_MS, MAX_LEASE_MS = 100, 600_000
-# In one request.
+# The picks in one request.
 MAX_PICKS = 100
 
-_METADATA, _ATTRIBUTE = "metadata.", "attr."
-_VALUES = ("key", "zone", "version", "policy", "n", "lease_ms")
-_FLAGS = ("lease", "explain")
-_BODY = KnownFields(("picks",))
-_PICK = KnownFields(
-    (
-        "service",
-        *_VALUES,
-        *_FLAGS,
-        "tags",
-        "metadata",
-        "attrs",
-        "exclude",
-    )
-)
 # Likely mistakes in a query, and the right options. Other unknown options are ignored,
 # but a mistyped filter must not widen the choice.
 _WRONG_OPTIONS = {
@@ -58,54 +57,206 @@ _WRONG_OPTIONS = {
 _WRONG_FIELDS = {"tag": "tags", "attr": "attrs", "metadata": "metadata"}
 
 
-def by_query(name: str, query: MultiMapping[str]) -> PickRequest:
+def _texts(max_items: int, max_length: int) -> Kind[list[str]]:
+    def check(value: object, field: str, _: object) -> list[str]:
+        if not isinstance(value, list) or len(value) > max_items:
+            raise invalid(field, f"must be a list of at most {max_items}")
+        items = [item for item in value if item is not None]
+        for item in items:
+            if not isinstance(item, str) or len(item) > max_length:
+                rule = f"must contain strings of at most {max_length} characters"
+                raise invalid(field, rule)
+        return items
+
+    return Kind(check, list_schema(text(max_length).schema, max_items))
+
+
+def _map(
+    item: Schema, max_keys: int, *, keys_only: bool = False
+) -> Kind[dict[str, str]]:
+    def check(value: object, field: str, _: object) -> dict[str, str]:
+        if not isinstance(value, dict) or len(value) > max_keys:
+            raise invalid(field, f"must be an object of at most {max_keys} fields")
+        longest = limits.MAX_METADATA_KEY_LENGTH
+        if any(len(key) > longest for key in value):
+            raise invalid(field, f"must have names of at most {longest} characters")
+        if keys_only:
+            return {}
+        return {key: _string(v, field) for key, v in value.items() if v is not None}
+
+    return Kind(check, map_schema(item, max_keys))
+
+
+def _string(value: object, field: str) -> str:
+    longest = limits.MAX_METADATA_STRING_LENGTH
+    if isinstance(value, bool | int | float):
+        return as_text(value)
+    if not isinstance(value, str) or len(value) > longest:
+        raise invalid(field, f"must have values of at most {longest} characters")
+    return value
+
+
+def _service(value: object, field: str, _: object) -> str:
+    if not isinstance(value, str):
+        raise invalid(field, "must be the name of a service")
+    return NAME.check(value)
+
+
+_SCALAR = {"anyOf": [{"type": t} for t in ("string", "integer", "number", "boolean")]}
+ZONE_WORDS = ("datacenter", "dc", "region")
+
+# Lists of instances have these three filters, too.
+TAG: Option[Any] = Option(
+    "tag",
+    _texts(limits.MAX_TAGS, limits.MAX_TAG_LENGTH),
+    "Only instances with this tag; with several, those that have all",
+    key="tags",
+    if_empty="no instance has an empty tag",
+)
+VERSION: Option[Any] = Option(
+    "version",
+    text(limits.MAX_VERSION_LENGTH),
+    "Only instances of this version",
+    if_empty=IGNORED,
+)
+METADATA: Option[Any] = Option(
+    "metadata",
+    _map(_SCALAR, limits.MAX_METADATA_KEYS),
+    "`metadata.KEY=VALUE`: only instances with this value",
+)
+OPTIONS: tuple[Option[Any], ...] = (
+    Option(
+        "policy",
+        one_of(POLICIES).saying(f"must be one of {', '.join(sorted(POLICIES))}"),
+        "The balancing policy. Default: that of the service",
+        unset=("",),
+        other_words=("algorithm", "strategy"),
+    ),
+    Option(
+        "key",
+        # It is only hashed, so it need not be printable.
+        any_text(MAX_KEY_LENGTH).saying(
+            f"must be a string of at most {MAX_KEY_LENGTH} characters"
+        ),
+        "Picks with the same key get the same instance",
+        if_empty=IGNORED,
+    ),
+    Option(
+        "zone",
+        text(limits.MAX_ZONE_LENGTH),
+        "The caller's zone: its instances are preferred",
+        if_empty=IGNORED,
+        other_words=ZONE_WORDS,
+    ),
+    TAG,
+    VERSION,
+    METADATA,
+    Option(
+        "attr",
+        _map(text(limits.MAX_METADATA_STRING_LENGTH).schema, MAX_ATTRIBUTES),
+        "`attr.NAME=VALUE`: attributes of the call, for the policy's routes",
+        key="attrs",
+    ),
+    Option(
+        "exclude",
+        _texts(MAX_EXCLUDED, MAX_EXCLUDED_LENGTH),
+        "Ids or addresses that must not be picked",
+    ),
+    Option(
+        "n",
+        integer(1, MAX_PICKED),
+        "The number of instances. All but the first are `alternates`",
+    ),
+    Option("lease", FLAG, "Count the call as in flight until it is reported"),
+    Option(
+        "lease_ms",
+        integer(MIN_LEASE_MS, MAX_LEASE_MS),
+        "How long the call counts as in flight at most",
+    ),
+    Option("explain", FLAG, "List all instances, and why they were left out"),
+)
+# The order in which repeated options are refused.
+_IN_QUERY = reordered(
+    OPTIONS, "key", "zone", "version", "policy", "n", "lease_ms", "lease", "explain"
+)
+
+_SERVICE = Field("service", Kind(_service, SERVICE.schema), is_required=True)
+_FIELDS = tuple(Field(o.key or o.name, o.kind, unset=o.unset) for o in OPTIONS)
+# Wrong keys of the metadata are refused before a wrong version, wrong values after it.
+_METADATA_KEYS = Field("metadata", _map({}, limits.MAX_METADATA_KEYS, keys_only=True))
+_CHECKED = reordered(
+    _FIELDS, "policy", "lease_ms", "lease", "key", "zone", "tags", _METADATA_KEYS
+)
+_DOCUMENTED = reordered(_FIELDS, "policy", "key", "zone", "version")
+_PICK = described(
+    "Pick",
+    "One pick, with the options of `GET /route/{service_name}` as fields.",
+    (_SERVICE, *(field for field in _DOCUMENTED if field.name != "explain")),
+)
+_PICKS = Field(
+    "picks",
+    tested(
+        f"must be a list of 1 to {MAX_PICKS} picks, "
+        'such as {"picks": [{"service": "shop"}]}',
+        {**list_schema(_PICK, MAX_PICKS), "minItems": 1},
+        lambda picks: isinstance(picks, list) and 1 <= len(picks) <= MAX_PICKS,
+    ),
+    is_required=True,
+)
+SCHEMA = described(
+    "PickOrder", "Several picks. Each succeeds or fails by itself.", [_PICKS]
+)
+_KNOWN_OF_BODY, _KNOWN = KnownFields([_PICKS]), KnownFields((_SERVICE, *_FIELDS))
+
+
+def by_query(name: str, query: Query) -> PickRequest:
     """Parse the options of ``GET /route/{service_name}``. Raises InvalidField."""
     if not query:
         return PickRequest(name)
-    fields: Fields = {}
-    for option, meant in _WRONG_OPTIONS.items():
-        if option in query:
-            raise invalid(option, f"is no option; use {meant}")
-    for option in (*_VALUES, *_FLAGS):
-        values = query.getall(option, ())
-        if len(values) > 1:
-            raise invalid(option, "may be given once only")
-        for value in values:
-            fields[option] = value or "true" if option in _FLAGS else value
-    fields["tags"] = list(query.getall("tag", ()))
-    fields["exclude"] = [
-        part for value in query.getall("exclude", ()) for part in value.split(",")
-    ]
-    for field, prefix in (("metadata", _METADATA), ("attrs", _ATTRIBUTE)):
-        fields[field] = _prefixed(query, prefix)
-    return by_fields(name, fields)
+    for wrong, meant in _WRONG_OPTIONS.items():
+        if wrong in query:
+            raise invalid(wrong, f"is no option; use {meant}")
+    sent: Fields = {}
+    for option in _IN_QUERY:
+        value: Any = option.sent(query)
+        if value and option.is_prefix:
+            value = _once_each(option.name, value)
+        if value != []:
+            sent[option.key or option.name] = value
+    if "exclude" in sent:
+        sent["exclude"] = ",".join(query.getall("exclude")).split(",")
+    return _request(name, sent)
 
 
-def by_fields(name: str, fields: Fields) -> PickRequest:
-    """Parse one pick. Raises InvalidField."""
-    policy = text(fields, "policy", limits.MAX_NAME_LENGTH)
-    if policy and policy not in POLICIES:
-        raise invalid("policy", f"must be one of {', '.join(sorted(POLICIES))}")
-    lease_ms = integer_of(fields, "lease_ms", MIN_LEASE_MS, MAX_LEASE_MS)
-    is_leased = _flag(fields, "lease")
-    if is_leased is None:
-        is_leased = lease_ms is not None
+def _once_each(prefix: str, pairs: list[tuple[str, str]]) -> Mapping[str, str]:
+    found: dict[str, str] = {}
+    for key, value in pairs:
+        if key in found:
+            raise invalid(f"{prefix}.{key}", "may be given once only")
+        found[key] = value
+    return found
+
+
+def _request(name: str, sent: Fields) -> PickRequest:
+    found = Reading(sent).values(_CHECKED)
+    is_leased = found.get("lease", "lease_ms" in found)
+    filters = Filters(
+        tags=tuple(sorted(set(found.get("tags", ())))),
+        version=found.get("version", ""),
+        metadata=tuple(sorted(found.get("metadata", {}).items())),
+    )
     return PickRequest(
         name,
-        policy=policy,
-        key=_key(fields),
-        zone=text(fields, "zone", limits.MAX_ZONE_LENGTH),
-        filters=_filters(fields),
-        attributes={
-            key: _string(value, "attrs")
-            for key, value in _map(fields, "attrs", MAX_ATTRIBUTES).items()
-        },
-        exclude=frozenset(
-            filter(None, _texts(fields, "exclude", MAX_EXCLUDED, MAX_EXCLUDED_LENGTH))
-        ),
-        count=integer_of(fields, "n", 1, MAX_PICKED) or 1,
-        lease_ms=(lease_ms or DEFAULT_LEASE_MS) if is_leased else 0,
-        is_explained=_flag(fields, "explain") or False,
+        policy=found.get("policy", ""),
+        key=found.get("key", ""),
+        zone=found.get("zone", ""),
+        # The same object for no filters, which nearly all picks have.
+        filters=NO_FILTERS if filters == NO_FILTERS else filters,
+        attributes=found.get("attrs", {}),
+        exclude=frozenset(filter(None, found.get("exclude", ()))),
+        count=found.get("n", 1),
+        lease_ms=found.get("lease_ms", DEFAULT_LEASE_MS) if is_leased else 0,
+        is_explained=found.get("explain", False),
     )
 
 
@@ -114,18 +265,11 @@ def many(body: bytes, warn: Warn = ignore) -> list[PickRequest | RegistryError]:
 
     Raises InvalidJson, or InvalidField if the body has no list of 1 to 100 picks.
     """
-    fields, _ = _BODY.renamed(json_object(body), warn)
-    picks = fields.get("picks")
-    if not isinstance(picks, list) or not 1 <= len(picks) <= MAX_PICKS:
-        example = '{"picks": [{"service": "shop"}]}'
-        raise invalid(
-            "picks", f"must be a list of 1 to {MAX_PICKS} picks, such as {example}"
-        )
-    # The first ones show what the client gets wrong.
-    first, others = picks[:MAX_WARNINGS], picks[MAX_WARNINGS:]
+    sent, _ = _KNOWN_OF_BODY.renamed(json_object(body), warn)
+    # Only the first picks cause warnings: they show what the client gets wrong.
     return [
-        *(_one(each, warn) for each in first),
-        *(_one(each, ignore) for each in others),
+        _one(pick, warn if place < MAX_WARNINGS else ignore)
+        for place, pick in enumerate(_PICKS.check(sent.get("picks")))
     ]
 
 
@@ -137,95 +281,11 @@ def _one(pick: object, warn: Warn) -> PickRequest | RegistryError:
             meant = _WRONG_FIELDS.get(str(field).partition(".")[0], field)
             if meant != field:
                 raise invalid(str(field), f"is no field of a pick; use {meant}")
-        return _PICK.read(pick, _pick, warn)
+        return _KNOWN.read(pick, _pick, warn)
     except InvalidField as error:
         return error
 
 
-def _pick(fields: Fields) -> PickRequest:
-    service = fields.get("service")
-    if not isinstance(service, str):
-        raise invalid("service", "must be the name of a service")
-    return by_fields(service_name(service), {**fields, "explain": None})
-
-
-def _prefixed(query: MultiMapping[str], prefix: str) -> Mapping[str, str]:
-    found: dict[str, str] = {}
-    for option, value in query.items():
-        if option.startswith(prefix):
-            name = option.removeprefix(prefix)
-            if name in found:
-                raise invalid(option, "may be given once only")
-            found[name] = value
-    return found
-
-
-def _key(fields: Fields) -> str:
-    """Return any text, as it is only hashed."""
-    value = fields.get("key")
-    if value is None:
-        return ""
-    if not isinstance(value, str) or len(value) > MAX_KEY_LENGTH:
-        raise invalid("key", f"must be a string of at most {MAX_KEY_LENGTH} characters")
-    return value
-
-
-def _filters(fields: Fields) -> Filters:
-    tags = _texts(fields, "tags", limits.MAX_TAGS, limits.MAX_TAG_LENGTH)
-    metadata = _map(fields, "metadata", limits.MAX_METADATA_KEYS)
-    filters = Filters(
-        tags=tuple(sorted(set(tags))),
-        version=text(fields, "version", limits.MAX_VERSION_LENGTH),
-        metadata=tuple(
-            sorted((key, _string(value, "metadata")) for key, value in metadata.items())
-        ),
-    )
-    # The same object for no filters, which nearly all picks have.
-    return NO_FILTERS if filters == NO_FILTERS else filters
-
-
-def _flag(fields: Fields, field: str) -> bool | None:
-    value = fields.get(field)
-    found = scalars.flag(value)
-    if found is None and value is not None:
-        raise invalid(field, "must be true or false")
-    return found
-
-
-def _texts(fields: Fields, field: str, most: int, longest: int) -> list[str]:
-    values = fields.get(field)
-    if values is None:
-        return []
-    if not isinstance(values, list) or len(values) > most:
-        raise invalid(field, f"must be a list of at most {most}")
-    if None in values:
-        values = [value for value in values if value is not None]
-    for value in values:
-        if not isinstance(value, str) or len(value) > longest:
-            raise invalid(
-                field, f"must contain strings of at most {longest} characters"
-            )
-    return values
-
-
-def _map(fields: Fields, field: str, most: int) -> Mapping[str, object]:
-    values = fields.get(field)
-    if values is None:
-        return {}
-    if not isinstance(values, dict) or len(values) > most:
-        raise invalid(field, f"must be an object of at most {most} fields")
-    longest = limits.MAX_METADATA_KEY_LENGTH
-    if any(len(key) > longest for key in values):
-        raise invalid(field, f"must have names of at most {longest} characters")
-    if None in values.values():
-        return {key: value for key, value in values.items() if value is not None}
-    return values
-
-
-def _string(value: object, field: str) -> str:
-    longest = limits.MAX_METADATA_STRING_LENGTH
-    if isinstance(value, bool | int | float):
-        return as_text(value)
-    if not isinstance(value, str) or len(value) > longest:
-        raise invalid(field, f"must have values of at most {longest} characters")
-    return value
+def _pick(sent: Fields) -> PickRequest:
+    # Only a query can ask for an explanation.
+    return _request(_SERVICE.check(sent.get("service")), {**sent, "explain": None})

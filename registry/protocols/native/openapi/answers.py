@@ -7,14 +7,13 @@ default may be missing.
 
 from collections.abc import Mapping
 from datetime import datetime
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
 from msgspec import UNSET, Meta, Struct, UnsetType, field
 
 from registry.catalog.policy import Retry
 from registry.model import BreakerState, CheckState, MetadataValue, Status
 from registry.ports import PartlyReachable
-from registry.protocols.native.openapi.bodies import Check
 from registry.services.advice import Finding
 from registry.services.cluster_findings import ClusterFinding
 
@@ -74,7 +73,7 @@ class HostWritten(Struct):
 
 
 class Drain(Struct, kw_only=True):
-    """An operator's order or a maintenance: it keeps an instance off the list."""
+    """An operator's order, or a maintenance, that keeps an instance off the list."""
 
     service_id: str | UnsetType = UNSET
     reason: str
@@ -95,7 +94,7 @@ class NamedCheck(Struct):
 
 
 class Shown(Struct, kw_only=True):
-    """The fields of an instance in every answer. Port 0: it has named none."""
+    """The fields of an instance in every answer. Port 0 means that it has no port."""
 
     service_id: str
     host: str
@@ -118,7 +117,7 @@ class Shown(Struct, kw_only=True):
 class Instance(Shown, kw_only=True):
     """An instance. Cause, since and drain are there if the request has a `status`."""
 
-    check: Check | UnsetType = UNSET
+    check: Annotated[Any, Meta(extra_json_schema=reference("Check"))] = UNSET
     cause: str | UnsetType = UNSET
     breaker_cause: str | UnsetType = UNSET
     drain: Drain | UnsetType = UNSET
@@ -520,7 +519,7 @@ class Roster(Struct):
 
 
 class RosterAfterAdding(Roster):
-    """``trouble`` says why the replica that was added cannot join now."""
+    """The members after a change. ``trouble`` says why the new one cannot join now."""
 
     trouble: str | UnsetType = UNSET
     trouble_code: str | UnsetType = UNSET

@@ -1,12 +1,12 @@
 """Builds the OpenAPI 3.1 document from the tables and types of this folder.
 
-msgspec derives the schemas from the types. Only two things are changed, which it cannot
-know: null means the same as absent, and unknown fields are ignored.
+Bodies and parameters bring their schemas along. msgspec derives those of answers from
+their types.
 """
 
 import http
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Mapping
 from functools import cache
 from types import GenericAlias
 from typing import Any
@@ -14,21 +14,21 @@ from typing import Any
 import msgspec
 import orjson
 
+from registry.catalog import limits
 from registry.errors import NotCaughtUp
+from registry.fields import Field, any_text
 from registry.http.access.rules import KNOWN, OPEN, Rule
 from registry.http.guard import TOKEN_HEADER
-from registry.protocols.native.messages import report_rules
-from registry.protocols.native.openapi import parameters, problems
+from registry.protocols.native.messages import options, report_rules
+from registry.protocols.native.messages.parameters import PATH, Header, InPath, Option
+from registry.protocols.native.openapi import problems
 from registry.protocols.native.openapi.answers import TEMPLATE, Problem, reference
-from registry.protocols.native.openapi.bodies import CallReport, CallsReport, Check
 from registry.protocols.native.openapi.operations import (
     OPERATIONS,
     POLICY,
-    REPORTS,
-    Answer,
+    Content,
     Operation,
 )
-from registry.protocols.native.openapi.parameters import Parameter
 from registry.protocols.native.openapi.problems import Problems
 from registry.protocols.native.rules import BACKUP, METRICS, RULES
 from registry.routing.policies import rules as policy_rules
@@ -54,7 +54,7 @@ SECURITY = {
         "type": "apiKey",
         "in": "header",
         "name": TOKEN_HEADER,
-        "description": "Counts before `Authorization`, which a proxy may take",
+        "description": "Takes precedence over `Authorization`, which a proxy may use",
     },
     "certificate": {"type": "mutualTLS"},
 }
@@ -69,6 +69,7 @@ _WARNINGS = {
         "description": "What was probably wrong with the request",
     }
 }
+_PLACES: dict[type, str] = {Option: "query", Header: "header", InPath: "path"}
 _JSON, _PROBLEM = "application/json", "application/problem+json"
 
 
@@ -87,13 +88,18 @@ def document() -> Schema:
             method, path = request.split()
             described = _operation(method, path, operation)
             paths.setdefault(path, {})[method.lower()] = {"tags": [tag], **described}
+    schemas = _schemas()
+    paths = _with_references(paths, schemas)
     return {
         "openapi": "3.1.0",
         "info": {"title": "service-registry", "version": "1", "description": ABOUT},
         "tags": [{"name": tag} for tag in OPERATIONS],
         "security": [{}, *({name: []} for name in SECURITY)],
         "paths": paths,
-        "components": {"schemas": _schemas(), "securitySchemes": SECURITY},
+        "components": {
+            "schemas": dict(sorted(schemas.items())),
+            "securitySchemes": SECURITY,
+        },
         "x-problems": list(_codes()),
     }
 
@@ -109,7 +115,7 @@ def refused(operation: Operation, method: str, path: str) -> Problems:
 
 def _operation(method: str, path: str, operation: Operation) -> Schema:
     rule = RULES[f"{method} {path}"]
-    in_path = [parameters.PATH[name] for name in re.findall(r"{(\w+)}", path)]
+    in_path = [PATH[name] for name in re.findall(r"{(\w+)}", path)]
     described: Schema = {
         "operationId": "_".join(re.findall(r"\w+", f"{method.lower()}{path}")),
         "summary": operation.about,
@@ -121,7 +127,7 @@ def _operation(method: str, path: str, operation: Operation) -> Schema:
     if operation.body is not None:
         content = {"schema": _described(operation.body), "example": operation.example}
         kinds = [_JSON]
-        if operation.body == REPORTS:
+        if operation.body is report_rules.SCHEMA:
             kinds.append(report_rules.NDJSON)
         described["requestBody"] = {
             "required": operation.is_body_needed,
@@ -142,26 +148,36 @@ def _needed(rule: Rule) -> str:
     if rule is BACKUP:
         text += ' While no token has that, `discover = ["*"]` is enough.'
     if rule.is_local:
-        text += " Otherwise it is only taken from the replica's own machine."
+        text += " Without tokens it is only accepted from the replica's own machine."
     return text
 
 
-def _parameter(parameter: Parameter) -> Schema:
-    return {
-        "name": parameter.name,
-        "in": parameter.where,
-        "required": parameter.where == "path",
-        "description": parameter.about,
-        "schema": parameter.schema,
-        **parameter.more,
+def _parameter(row: Field[Any]) -> Schema:
+    described = {
+        "name": row.name,
+        "in": _PLACES[type(row)],
+        "required": row.is_required or isinstance(row, InPath),
+        "description": row.about,
+        "schema": row.kind.schema,
     }
+    if isinstance(row, Option) and row.is_prefix:
+        names = f"^{row.name}[.].{{1,{limits.MAX_METADATA_KEY_LENGTH}}}$"
+        value = any_text(limits.MAX_METADATA_STRING_LENGTH).schema
+        schema = {
+            "type": "object",
+            "patternProperties": {names: value},
+            "additionalProperties": False,
+            "maxProperties": row.kind.schema["maxProperties"],
+        }
+        described |= {"schema": schema, "style": "form", "explode": True}
+    return described
 
 
 def _responses(operation: Operation, kinds: Problems) -> Iterator[tuple[str, Schema]]:
     headers = []
     if NotCaughtUp in operation.refused:
         headers.append("X-Registry-Index")
-    if parameters.UNCHANGED[0] in operation.takes:
+    if options.UNCHANGED in operation.takes:
         headers.append("ETag")
         yield "304", {"description": "Not changed since the `ETag` in `If-None-Match`"}
     done: Schema = {
@@ -194,13 +210,15 @@ def _phrase(status: int) -> str:
     return http.HTTPStatus(status).phrase
 
 
-def _content(answer: Answer) -> Schema:
+def _content(answer: Content) -> Schema:
     if isinstance(answer, str) and "/" in answer:
         return {answer: {"schema": {} if answer == _JSON else {"type": "string"}}}
     return {_JSON: {"schema": _described(answer)}}
 
 
-def _described(what: Answer) -> Schema:
+def _described(what: Content | Mapping[str, Any]) -> Schema:
+    if isinstance(what, Mapping):
+        return dict(what)
     if isinstance(what, tuple):
         return {"anyOf": [_described(one) for one in what]}
     if isinstance(what, GenericAlias):
@@ -223,62 +241,40 @@ def _codes() -> Iterator[Schema]:
         }
 
 
-def _types() -> Iterable[type | GenericAlias]:
-    """Yield the types that operations use."""
-    yield from (Problem, Check, CallReport, CallsReport)
-    for requests in OPERATIONS.values():
-        for operation in requests.values():
-            for named in (operation.answer, operation.body):
-                for one in named if isinstance(named, tuple) else (named,):
-                    if isinstance(one, type | GenericAlias):
-                        yield one
-
-
-def _answered() -> Iterator[str]:
-    """Yield the names of the types that whole answers have."""
-    yield Problem.__name__
+def _answered() -> Iterator[type | GenericAlias]:
+    """Yield the types that whole answers have."""
+    yield Problem
     for requests in OPERATIONS.values():
         for operation in requests.values():
             for answer in (operation.answer, *operation.others.values()):
-                for one in answer if isinstance(answer, tuple) else (answer,):
-                    if isinstance(one, type):
-                        yield one.__name__
+                if not isinstance(answer, str):
+                    yield from answer if isinstance(answer, tuple) else (answer,)
 
 
 def _schemas() -> dict[str, Schema]:
-    _, schemas = msgspec.json.schema_components(
-        dict.fromkeys(_types()), ref_template=TEMPLATE
-    )
-    schemas = {name: _plain(schema) for name, schema in schemas.items()}
-    # It is parsed by rules of its own, not by its type.
-    schemas["Registration"]["properties"]["check"] = reference(Check.__name__)
-    schemas[POLICY] = _policy()
-    schemas[REPORTS] = _reports()
-    for name in _answered():
-        if "properties" in schemas[name]:
-            schemas[name]["properties"] |= _WARNINGS
-    return dict(sorted(schemas.items()))
+    """Return the schemas of answers, by name."""
+    types = dict.fromkeys(_answered())
+    _, schemas = msgspec.json.schema_components(types, ref_template=TEMPLATE)
+    for schema in schemas.values():
+        del schema["title"]  # It repeats the name.
+    for answer in types:
+        if isinstance(answer, type):
+            schemas[answer.__name__]["properties"] |= _WARNINGS
+    return schemas | {POLICY: _policy()}
 
 
-def _plain(schema: Any) -> Any:
-    """Leave out null as an alternative, and titles that repeat the name."""
-    if isinstance(schema, list):
-        return [_plain(each) for each in schema]
-    if not isinstance(schema, dict):
-        return schema
-    kept = {
-        key: _plain(value)
-        for key, value in schema.items()
-        if not (
-            (key == "title" and isinstance(value, str))
-            or (key == "additionalProperties" and value is False)
-        )
-    }
-    if kept.get("default", "") is None:
-        del kept["default"]
-        others = [one for one in kept.pop("anyOf", ()) if one != {"type": "null"}]
-        kept |= others[0] if len(others) == 1 else {"anyOf": others}
-    return kept
+def _with_references(part: Any, schemas: dict[str, Schema]) -> Any:
+    """Move each schema with a title into ``schemas``, and refer to it there."""
+    if isinstance(part, list):
+        return [_with_references(each, schemas) for each in part]
+    if not isinstance(part, dict):
+        return part
+    copy = {key: _with_references(value, schemas) for key, value in part.items()}
+    if not isinstance(copy.get("title"), str):
+        return copy
+    name = copy.pop("title")
+    schemas[name] = copy
+    return reference(name)
 
 
 def _policy() -> Schema:
@@ -292,7 +288,7 @@ def _policy() -> Schema:
         "position": {
             "type": "integer",
             "minimum": 0,
-            "description": "Where it was set. Sent back: 412 if the policy has changed",
+            "description": "If sent back: 412 if the policy has changed since",
         },
         "updated_at": {"type": "string", "format": "date-time"},
         **_WARNINGS,
@@ -304,19 +300,3 @@ def _policy() -> Schema:
         **schema,
         "properties": answered | schema["properties"],
     }
-
-
-def _reports() -> Schema:
-    one = [reference(kind.__name__) for kind in (CallReport, CallsReport)]
-    many = {
-        "type": "array",
-        "items": {"anyOf": one},
-        "maxItems": report_rules.MAX_REPORTS,
-    }
-    listed = {
-        "type": "object",
-        "properties": {"reports": many},
-        "required": ["reports"],
-    }
-    about = "One report or a list. Each is about one call or about many."
-    return {"description": about, "anyOf": [*one, many, listed]}

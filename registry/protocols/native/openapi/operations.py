@@ -28,22 +28,24 @@ from registry.errors import (
     UnknownService,
     UnknownServiceId,
 )
-from registry.protocols.native.openapi import answers, parameters, problems
-from registry.protocols.native.openapi.bodies import (
-    BreakerOrder,
-    DrainOrder,
-    Heartbeat,
-    PickOrder,
-    Registration,
+from registry.fields import Schema, Table
+from registry.protocols.native.endpoints import policies
+from registry.protocols.native.messages import (
+    heartbeat,
+    options,
+    orders,
+    report_rules,
+    route_options,
 )
-from registry.protocols.native.openapi.parameters import Parameter
+from registry.protocols.native.openapi import answers, problems
 from registry.protocols.native.openapi.problems import Problems
+from registry.protocols.registrations import registration
 from registry.routing.outcomes.reports import ReportAnswer
 
-# They have rules instead of a type.
-POLICY, REPORTS = "Policy", "Reports"
-Described = type | GenericAlias | str
-Answer = Described | tuple[Described, ...]
+# The name of the policy's schema, which is both a body and an answer.
+POLICY = "Policy"
+# A type, or several possible ones. A string is a content type, or POLICY.
+Content = type | GenericAlias | str | tuple[type, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,15 +53,14 @@ class Operation:
     """One method of one path."""
 
     about: str
-    # A type, or several possible ones; a string is a content type.
-    answer: Answer
+    answer: Content
     # Errors, besides those of every path.
     refused: Problems = ()
     # Options and headers. Parameters in the path are found by their names.
-    takes: tuple[Parameter, ...] = ()
-    body: Described | None = None
+    takes: Table = ()
+    body: Schema | str | None = None
     is_body_needed: bool = True
-    # Of the body.
+    # An example of the body.
     example: Mapping[str, object] = field(default_factory=dict)
     status: int = 200
     # Answers with an error status that are not problem documents.
@@ -76,7 +77,8 @@ _MEMBERS: Problems = (
     ChangeRefused,
     AskAnotherMember,
 )
-_READ, _EVENTS = parameters.CONSISTENCY, "text/event-stream"
+_READ = options.CONSISTENCY
+_NEVER_STALE = (options.CONSISTENT, options.MIN_INDEX)
 
 OPERATIONS: dict[str, dict[str, Operation]] = {
     "Registering": {
@@ -84,14 +86,14 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             "Register an instance, or renew it",
             answers.Written,
             problems.REGISTER,
-            body=Registration,
+            body=registration.SCHEMA,
             example={"name": "my-service", "host": "10.0.0.9", "port": 8500},
         ),
         "POST /heartbeat/{service_id}": Operation(
             "Renew a registration. After `unknown_service_id`, register again",
             answers.Written,
             (*_UNKNOWN_ID, *problems.BODY),
-            body=Heartbeat,
+            body=heartbeat.SCHEMA,
             is_body_needed=False,
             example={"status": "healthy"},
         ),
@@ -104,30 +106,25 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             "All services by name. With `index`: once something has changed",
             answers.Services,
             problems.WATCH,
-            (*parameters.PAGE, *_READ, *parameters.BLOCKING),
+            (*options.PAGE, *_READ, *options.BLOCKING),
         ),
         "GET /services/{service_name}": Operation(
             "The healthy instances of a service. With `index`: once it has changed",
             answers.Service,
             problems.WATCH,
-            (
-                *parameters.FILTERS,
-                *_READ,
-                *parameters.BLOCKING,
-                *parameters.UNCHANGED,
-            ),
+            (*options.FILTERS, *_READ, *options.BLOCKING, options.UNCHANGED),
         ),
         "GET /events": Operation(
             "A stream of changes as server-sent events. It resumes after the last id",
-            _EVENTS,
+            "text/event-stream",
             problems.WATCH,
-            (*parameters.WATCHED, *parameters.RESUMED, *_READ[:2]),
+            (options.WATCHED, *options.RESUMED, *_NEVER_STALE),
         ),
         "GET /sd/prometheus": Operation(
             "All instances as targets for Prometheus, of every status by default",
             list[answers.Targets],
             problems.READ,
-            (*parameters.WATCHED, *parameters.FILTERS, *_READ[:2]),
+            (options.WATCHED, *options.FILTERS, *_NEVER_STALE),
         ),
     },
     "Picking": {
@@ -135,21 +132,21 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             "Pick an instance for a call",
             answers.Picked,
             _PICK,
-            (*parameters.PICK, *_READ),
+            (*route_options.OPTIONS, *_READ),
         ),
         "POST /route": Operation(
             "Several picks. Each succeeds or fails by itself",
             answers.Picks,
             (*problems.READ, *problems.BODY),
             _READ,
-            PickOrder,
+            route_options.SCHEMA,
             example={"picks": [{"service": "my-service"}]},
         ),
         "POST /report": Operation(
             "Report the outcome of calls: one report, a list, or one per line (NDJSON)",
             ReportAnswer,
             (*problems.BODY, NotCaughtUp),
-            body=REPORTS,
+            body=report_rules.SCHEMA,
             example={
                 "service": "my-service",
                 "instance": "10.0.0.9:8500",
@@ -161,13 +158,13 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             "The policy of a service: balancing, breakers and routes",
             POLICY,
             problems.READ,
-            (*_READ, *parameters.UNCHANGED),
+            (*_READ, options.UNCHANGED),
         ),
         "PUT /services/{service_name}/policy": Operation(
             "Set the policy of a service",
             POLICY,
             (*_SET_POLICY, *problems.BODY, InvalidPolicy, TooManyPolicies),
-            parameters.UNDISTURBED,
+            policies.CONDITIONS,
             POLICY,
             example={"balancing": {"policy": "p2c"}},
         ),
@@ -175,13 +172,13 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             "Remove the policy of a service: the defaults apply",
             POLICY,
             _SET_POLICY,
-            parameters.UNDISTURBED,
+            policies.CONDITIONS,
         ),
         "GET /breakers": Operation(
             "Circuit breakers that are not closed, with their causes",
             answers.Breakers,
             problems.READ,
-            (*parameters.BREAKERS, *_READ),
+            (*options.BREAKERS, *_READ),
         ),
         "POST /breakers/{service_name}/{instance}/{action}": Operation(
             "Force a breaker open or closed, or reset it",
@@ -193,7 +190,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
                 UnknownInstance,
                 BreakerChanged,
             ),
-            body=BreakerOrder,
+            body=orders.BREAKER_SCHEMA,
             is_body_needed=False,
             example={"reason": "it answers nonsense", "limit_seconds": 600},
         ),
@@ -203,7 +200,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             "Take an instance out of the list, also if it registers again",
             answers.Written,
             _DRAIN,
-            body=DrainOrder,
+            body=orders.DRAIN_SCHEMA,
             is_body_needed=False,
             example={"reason": "new disk", "seconds": 3600},
         ),
@@ -214,7 +211,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             "Drain all present instances on a host",
             answers.HostWritten,
             _DRAIN,
-            body=DrainOrder,
+            body=orders.DRAIN_SCHEMA,
             is_body_needed=False,
             example={"reason": "new kernel"},
         ),
@@ -229,7 +226,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             "Why a service or an instance is in its present state, and what to try",
             answers.Why,
             problems.READ,
-            (*parameters.QUESTION, *_READ),
+            (options.QUESTION, *_READ),
         ),
         "GET /instances/{service_id}": Operation(
             "One registration, also after its end",
@@ -247,13 +244,13 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             "The last changes of all services, with their causes",
             answers.Changes,
             problems.READ,
-            (*parameters.WATCHED, parameters.LIMIT, *_READ),
+            (options.WATCHED, options.LIMIT, *_READ),
         ),
         "GET /refusals": Operation(
             "Writes that this replica refused, with the errors",
             answers.Refusals,
             (InvalidField,),
-            parameters.REFUSED,
+            (options.REFUSED_NAME, options.REFUSED_LIMIT),
         ),
     },
     "Running": {
@@ -266,7 +263,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             "Readiness: whether this replica can take requests",
             answers.Ready,
             (InvalidField, Stopping, DiskFailed, NotCaughtUp, NoLeader),
-            parameters.LEADER,
+            (options.LEADER,),
         ),
         "GET /cluster": Operation(
             "The leader, and the state of each replica", answers.Cluster
@@ -298,10 +295,10 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             "The whole catalog as a file. `registry snapshot save` also verifies it",
             "application/octet-stream",
             problems.READ,
-            parameters.SAVED,
+            (*_READ, options.CONFIRM),
         ),
         "POST /snapshot/saved": Operation(
-            "A snapshot is stored and verified: the metrics of this replica show it",
+            "Confirm that a snapshot is stored and verified, for the metrics",
             answers.SnapshotSaved,
         ),
         "GET /metrics": Operation("Metrics for Prometheus", "text/plain"),
@@ -310,7 +307,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
         "GET /": Operation(
             "The console: a page that shows the cluster live, and changes it",
             "text/html",
-            takes=parameters.WATCHED,
+            takes=(options.WATCHED,),
         ),
         "GET /page.css": Operation("Styles of the pages", "text/css"),
         "GET /page.js": Operation("Script of the page", "text/javascript"),

@@ -159,8 +159,8 @@ def _kind(schema: Schema) -> str:
 
 def _bounds(schema: Schema) -> Iterator[str]:
     """Yield the bounds of a value."""
-    for of, least, most in _SIZES:
-        low, high = schema.get(least), schema.get(most)
+    for of, min_key, max_key in _SIZES:
+        low, high = schema.get(min_key), schema.get(max_key)
         if low is not None and high is not None and abs(low) < high < _ENDLESS:
             yield f"{low:g} to {high:.10g}{of}"
         elif low and abs(low) < _ENDLESS:

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from registry.catalog import limits
-from registry.errors import InvalidField, InvalidJson, UnknownServiceId
+from registry.errors import InvalidField, InvalidJson
 from registry.http.reading import parse
 from registry.model import RegistrationRequest
 from registry.protocols.registrations import registration
@@ -191,8 +191,3 @@ def test_an_unreadable_body_names_no_registration(body: bytes) -> None:
 
 def test_blanks_around_a_name_do_not_hide_what_a_body_was_about() -> None:
     assert parse.claimed(b'{"Name": " web\\n"}') == {"name": "web"}
-
-
-def test_an_id_that_cannot_exist_is_unknown() -> None:
-    with pytest.raises(UnknownServiceId):
-        parse.service_id("a/b")

@@ -199,4 +199,4 @@ def test_javascript_without_an_id_begins_at_the_start(written: str) -> None:
     ],
 )
 def test_a_question_may_be_a_url(asked: str, about: str) -> None:
-    assert options.question(URL("/why").with_query(q=asked)) == about
+    assert options.QUESTION.read(URL("/why").with_query(q=asked).query) == about

@@ -1,0 +1,148 @@
+"""The rows for what a request has outside its body: options, headers and path parts.
+
+`openapi/operations.py` lists the rows that each request takes. The OpenAPI document and
+the hints about mistyped options are derived from that list.
+"""
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Any, cast
+
+from aiohttp import web
+from multidict import MultiMapping
+
+from registry.catalog import limits
+from registry.config.parsers import parse_node_id
+from registry.errors import UnknownServiceId
+from registry.fields import (
+    SERVICE,
+    SERVICE_ID,
+    Field,
+    Kind,
+    Value,
+    invalid,
+    one_of,
+    pattern_schema,
+    tested,
+    text,
+)
+from registry.http.reading.hosts import HOST_RULE, is_host
+from registry.model import ServiceId, ServiceName
+from registry.protocols.native.messages import report_rules
+from registry.routing.breakers.control import Action
+
+Query = MultiMapping[str]
+
+# An ``if_empty`` that many options share.
+IGNORED = "it was ignored"
+
+
+class Header(Field[Value]):
+    """A header of a request. Its handler reads it."""
+
+
+class InPath(Field[Value]):
+    """A part of a path, under its name in the path's template."""
+
+    def read(self, request: web.Request) -> Value:
+        """Return the checked value."""
+        return self.kind.check(request.match_info[self.name], self.name, None)
+
+
+@dataclass(frozen=True, kw_only=True)
+class Option(Field[Value]):
+    """An option in a query. The type in its schema says how it is written.
+
+    boolean   ``name=false``, or just ``name`` for true
+    array     ``name=a&name=b``; the check gets the list, even an empty one
+    object    ``name.KEY=VALUE``; the check gets the list of pairs, even an empty one
+    others    ``name=VALUE``, at most once
+    """
+
+    # The key of its value in ``values``, and its name in a body. Empty: ``name``.
+    key: str = ""
+    # What an empty value does, for a warning: a shell variable may be unset by mistake.
+    if_empty: str = ""
+    # The check gets the list of all values, although the schema allows only one.
+    may_repeat: bool = False
+
+    @property
+    def is_prefix(self) -> bool:
+        """True if the client chooses a name behind this one, as in metadata.KEY."""
+        return bool(self.kind.schema["type"] == "object")
+
+    @property
+    def is_list(self) -> bool:
+        """True if the documented form has this option several times."""
+        return self.kind.schema["type"] in ("array", "object")
+
+    def sent(self, query: Query) -> object:
+        """Return the unchecked value; None if absent. Refuses a repeated option."""
+        form = self.kind.schema["type"]
+        if form == "object":
+            prefix = f"{self.name}."
+            items = query.items()
+            return [
+                (n.removeprefix(prefix), v) for n, v in items if n.startswith(prefix)
+            ]
+        given = query.getall(self.name, ())
+        if form == "array" or self.may_repeat:
+            return list(given)
+        if not given:
+            return None
+        if len(given) > 1:
+            raise invalid(self.name, "may be given once only")
+        return given[0] or ("true" if form == "boolean" else "")
+
+    def read(self, query: Query) -> Value | None:
+        """Return the checked value; None if absent."""
+        value = self.sent(query)
+        if value is None or value in self.unset:
+            return None
+        return self.kind.check(value, self.name, None)
+
+
+def values(table: Iterable[Option[Any]], query: Query) -> dict[str, Any]:
+    """Check these options in their order. Return the values of those that are there."""
+    return {
+        option.key or option.name: value
+        for option in table
+        if (value := option.read(query)) is not None
+    }
+
+
+def _service_id(part: str, *_: object) -> ServiceId:
+    """An id that cannot exist is unknown like any other."""
+    if SERVICE_ID.fullmatch(part) is None:
+        raise UnknownServiceId("no registration can have that id")
+    return ServiceId(part)
+
+
+def _node_id(part: str, field: str, _: object) -> str:
+    try:
+        return parse_node_id(part)
+    except ValueError as error:
+        raise invalid(field, str(error)) from None
+
+
+NAME = InPath(
+    "service_name", cast(Kind[ServiceName], SERVICE), "The name of the service"
+)
+ID = InPath(
+    "service_id",
+    Kind(_service_id, pattern_schema(limits.SERVICE_ID_PATTERN)),
+    "The id of the registration",
+)
+HOST: InPath[str] = InPath(
+    "host",
+    tested(HOST_RULE, pattern_schema(limits.HOST_PATTERN), is_host),
+    "The host, as it was registered",
+)
+ACTION = InPath("action", one_of(Action), "The new state of the breaker")
+NODE_ID = InPath(
+    "node_id", Kind(_node_id, text(63, 1).schema), "The name of the replica"
+)
+# These two are looked up without a check.
+_INSTANCE = InPath("instance", report_rules.INSTANCE, "The `service_id` or `host:port`")
+_FILE = InPath("file", text(63, 1), "A file that the page names")
+PATH = {p.name: p for p in (NAME, ID, HOST, ACTION, NODE_ID, _INSTANCE, _FILE)}
