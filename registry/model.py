@@ -15,7 +15,7 @@ ServiceId = NewType("ServiceId", str)
 ServiceName = NewType("ServiceName", str)
 
 MetadataValue = str | int | float | bool
-# Keys in the metadata of what `registry import` has registered. On a copy here, the
+# Metadata keys of the registrations that `registry import` makes. On a copy here, the
 # value begins with the address of the source. At the source, it is our cluster's id.
 COPY_MARK, EXPORT_MARK = "registry-import", "registry-export"
 
@@ -51,10 +51,10 @@ class Check(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     failures: int = 0
     successes: int = 0
     expected_status: int = 0
-    # Schema 8. It stands in for a check that the registry cannot make, so it may always
-    # fail: a pass proves life, but a failure does not count against heartbeats.
+    # Schema 8. A lenient check stands in for a check that the registry cannot make, so
+    # it may always fail: a pass proves life, but heartbeats outrank a failure.
     is_lenient: bool = False
-    # Schema 8, if it is lenient: a pass there counts, too.
+    # Schema 8. A second probe of a lenient check; it is enough if one of them passes.
     other: OtherProbe | None = None
 
 
@@ -66,14 +66,14 @@ class CheckState(StrEnum):
     FAILING = "failing"
 
 
-# The kind of a named check that nobody probes: the service reports its result.
+# The kind of a named check that is not probed: the service reports its result.
 REPORTED_KIND = "reported"
 
 # Every HTTP probe has this header, so that no replica takes it for a local client. A
 # check can only change its value.
 PROBE_HEADER = "X-Registry-Probe"
-# Among the headers of a check: its client was not on a replica's machine. It is stored
-# there, and not in a field, to protect a cluster before an upgrade is finalized.
+# This header marks a check whose client was not on a replica's machine. The mark is a
+# header, and not a field, to protect a cluster before an upgrade is finalized.
 FROM_ELSEWHERE = (PROBE_HEADER, "registered from another machine")
 
 
@@ -138,9 +138,9 @@ class CheckResult(
     check_id: str
     state: CheckState
     output: str
-    # Failing: the position since which it fails. Else that of the last finding.
+    # The position since which the check fails, or else that of its last finding.
     position: int
-    # Wall time since which it has this state, for people.
+    # Wall time since which the check has this state, for people.
     since_ms: int
 
 
@@ -174,7 +174,7 @@ class InstanceDescription(msgspec.Struct, frozen=True, gc=False):
         return self.check is not None and self.check.is_lenient
 
 
-# Returns the fields of an InstanceDescription in order: what makes another of them.
+# Returns the fields of an InstanceDescription in the order of its constructor.
 description_of = attrgetter(*InstanceDescription.__struct_fields__)
 
 
@@ -226,16 +226,16 @@ class Drain(
 
     reason: str
     at_ms: int
-    # Position of the Drain: a message about another one is stale.
+    # Position of the Drain command. A message that names another position is stale.
     position: int
-    # How long it holds, by the leader's monotonic clock; 0: until undrained.
+    # How long the drain lasts, by the leader's monotonic clock; 0: until undrained.
     limit_seconds: float = 0.0
-    # Position at which its instance went; 0: it is there, or was not since.
+    # Position at which the instance left; 0 if it is present, or was never seen since.
     left_at: int = 0
 
     @property
     def idle_since(self) -> int:
-        """Position since which it lies over nothing, while no instance is there."""
+        """The position since which this drain has had no instance, if it has none."""
         return max(self.position, self.left_at)
 
 
@@ -249,11 +249,11 @@ class Transition(
     service_id: ServiceId
     host: str
     port: int
-    # A Status, or empty: it was not there; ``breaker:STATE``; ``policy:set`` or
-    # ``policy:default``, of the whole service, without an address.
+    # A Status; empty if the instance was not there; ``breaker:STATE``; or, for the
+    # whole service and without an address, ``policy:set`` or ``policy:default``.
     before: str
-    # The same; empty: it is no longer there. Equal to ``before`` if the cause alone
-    # changed.
+    # The same values; empty if the instance is gone. Equal to ``before`` if only the
+    # cause has changed.
     after: str
     cause: str
 
@@ -262,15 +262,15 @@ class BreakerState(StrEnum):
     """State of an instance's circuit breaker."""
 
     CLOSED = "closed"
-    # Cut off: it is neither listed nor picked.
+    # Cut off: the instance is neither listed nor picked.
     OPEN = "open"
-    # Cut off, but for a few calls that try whether it works again.
+    # Cut off, except for a few trial calls that show whether the instance works again.
     HALF_OPEN = "half_open"
     # Cut off by an operator, until its limit.
     FORCED_OPEN = "forced_open"
     # Switched off by an operator, until its limit.
     DISABLED = "disabled"
-    # It would be open, but the policy only watches.
+    # The breaker would be open, but the policy's mode is monitor.
     MONITOR = "monitor"
 
 
@@ -282,22 +282,22 @@ CUT_OFF = frozenset(
 class Breaker(
     msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
 ):
-    """The verdict on an instance's calls; one that was never cut off has none."""
+    """The verdict on an instance's calls. It exists from the first transition on."""
 
     state: BreakerState
     cause: str
     # Wall time of the transition, for people.
     since_ms: int
-    # Position of the transition: what speaks of another epoch is stale.
+    # Position of the transition. A message that names another epoch is stale.
     epoch: int
-    # How often it was opened without a quiet time in between.
+    # How often the breaker was opened without a quiet time in between.
     ejections: int = 0
-    # How long it stays open, by the leader's monotonic clock.
+    # How long the breaker stays open, by the leader's monotonic clock.
     open_ms: int = 0
     # Half open: how many trial calls each replica may hand out, once.
     permits: tuple[tuple[str, int], ...] = ()
-    # Forced open or disabled: how long, by the leader's clock; 0: until reset. Half
-    # open, and open after it: for how long the trial calls that were dealt may last.
+    # Forced open or disabled: how long the state lasts, by the leader's clock; 0: until
+    # reset. Half open, or open again after that: how long the trial calls may last.
     limit_ms: int = 0
 
 
@@ -306,15 +306,15 @@ class Instance(msgspec.Struct, frozen=True, gc=False):
 
     registration: Registration
     status: Status
-    # Why it has this status, for people and `why`; never empty.
+    # Why the instance has this status, for people and `why`; never empty.
     cause: str
     # Wall time of the newest proof of life of any of its registrations; for people.
     last_heartbeat_ms: int
-    # How many registrations stand behind it (1 to 64).
+    # How many registrations stand behind the instance (1 to 64).
     registrations: int
-    # Wall time of the transition that gave it this status and cause; for people.
+    # Wall time of the transition that gave this status and cause; for people.
     since_ms: int = 0
-    # None: closed, and always was.
+    # None if the breaker has always been closed.
     breaker: Breaker | None = None
     # One for each of ``registration.checks``, in their order.
     results: tuple[CheckResult, ...] = ()

@@ -52,13 +52,11 @@ class EventLog:
     only events after the position ``shipped``.
     """
 
-    __slots__ = ("entries", "fresh", "logs_registrations", "lost", "most", "shipped")
-
-    def __init__(self, *, most: int) -> None:
-        self.most = most
+    def __init__(self, *, max_events: int) -> None:
+        self.max_events = max_events
         # Position up to which a leader has stored all events.
         self.shipped = NEVER_SHIPPED
-        # How many were dropped since then.
+        # How many events were dropped since then.
         self.lost = 0
         self.entries: deque[CatalogEvent] = deque()
         # Events of the log entry that is being applied.
@@ -77,7 +75,7 @@ class EventLog:
         fresh.append(event)
         if self.shipped != NEVER_SHIPPED:
             self.entries.append(event)
-            if len(self.entries) > self.most:
+            if len(self.entries) > self.max_events:
                 self.entries.popleft()
                 self.lost += 1
 
@@ -99,7 +97,7 @@ class EventLog:
         self.fresh += events
         if self.shipped != NEVER_SHIPPED:
             self.entries += events
-            while len(self.entries) > self.most:
+            while len(self.entries) > self.max_events:
                 self.entries.popleft()
                 self.lost += 1
 

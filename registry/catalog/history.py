@@ -28,17 +28,8 @@ class History:
     a service without transitions has no list.
     """
 
-    __slots__ = (
-        "_by_service",
-        "_next",
-        "_oldest",
-        "entries",
-        "max_of_service",
-        "most",
-    )
-
-    def __init__(self, *, most: int, max_of_service: int) -> None:
-        self.most = most
+    def __init__(self, *, max_in_all: int, max_of_service: int) -> None:
+        self.max_in_all = max_in_all
         self.max_of_service = max_of_service
         # By number. Newer ones have higher numbers.
         self.entries: dict[int, tuple[ServiceName, Transition]] = {}
@@ -58,7 +49,7 @@ class History:
     def add_all(self, added: Iterable[tuple[ServiceName, Transition]]) -> None:
         """Add transitions with their services, one after the other."""
         entries, by_service, number = self.entries, self._by_service, self._next
-        most, max_of_service = self.most, self.max_of_service
+        max_in_all, max_of_service = self.max_in_all, self.max_of_service
         for entry in added:
             entries[number] = entry
             numbers = by_service.get(entry[0])
@@ -68,7 +59,7 @@ class History:
                 numbers.append(number)
                 if len(numbers) > max_of_service:
                     del entries[numbers.pop(0)]
-            if len(entries) > most:
+            if len(entries) > max_in_all:
                 self._drop_oldest()
             number += 1
         self._next = number

@@ -55,7 +55,7 @@ def respell(state: State, key: Key, when: When) -> bool:
 
 
 def _move_drain(state: State, key: Key, target: Key) -> None:
-    """Of two drains, the newer one stays."""
+    """If both keys have a drain, the newer drain stays."""
     drain, other = state.drains.pop(key, None), state.drains.get(target)
     if drain is not None and (other is None or other.position < drain.position):
         state.drains[target] = drain
@@ -97,15 +97,15 @@ def _joined(state: State, slot: Slot, other: Slot, when: When) -> tuple[ServiceI
         return not state.leases[service_id].expired, generation(service_id)
 
     ids = sorted((*slot.ids, *other.ids), key=worth)
-    most = state.limits.registrations_per_instance
-    for service_id in ids[:-most]:
+    max_ids = state.limits.registrations_per_instance
+    for service_id in ids[:-max_ids]:
         status = slot.status if service_id in slot.ids else other.status
         state.displace(service_id, status, when)
-    return tuple(sorted(ids[-most:], key=generation))
+    return tuple(sorted(ids[-max_ids:], key=generation))
 
 
 def _move_breaker(state: State, key: Key, target: Key, better: Key, when: When) -> None:
-    """Give ``target`` the breaker of the better one, unless one of them is forced."""
+    """Give ``target`` the breaker of the better instance, unless one is forced."""
     found = [b for b in map(state.breakers.get, (key, target)) if b is not None]
     if not found:
         return

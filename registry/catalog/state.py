@@ -83,32 +83,6 @@ class State:
     commands.
     """
 
-    __slots__ = (
-        "addresses",
-        "breakers",
-        "by_value",
-        "bytes",
-        "changed",
-        "changed_policies",
-        "drains",
-        "ended",
-        "events",
-        "gone",
-        "healthy",
-        "history",
-        "index",
-        "leases",
-        "limits",
-        "maintenance",
-        "names",
-        "policies",
-        "removal_index",
-        "results",
-        "services",
-        "slots",
-        "substitutes",
-    )
-
     def __init__(self, limits: Limits) -> None:
         self.limits = limits
         # Whether the agreed schema is ADDRESSES_BY_VALUE or newer: then only canonical
@@ -121,17 +95,17 @@ class State:
         self.leases: dict[ServiceId, Lease] = {}
         self.slots: dict[Key, Slot] = {}
         self.services: dict[ServiceName, Service] = {}
-        self.gone = GoneList(most=limits.gone, max_bytes=limits.gone_bytes)
-        self.ended = GoneList(most=limits.ended, max_bytes=limits.ended_bytes)
+        self.gone = GoneList(max_count=limits.gone, max_bytes=limits.gone_bytes)
+        self.ended = GoneList(max_count=limits.ended, max_bytes=limits.ended_bytes)
         self.drains: OrderedDict[Key, Drain] = OrderedDict()
         self.results = CheckResults()
         self.maintenance: dict[ServiceId, Drain] = {}
         self.breakers = BreakerRecords()
         self.policies: dict[ServiceName, PolicyRecord] = {}
         self.history = History(
-            most=limits.history, max_of_service=limits.history_of_service
+            max_in_all=limits.history, max_of_service=limits.history_of_service
         )
-        self.events = EventLog(most=limits.events)
+        self.events = EventLog(max_events=limits.events)
         self.addresses = Addresses()
         self.substitutes = Substitutes()
         self.healthy = 0
@@ -143,7 +117,7 @@ class State:
         self.names = SortedNames()
 
     def begin_cluster_at(self, index: int) -> None:
-        """Let everything change at ``index``; see ``CatalogMachine``."""
+        """Mark every service as changed at ``index``; see ``CatalogMachine``."""
         self.index = self.removal_index = index
         for service in self.services.values():
             service.index = index
@@ -265,7 +239,7 @@ class State:
         self.show(slot, when)
 
     def refresh(self, key: Key, when: When, why: str = "") -> None:
-        """Update what readers see of an instance after a change that lies over it.
+        """Update what readers see after a change of a drain, maintenance or check.
 
         ``why`` is for the history, if it differs from the cause that readers see.
         """
@@ -376,7 +350,7 @@ class State:
     def take_away(
         self, key: Key, service_id: ServiceId, when: When, cause: str
     ) -> None:
-        """Remove an instance that has no registration left; the last one's id."""
+        """Remove an instance whose last registration, ``service_id``, has left."""
         del self.slots[key]
         self.addresses.remove(key)
         if key in self.drains:

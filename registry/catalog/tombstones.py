@@ -14,7 +14,7 @@ from registry.catalog.indexes import Substitutes
 from registry.catalog.records import Lease, When
 from registry.model import Registration, ServiceId, Status
 
-# The cause of those in a snapshot of schema 1, which had none.
+# The cause of the tombstones in a snapshot of schema 1, which had none.
 EXPIRED = "lease_expired"
 
 
@@ -28,7 +28,7 @@ class Gone(
     heartbeat_ms: int
     at_ms: int
     size_bytes: int
-    # Of the command that ended it.
+    # The position of the command that ended the registration.
     position: int = 0
     cause: str = EXPIRED
 
@@ -52,10 +52,10 @@ class GoneList:
     Invariant: ``size_bytes`` and ``substitutes`` are derived from ``entries``.
     """
 
-    __slots__ = ("entries", "max_bytes", "most", "size_bytes", "substitutes")
+    __slots__ = ("entries", "max_bytes", "max_count", "size_bytes", "substitutes")
 
-    def __init__(self, *, most: int, max_bytes: int) -> None:
-        self.most = most
+    def __init__(self, *, max_count: int, max_bytes: int) -> None:
+        self.max_count = max_count
         self.max_bytes = max_bytes
         # A plain dict gets slower at finding its first entry, as first ones are
         # removed.
@@ -71,26 +71,26 @@ class GoneList:
         return self.entries.get(service_id)
 
     def oldest(self) -> int:
-        """Return the position of the oldest; 0 if there is none."""
+        """Return the position of the oldest tombstone; 0 if there is none."""
         for gone in self.entries.values():
             return gone.position
         return 0
 
     def add(self, gone: Gone) -> None:
-        """Add one as the newest, regardless of the limits, as a snapshot needs it."""
+        """Add the newest tombstone regardless of the limits, as a snapshot needs it."""
         self.entries[gone.registration.service_id] = gone
         self.size_bytes += gone.size_bytes
         self.substitutes.add(gone.registration)
 
     def remember(self, gone: Gone) -> None:
-        """Add one as the newest, and remove the oldest ones that are too many."""
+        """Add the newest tombstone, and remove the oldest if there are too many."""
         self.forget(gone.registration.service_id)
         self.add(gone)
-        while len(self.entries) > self.most or self.size_bytes > self.max_bytes:
+        while len(self.entries) > self.max_count or self.size_bytes > self.max_bytes:
             self.forget(next(iter(self.entries)))
 
     def forget(self, service_id: ServiceId) -> bool:
-        """Remove one; return True if it was there."""
+        """Remove a tombstone; return True if it was there."""
         gone = self.entries.pop(service_id, None)
         if gone is None:
             return False
@@ -98,10 +98,10 @@ class GoneList:
         self.substitutes.remove(gone.registration)
         return True
 
-    def forget_before(self, position: int, most: int) -> int:
-        """Remove at most ``most`` that ended before a position; return how many."""
+    def forget_before(self, position: int, max_count: int) -> int:
+        """Remove some tombstones from before a position; return how many."""
         count = 0
-        while count < most and self.entries and self.oldest() < position:
+        while count < max_count and self.entries and self.oldest() < position:
             self.forget(next(iter(self.entries)))
             count += 1
         return count

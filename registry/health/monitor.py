@@ -12,8 +12,8 @@ it. Each leadership begins with nothing but the catalog: counts are at zero, no 
 is reset, and the first probes are spread over one interval.
 
 What a service reports of itself outranks its check: after a heartbeat that says
-unhealthy it stays so until it reports otherwise or registers again. Heartbeats
-outrank a lenient check: see ``lenient_checks``.
+unhealthy, the instance stays so until the service reports otherwise or registers again.
+Heartbeats outrank a lenient check: see ``lenient_checks``.
 """
 
 import asyncio
@@ -28,11 +28,11 @@ from registry.catalog.cause_texts import CHECK_FAILED, CHECK_PASSED
 from registry.catalog.commands import Key, Opinion, Renew, Suspect
 from registry.catalog.machine import Listener
 from registry.catalog.named_checks import is_news
-from registry.catalog.records import Slot
+from registry.catalog.records import Lease, Slot
 from registry.health.check_writes import CheckRenewals, StaleVerdicts, StatusChanges
 from registry.health.checked_instance import CheckedInstance
 from registry.health.lenient_checks import SENDS_HEARTBEATS, LenientChecks
-from registry.health.plan import CheckSettings, plan_of
+from registry.health.plan import CheckSettings, Plan, plan_of
 from registry.health.scheduler import MAX_AT_ONCE, Scheduler
 from registry.health.second_opinion import SecondOpinion
 from registry.health.supervise import supervise
@@ -152,7 +152,7 @@ class HealthMonitor(Listener):
 class Leadership:
     """What the monitor knows while this replica leads.
 
-    It owns the scheduler, and gets the verdicts of the second opinion.
+    This object owns the scheduler, and gets the verdicts of the second opinion.
     """
 
     def __init__(self, context: ReplicaContext, monitor: HealthMonitor) -> None:
@@ -166,7 +166,7 @@ class Leadership:
         # them.
         self.partly: dict[Key, PartlyReachable] = {}
         # Instances whose last checks failed for reasons of the registry itself, so that
-        # their status may be wrong. A single one is soon repeated, and not reported.
+        # their status may be wrong. After one such check an instance is only `_missed`.
         self.unseen: set[Key] = set()
         self._missed: set[Key] = set()
         self.lenient = LenientChecks(self._clock)
@@ -240,8 +240,7 @@ class Leadership:
             return
         expired, now_s = lease.expired, self._clock.now_s()
         judgement = Judgement(plan, slot.status, is_expired=expired, begun_s=now_s)
-        self._checked[key] = CheckedInstance(key, lease, plan, judgement)
-        self.lenient.follow(self._checked[key])
+        self._add(key, lease, plan, judgement)
         self._enter(key, share * plan.interval_s)
 
     def _reconcile(self, key: Key) -> None:
@@ -274,9 +273,14 @@ class Leadership:
         now_s = self._clock.now_s()
         judgement = Judgement.of_new(plan, slot.status, now_s=now_s, former=former)
         judgement.is_expired = lease.expired
-        self._checked[key] = CheckedInstance(key, lease, plan, judgement)
-        self.lenient.follow(self._checked[key])
+        self._add(key, lease, plan, judgement)
         self._enter(key, 0.0)
+
+    def _add(self, key: Key, lease: Lease, plan: Plan, judgement: Judgement) -> None:
+        own = lease.registration
+        checked = CheckedInstance(key, own.service_id, own.generation, plan, judgement)
+        self._checked[key] = checked
+        self.lenient.follow(checked)
 
     def target(self, key: Key) -> Target | None:
         checked = self._checked.get(key)
@@ -287,7 +291,7 @@ class Leadership:
         checked = self._checked.get(key)
         slot = self._catalog.slot(key)
         if checked is None or slot is None:
-            return  # It is gone, and `_reconcile` is about to follow.
+            return  # The instance is gone, and `_reconcile` is about to follow.
         now_s = self._clock.now_s()
         self._context.observer.observe_check(
             kind=checked.plan.kind,
@@ -421,7 +425,7 @@ class Leadership:
         name, host, port = checked.key
         cause = unreachable + checked.failure
         self.partly[checked.key] = PartlyReachable(name, host, port, cause)
-        # If it was not healthy it has passed now, as most of the others reached it.
+        # An instance that was not healthy has passed now: most replicas reached it.
         if slot.status is not Status.HEALTHY or not slot.cause.startswith(unreachable):
             self._status_changes.put(checked, Status.HEALTHY, cause)
 

@@ -3,8 +3,8 @@
     leader    suspects --20 ms, <= 64--> Suspect in the log, counts Opinions --> verdict
     others    Suspect applied --> probe once --20 ms, <= 64--> Opinion in the log
 
-**The leader** has one vote itself, that the instance failed; none if something of its
-own kept the probe from an answer. The instance is unhealthy if more than half of all
+**The leader** has one vote itself, that the instance failed. It has no vote if its own
+fault kept the probe from an answer. The instance is unhealthy if more than half of all
 votes say so. A verdict is given as soon as the missing answers cannot change it;
 replicas that do not answer in time have no vote. A leader that gets no answer at all
 decides nothing, unless it is the only member: it may be cut off itself. What is really
@@ -41,20 +41,20 @@ from registry.replication.context import ReplicaContext
 from registry.replication.work_queue import WorkQueue
 
 GATHER_S = 0.02
-# Of one command.
+# The suspicions or verdicts in one command.
 MAX_ITEMS = 64
 
 # The leader's questions that are open.
 MAX_OPEN = 256
-# For the way to the other replicas and back through the log, beside the probe's
-# time-out.
+# The time for the way to the other replicas and back through the log. The probe's
+# time-out is added.
 ANSWER_S = 2.0
 
 # Questions that wait at another replica. Beyond that the oldest are dropped: they would
 # be answered too late.
 MAX_WAITING = 1_024
 MAX_PROBES = 256
-# After waiting for longer, a question would be answered too late.
+# A question that has waited longer would be answered too late.
 WORTH_S = 7.0
 
 log = structlog.get_logger()
@@ -73,7 +73,7 @@ class Question:
 
     @property
     def is_dead(self) -> bool:
-        """True if most votes so far say so."""
+        """True if most votes so far say that the instance has failed."""
         return len(self.own) + len(self.failed) > len(self.passed)
 
     @property
@@ -82,7 +82,7 @@ class Question:
         return bool(self.failed or self.passed)
 
     def is_decided(self, others: int) -> bool:
-        """Tell if the votes still to come, of ``others`` in all, cannot change it."""
+        """Tell if the missing votes of ``others`` replicas cannot change the result."""
         voters = len(self.own) + others
         failed = len(self.own) + len(self.failed)
         return 2 * failed > voters or 2 * len(self.passed) >= voters
@@ -261,7 +261,7 @@ class SecondOpinion:
             self._asker.decided(checked, failed=failed, dead=question.is_dead)
 
     def _close(self, question: Question) -> bool:
-        """Make room for the next; False if it was withdrawn, or closed before."""
+        """Close a question; return False if it was withdrawn or closed before."""
         key = question.checked.key
         if self._open.get(key) is not question:
             return False
@@ -330,7 +330,7 @@ class OpinionGiver(Listener):
             return
         result = await self._prober.probe(target)
         if result.is_inconclusive:
-            return  # It says nothing about the instance.
+            return  # The probe says nothing about the instance.
         suspicion = asked.suspicion
         verdict = Verdict(
             suspicion.service_id, suspicion.generation, result.passed, result.cause

@@ -4,8 +4,7 @@
     while leading      lease expiry (also ends drains), health monitor, and once after
                        an upgrade the merging of spellings of one address
 
-It does not need the cluster, so the simulation composes its replicas with the same
-class.
+This module does not know the cluster, so the simulation uses it, too.
 """
 
 import asyncio

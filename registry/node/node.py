@@ -23,7 +23,6 @@ import structlog
 import uvloop
 
 from cluster.errors import DiskCorrupt, StartRefused
-from cluster.links.lifetimes import lifetime_in
 from registry.catalog.commands import SCHEMA
 from registry.config.rules import with_http_port
 from registry.config.settings import ADMIN_SOCKET, Config
@@ -118,7 +117,7 @@ async def run(config: Config, signals: Signals, load: Callable[[], Config]) -> i
 
 
 async def _comes_first(event: asyncio.Event, other: asyncio.Future[T]) -> bool:
-    """Wait for the first of them; True if ``event`` is set then."""
+    """Wait for the event or the future; return True if the event is set."""
     asked = asyncio.create_task(event.wait())
     await asyncio.wait((asked, other), return_when=asyncio.FIRST_COMPLETED)
     asked.cancel()
@@ -128,7 +127,7 @@ async def _comes_first(event: asyncio.Event, other: asyncio.Future[T]) -> bool:
 def _end_start(shipper: Shipper | None) -> NoReturn:
     """End the process while it starts, which can take long with a large log.
 
-    Nobody uses this replica yet, and it can be killed at any moment without a loss.
+    No client uses this replica yet, and it can be killed at any moment without a loss.
     """
     log.info("Stopped before the start was over")
     if shipper is not None:
@@ -184,10 +183,10 @@ class RegistryNode:
         self._shipper = shipper
         self._background: asyncio.Task[None] | None = None
 
-        # First the files that can be wrong, as nothing has to be closed then.
+        # Files that can be wrong come first, while nothing has to be closed yet.
         try:
             check_tls = health_checks.tls_of(config.health_check)
-            self.protection = Protection(config, lifetime_in)
+            self.protection = Protection(config)
         except ValueError as error:
             raise StartRefused(str(error)) from error
 
@@ -214,7 +213,7 @@ class RegistryNode:
         )
         self._freezer = garbage.Freezer(lambda: machine.catalog.registrations)
 
-        # Health checks, leases and routing, and what the leader does of them.
+        # Health checks, leases, routing, and the duties of the leader.
         self._check_rules = health_checks.rules_of(config.health_check)
         self._check_settings = health_checks.settings_of(config.health_check)
         self.prober = health_checks.prober_of(self._check_rules, check_tls)
@@ -310,7 +309,7 @@ class RegistryNode:
     async def _run_background_tasks(self) -> None:
         """Run everything that goes on from the start to the stop.
 
-        The process ends if one of the tasks does. Without it, the replica would look
+        The process ends if one of the tasks fails. Otherwise the replica would look
         healthy, but no longer end leases, count calls, or notice new certificates.
         """
         try:

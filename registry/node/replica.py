@@ -174,7 +174,7 @@ class Replication:
     def file_troubles(self) -> dict[str, str]:
         """Return what is wrong with our Raft key or certificate, by code."""
         links = self.links
-        # That it has expired is told by `certificate_expiry`.
+        # `certificate_expiry` reports a certificate that has expired.
         flaw = "" if EXPIRED in links.flaw else links.flaw
         found = {
             RAFT_FILES_INVALID: links.files_trouble,
@@ -215,7 +215,7 @@ _GAUGES = {
 
 
 def _make_parents(directory: Path) -> None:
-    """Make the folders above it, if they are in the user's home (the default is).
+    """Make the parent folders, if they are in the user's home (the default is).
 
     Elsewhere a missing folder can mean that a volume is not mounted.
     """

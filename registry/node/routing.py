@@ -3,7 +3,7 @@
     on every replica   picks and their leases, reports of calls
     while leading      outlier detection, which opens and closes the breakers
 
-It does not know the cluster, so the simulation builds its replicas with the same class.
+This module does not know the cluster, so the simulation uses it, too.
 """
 
 from collections.abc import Callable

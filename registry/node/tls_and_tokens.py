@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 import msgspec
 import structlog
 
-from cluster.links.lifetimes import Lifetime
+from cluster.links.lifetimes import lifetime_in
 from registry.addresses import is_loopback
 from registry.config.settings import Address, AuthConfig, Config, TlsConfig
 from registry.http.access import token_file
@@ -53,13 +53,13 @@ class WatchedFiles:
                 self._take(marks)
 
     def read_now(self) -> None:
-        """Check once, for somebody who knows that the files are complete."""
+        """Check once, for a caller that knows that the files are complete."""
         with self._lock:
             self._last = self._look()
             self._take(self._last)
 
     def read_again(self) -> None:
-        """Call ``changed`` although they have not."""
+        """Call ``changed`` although the files have not changed."""
         with self._lock:
             self._changed()
 
@@ -103,13 +103,8 @@ _log = structlog.stdlib.get_logger("registry.node.tls_and_tokens")
 class Protection:
     """Invariant: ``gate`` and ``certificates`` come from valid files."""
 
-    def __init__(
-        self, config: Config, lifetime_in: Callable[[Path], Lifetime | None]
-    ) -> None:
-        """Raises ValueError, its text the reason, if a file cannot be used.
-
-        ``lifetime_in`` reads a file with a certificate.
-        """
+    def __init__(self, config: Config) -> None:
+        """Raises ValueError with the reason if a file cannot be used."""
         tls, tokens_file = config.tls, config.auth.tokens_file
         self._tokens_file = Path(tokens_file)
         self.gate = Gate(self._read_tokens() if tokens_file else None)
@@ -192,7 +187,7 @@ class Protection:
         former, flaws = self._flaws, self.certificates.flaws()
         self._flaws = flaws
         has_ended = self._lifetime is not None and self._lifetime.ends_s <= time.time()
-        # That it has ended is told by `expiry`.
+        # `expiry` reports a certificate that has expired.
         is_told = flaws.itself and not has_ended
         self._refused = {HTTP_REFUSED: flaws.itself} if is_told else {}
         if flaws != former and flaws != NO_FLAWS:
@@ -207,7 +202,7 @@ class Protection:
             )
 
     async def _keep_looking_as_a_client(self) -> None:
-        """Notice what time changes: a refused new certificate can become the better."""
+        """Check the dates again: a refused new certificate may have become valid."""
         while True:
             await asyncio.to_thread(self._look_as_a_client)
             if self._flaws.itself and TLS_INVALID in self._troubles:
@@ -245,7 +240,7 @@ def unusable_files(config: Config) -> list[str]:
     mistakes = []
     for part in (only_tokens, only_certificates):
         try:
-            certificates = Protection(part, lambda _file: None).certificates
+            certificates = Protection(part).certificates
         except ValueError as error:
             mistakes.append(str(error))
             continue

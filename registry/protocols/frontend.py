@@ -54,8 +54,8 @@ class Context(ServerContext):
 class Frontend:
     """One protocol on one replica. Subclasses leave out what they do not need."""
 
-    # The connections at its own ports. HTTP gets so many fewer, because all ports share
-    # the limit of open files.
+    # The connections at the protocol's own ports. HTTP gets so many fewer, because all
+    # ports share the limit of open files.
     max_connections = 0
 
     def mount(self) -> Mount | None:

@@ -4,8 +4,8 @@
 changes, and again in rounds, so that it is followed when it moves. ``Resolver`` gives
 each look-up its deadline, and keeps an answer for its TTL, at least 5 s.
 
-A replica has one for all protocols. It does nothing until one of them calls ``use``, so
-where nobody needs addresses no name server is asked.
+All protocols of a replica share one object. It is idle until one of them calls ``use``:
+no name server is asked unless a protocol needs addresses.
 
 There is one entry for each host name in the catalog, whose limits bound them.
 """
@@ -31,8 +31,8 @@ from registry.protocols.catalog_scan import CatalogScan
 # The pause between two rounds.
 REFRESH_S = 1.0
 MAX_REFRESHED_PER_S = 200
-# Look-ups at once: of new names, and as many of the rounds. So names whose server is
-# dead do not hold up new ones.
+# Look-ups of new names at the same time. The rounds have as many places of their own,
+# so names whose server is dead do not hold up new names.
 MAX_AT_ONCE = 32
 # How long readers may wait for the first look-up of a name.
 FIRST_LOOK_UP_S = 2.0
@@ -41,7 +41,7 @@ _HOSTS_PER_TURN = 2_000
 
 log = structlog.get_logger()
 
-# Each has 4 or 16 bytes.
+# IP addresses, each of 4 or 16 bytes.
 Addresses = tuple[bytes, ...]
 
 
@@ -78,7 +78,7 @@ class _Host:
     addresses: Addresses | None = None
     # Why the last look-up failed; empty if it did not.
     failure: str = ""
-    # The loop's time until which readers wait for the first look-up; None: none has.
+    # The loop's time until which readers wait for the first look-up, if any does.
     awaited_until_s: float | None = None
 
     @property

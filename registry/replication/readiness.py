@@ -59,7 +59,9 @@ def unready(view: ClusterView, *, leader_required: bool) -> RegistryError | None
     if not view.caught_up:
         return not_caught_up(view)
     if leader_required and is_leader_silent(view):
-        return NoLeader(f"the leader was last heard {_age(view)}")
+        if view.contact_age_s is None:
+            return NoLeader("this replica has not heard from a leader yet")
+        return NoLeader(f"the leader was last heard {view.contact_age_s:.1f} s ago")
     if leader_required and DISK_LOW in view.degraded:
         return DiskLow("this replica has too little free disk for writes")
     return None
@@ -77,9 +79,3 @@ def degraded(view: ClusterView) -> list[str]:
     if view.caught_up and is_leader_silent(view) and LEADER_SILENT not in codes:
         codes.append(LEADER_SILENT)
     return codes
-
-
-def _age(view: ClusterView) -> str:
-    if view.contact_age_s is None:
-        return "never"
-    return f"{view.contact_age_s:.1f} s ago"

@@ -1,4 +1,4 @@
-"""After the upgrade to schema 6, the leader lets instances of one address become one.
+"""After the upgrade to schema 6, the leader merges the spellings of each address.
 
 The catalog compares addresses by value from then on, so nothing new needs this. What
 was registered before in another spelling is moved by the log, some at a time
@@ -18,9 +18,9 @@ from registry.replication.work_queue import in_slices
 
 # Keys to look at before other tasks get their turn: less than a millisecond.
 PER_TURN = 2_000
-# In one command, which takes a few milliseconds to apply.
+# The keys in one command, which takes a few milliseconds to apply.
 KEYS_AT_ONCE = 100
-# Between two looks whether the upgrade is finalized, and after a failure.
+# The pause before the next look whether the upgrade is finalized, or after a failure.
 LOOK_EACH_S = 1.0
 
 _log = structlog.stdlib.get_logger("registry")

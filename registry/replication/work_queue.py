@@ -72,12 +72,12 @@ class WorkQueue(Generic[K, V]):
             self._wake.clear()
             await self._wake.wait()
 
-    def take(self, most: int | None = None) -> dict[K, V]:
-        """Remove and return the oldest work, at most ``most`` keys."""
-        if most is None or most >= len(self._waiting):
+    def take(self, max_keys: int | None = None) -> dict[K, V]:
+        """Remove and return the oldest work, at most ``max_keys`` keys."""
+        if max_keys is None or max_keys >= len(self._waiting):
             taken, self._waiting = self._waiting, OrderedDict()
             return taken
-        return dict(self._waiting.popitem(last=False) for _ in range(most))
+        return dict(self._waiting.popitem(last=False) for _ in range(max_keys))
 
     async def run(
         self, handle: Callable[[V], Awaitable[None]], *, in_flight: int

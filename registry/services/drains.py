@@ -28,7 +28,7 @@ from registry.model import ServiceId, Status
 from registry.replication.context import ReplicaContext
 from registry.services.discovery import keys_of_host
 
-# In one command, so that it can be forwarded, and applied without a pause.
+# The keys in one command: few enough to forward it, and to apply it without a pause.
 KEYS_AT_ONCE = 200
 UNDRAINED = "undrained"
 
@@ -48,7 +48,7 @@ class Drained:
 
     count: int
     index: int
-    # Of a host: the services that the instances belong to.
+    # If a host was named: the services that its instances belong to.
     services: frozenset[str] = frozenset()
 
 

@@ -73,7 +73,7 @@ _log = structlog.stdlib.get_logger("registry")
 
 _IDS_AT_ONCE = 256
 _ID_BYTES = 16
-# They set the bits of the version and of the variant in a byte.
+# These tables set the bits of the version and of the variant in a byte.
 _VERSION = bytes(byte & 0x0F | 0x40 for byte in range(256))
 _VARIANT = bytes(byte & 0x3F | 0x80 for byte in range(256))
 _ID = b"00000000-0000-0000-0000-000000000000 "
@@ -471,10 +471,10 @@ class Registrar:
         registration = self._catalog.registration(service_id)
         slot = None
         if registration is not None and name in ("", registration.name):
-            # Its status is the one under a drain, which a drain only hides.
+            # The slot has the instance's own status, which a drain only hides.
             slot = self._catalog.slot(key_of(registration))
         if registration is None or slot is None:
-            # It ended after its renewal.
+            # The registration ended after its renewal.
             raise _unknown_id(service_id)
         is_same = slot.status is report.status
         if is_same and not _replaces_cause(report, slot.cause):
@@ -489,14 +489,14 @@ class Registrar:
             at_ms=self._clock.wall_ms(),
             by_service=is_same,
         )
-        # Stale: it expired meanwhile, or it was registered again, with a status of its
-        # own (I5).
+        # The report is stale if the registration has expired meanwhile, or was made
+        # again with a status of its own (I5).
         return await self._propose(
             command, service_id, deadline_s, accepted=(Code.STALE_GENERATION,)
         )
 
     def _must_pass_check(self, slot: Slot) -> bool:
-        """True if a check found it unhealthy: then only a check makes it healthy."""
+        """True if a check found the instance unhealthy: only a check can undo that."""
         if slot.status is not Status.UNHEALTHY or slot.cause.startswith(REPORTED):
             return False
         return self._catalog.newest_lease(slot).registration.probed is not None

@@ -22,7 +22,7 @@ from registry.ports import Clock, Consensus
 MAX_REMEMBERED = 50_000
 # Watchers to wake before other tasks get their turn: about a millisecond.
 WOKEN_PER_TURN = 1_000
-# How long a watcher may wait that comes when this replica stops. It must get its answer
+# How long a new watcher may wait while this replica stops. It must get its answer
 # before the end, but should not be back at once.
 LATE_WAIT_S = 1.0
 
@@ -47,7 +47,7 @@ class Watch(Listener):
         self._catalog = machine.catalog
         self._consensus = consensus
         self._clock = clock
-        self._most = max_remembered
+        self._max_remembered = max_remembered
         self._changes: deque[Change] = deque()
         self._newest: dict[ServiceName, int] = {}
         # Changes up to this index are forgotten.
@@ -56,7 +56,7 @@ class Watch(Listener):
         self.latest = 0
         # By service; None: waiting for a change of any service.
         self._waiting: dict[str | None, dict[asyncio.Future[None], None]] = {}
-        # To be woken.
+        # The watchers that will be woken in the next turns of the loop.
         self._due: deque[asyncio.Future[None]] = deque()
         self._is_closed = False
         machine.listen(self)
@@ -68,7 +68,7 @@ class Watch(Listener):
         for key in keys:
             changes.append((index, key))
             newest[key[0]] = index
-        while len(changes) > self._most:
+        while len(changes) > self._max_remembered:
             self.floor, key = changes.popleft()
             if newest.get(key[0]) == self.floor:
                 del newest[key[0]]
@@ -108,9 +108,8 @@ class Watch(Listener):
         if name is None:
             return self.latest > index
         if self._catalog.service_index(name) <= index:
-            return (
-                False  # For example, a drain of an address without an instance ended.
-            )
+            # For example, a drain of an address without an instance has ended.
+            return False
         return index < self.floor or self._newest.get(ServiceName(name), 0) > index
 
     async def confirm(self, index: int, *, deadline_s: float) -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from registry.protocols.xds.rest_repeats import SENT_UNTIL_REJECTED
+from registry.protocols.xds.rest import SENT_UNTIL_REJECTED
 from tests.clients.xds_callers import TRANSPORTS, Envoy, envoy_config
 from tests.clients.xds_site import REJECTED, REJECTIONS, XdsSite
 from tests.support.processes.http import metric

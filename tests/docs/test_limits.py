@@ -39,7 +39,6 @@ from registry.protocols.xds import (
     resource_cache,
     rest,
     rest_answers,
-    rest_order,
     rest_requests,
 )
 from registry.protocols.xds.grpc import server as grpc_server
@@ -169,7 +168,7 @@ BOUNDS = {
     "REST request": f"{_size(rest.MAX_BODY_BYTES)}; {rest_requests.MAX_NAMES:,}; "
     f"{rest_requests.MAX_NAME_CHARS}",
     "REST answers": f"{rest_answers.MAX_IDLE_RESOURCES:,} resources",
-    "former policies": f"{rest_order.MAX_FORMER_POLICIES}",
+    "former policies": f"{rest_answers.MAX_FORMER_POLICIES}",
     "resources that are kept": _size(resource_cache.MAX_CACHED_BYTES),
     "connections to the port of gRPC": f"{open_files.MAX_FOR_XDS:,}, at most a third "
     "of those of HTTP, which gets so many fewer",

@@ -23,16 +23,6 @@ class LeaseClock:
     The time that is read may be ahead of it, by LONGEST_SPAN_S at most.
     """
 
-    __slots__ = (
-        "_able",
-        "_counted_s",
-        "_debt_s",
-        "_doubt_s",
-        "_observed_s",
-        "_steady_from_s",
-        "_value_s",
-    )
-
     def __init__(self) -> None:
         self._value_s = 0.0
         self._observed_s: float | None = None
@@ -41,9 +31,9 @@ class LeaseClock:
         self._counted_s: float | None = None
         # Time that may still turn out not to count.
         self._doubt_s = 0.0
-        # Counted by mistake. It is paid off before time counts again.
+        # Time that was counted by mistake. It is paid off before time counts again.
         self._debt_s = 0.0
-        # Since when it has run without a break; None while it stands.
+        # Since when the clock has run without a break; None while it stands.
         self._steady_from_s: float | None = None
 
     def observe(self, now_s: float, *, able: bool, unnoticed_s: float = 0.0) -> None:
@@ -77,7 +67,7 @@ class LeaseClock:
         return self._value_s + max(0.0, self._span_s(now_s) - self._debt_s)
 
     def steady_s(self, now_s: float) -> float:
-        """Return how long it has run without a break; 0 while it stands."""
+        """Return how long the clock has run without a break; 0 while it stands."""
         begin_s, seen_s = self._steady_from_s, self._observed_s
         if begin_s is None or seen_s is None or now_s - seen_s > LONGEST_SPAN_S:
             return 0.0

@@ -69,10 +69,10 @@ class Deadlines(Generic[T]):
             heappop(self._heap)
         return None
 
-    def pop_due(self, now_s: float, most: int) -> list[T]:
-        """Remove and return at most ``most`` items that are due."""
+    def pop_due(self, now_s: float, max_items: int) -> list[T]:
+        """Remove and return at most ``max_items`` items that are due."""
         due: list[T] = []
-        while len(due) < most:
+        while len(due) < max_items:
             next_s = self.next_s()
             if next_s is None or next_s > now_s:
                 break

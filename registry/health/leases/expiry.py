@@ -1,13 +1,13 @@
-"""Ends leases on the leader when their time is over, and never one that was renewed.
+"""Ends leases on the leader when their time is over, unless they were renewed.
 
-It measures in lease time (`clock.py`), from the moment at which this replica applied
+Time is lease time (`clock.py`), from the moment at which this replica applied
 the last renewal (`apply_times.py`). An Expire names the renewal that the leader saw,
-and a newer one in the log makes it void. If a command cannot be proposed now, the lease
+and a newer one in the log voids it. If a command cannot be proposed now, the lease
 is examined again later: nothing is remembered but the deadlines.
 
-The times of named checks end in the same way. It also ends drains at their time limit,
-and lets the catalog forget ended registrations after a day. For many leases that end
-together see `mass_expiry.py`.
+The times of named checks end in the same way. The leader also ends drains at their time
+limit, and lets the catalog forget ended registrations after a day. For many leases that
+end together see `mass_expiry.py`.
 """
 
 import asyncio
@@ -46,12 +46,12 @@ from registry.replication.work_queue import in_slices
 
 # Leases examined in one turn of the loop: two or three milliseconds.
 PER_TURN = 500
-# Of one Expire, and drains that are ended between two looks at the leases.
+# The leases in one Expire, and the drains to end between two looks at the leases.
 MAX_ITEMS = 200
 LONGEST_SLEEP_S = 0.05
 RETRY_S = 0.25
-# Of a proposal. It is short, so that what was true when the command was made is still
-# true when it is applied.
+# The deadline of a proposal is short, so that what was true when the command was made
+# is still true when it is applied.
 DEADLINE_S = 1.0
 FORGET_EACH_S = 60.0
 MAX_IN_FLIGHT = 16
@@ -213,7 +213,7 @@ class LeaseExpiry(Listener):
             lease = self._catalog.lease(service_id)
             term = None if lease is None else self._leases.term(lease)
             if lease is None or term is None:
-                self._enter_lease(service_id)  # It is gone, so the queue forgets it.
+                self._enter_lease(service_id)  # The queue forgets a lease that is gone.
             elif term.check_id:
                 checks.append(CheckExpiry(service_id, term.check_id, term.position))
             else:
@@ -247,7 +247,7 @@ class LeaseExpiry(Listener):
         deregistered = sum(service_id in were_expired for service_id in ended)
         self._observer.observe_evictions("lease_expired", len(ended) - deregistered)
         self._observer.observe_evictions("deregister_after", deregistered)
-        # One that was renewed, or expired but kept, has a new deadline.
+        # A lease that was renewed, or expired but kept, has a new deadline.
         for item in items:
             self._enter_lease(item.service_id)
 
@@ -255,7 +255,7 @@ class LeaseExpiry(Listener):
         self._leases.enter(service_id, self._now_s())
 
     def _was_over(self, item: Expiry | CheckExpiry) -> bool:
-        """Tell if it has expired or failed before, so that it is removed now."""
+        """Tell if the lease or check was over before, so that it is removed now."""
         if isinstance(item, CheckExpiry):
             return any(
                 result.check_id == item.check_id and result.state is CheckState.FAILING
@@ -268,7 +268,7 @@ class LeaseExpiry(Listener):
         drain = self._catalog.drain(key)
         ends_s = None if drain is None else self._drain_ends_s(drain)
         if drain is None or ends_s is None or ends_s > self._now_s():
-            self._enter_drain(key)  # It ended, or was replaced by another drain.
+            self._enter_drain(key)  # The drain has ended, or was replaced.
             return
         at_ms = self._clock.wall_ms()
         command = Undrain(
@@ -287,7 +287,9 @@ class LeaseExpiry(Listener):
                 while await self._forget_some():
                     pass
             except RegistryError as error:
-                log.info("Old entries are forgotten later", reason=error.code)
+                log.info(
+                    "Cannot forget old registrations now; will retry", reason=error.code
+                )
 
     async def _forget_some(self) -> bool:
         """Return True if there may be more: one command forgets a limited number."""

@@ -30,7 +30,7 @@ LEAST_AT_RISK = 5
 class Term(NamedTuple):
     """A time that runs for a registration: its lease, or that of a named check."""
 
-    # The position at which it began.
+    # The position at which the time began.
     position: int
     lasts_s: float
     is_heartbeat_only: bool
@@ -90,9 +90,9 @@ class ExpiryQueue:
         """Return when the next lease must be examined."""
         return self._deadlines.next_s()
 
-    def take_due(self, now_s: float, most: int) -> list[ServiceId]:
-        """Examine at most ``most`` leases, and remove and return those that are due."""
-        return self.still_due(self._deadlines.pop_due(now_s, most), now_s)
+    def take_due(self, now_s: float, max_leases: int) -> list[ServiceId]:
+        """Examine the next leases, and remove and return those that are due."""
+        return self.still_due(self._deadlines.pop_due(now_s, max_leases), now_s)
 
     def still_due(self, service_ids: list[ServiceId], now_s: float) -> list[ServiceId]:
         """Return the leases that are still due. The others are in the queue again."""
@@ -147,7 +147,7 @@ class ExpiryQueue:
         return at_risk >= LEAST_AT_RISK and 2 * at_risk > len(self._heartbeat_only)
 
     def refresh(self, service_id: ServiceId, now_s: float) -> None:
-        """Examine if a lease is still at risk. One that is due keeps its place."""
+        """Examine if a lease is still at risk. A due lease keeps its place."""
         self._examine(service_id, now_s)
 
     def extend(self, service_id: ServiceId, now_s: float) -> None:
@@ -172,7 +172,7 @@ class ExpiryQueue:
         """Return True if a lease is due, else plan when to examine it again."""
         lease = self._catalog.lease(service_id)
         term = None if lease is None else self.term(lease)
-        if term is None:  # It is gone, or never ends.
+        if term is None:  # The lease is gone, or never ends.
             self._forget(service_id)
             return False
         lasts_s, ends_s = term.lasts_s, self._ends_s(term)

@@ -22,12 +22,12 @@ from registry.replication.context import ReplicaContext
 GATHER_S = 0.02
 # With fewer ids, a Renew is worth an entry of its own only when the time is over.
 ENOUGH_IDS = 8
-# Of the expected ids. The last ones would delay the rest.
+# This share of the expected ids is enough. Waiting for all would delay the rest.
 ENOUGH_SHARE = 0.9
-# Of one command. It is applied in well under a millisecond.
+# The ids in one command, which is applied in well under a millisecond.
 MAX_IDS = 128
-# After the deadline. The consensus answers before that, and knows more about the
-# outcome.
+# How long to wait beyond the deadline. The consensus answers before that, and knows
+# more about the outcome.
 GRACE_S = 0.08
 # Heartbeats without an answer. More are refused as overloaded.
 MAX_WAITING = 16_384
@@ -62,7 +62,7 @@ class HeartbeatBatcher:
     """
 
     def __init__(self, context: ReplicaContext) -> None:
-        # Looked up once: in Python 3.11 each look-up is a system call.
+        # The loop is looked up once: in Python 3.11 each look-up is a system call.
         self._loop = asyncio.get_running_loop()
         self._context = context
         self._gathering = _Gathering(self._loop)

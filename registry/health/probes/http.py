@@ -64,10 +64,10 @@ MAX_HEADER_BYTES_OF_NAMED = 64 * 1024
 # nothing listens there any more, or the name has moved to another address. A new one
 # finds out.
 MAX_USES = 5
-# Heads, bodies and everything in between, for one request.
+# The bytes of all heads, bodies and framing in the answer to one request.
 MAX_ANSWER_BYTES = 1024 * 1024
 MAX_INTERIM_ANSWERS = 8
-# Parsed without a look at the limits.
+# So many bytes are parsed between two looks at the limits.
 SLICE_BYTES = 16 * 1024
 
 
@@ -124,7 +124,7 @@ class HttpProbe:
         except (aiohttp.ClientResponseError, aiohttp.http.HttpProcessingError):
             return failed("not HTTP")
         except ValueError:
-            # Its text could quote a header.
+            # The error's text could quote a header, which may be secret.
             return failed("not a usable request")
 
     async def close(self) -> None:
@@ -171,9 +171,9 @@ class HttpProbe:
     ) -> ProbeResult:
         """Ask once; ``is_new`` is set if that needs a new connection."""
         is_named = target.check is not None
-        most = MAX_REDIRECTS_OF_NAMED if is_named else MAX_REDIRECTS
+        max_redirects = MAX_REDIRECTS_OF_NAMED if is_named else MAX_REDIRECTS
         asked = []
-        for _ in range(most + 1):
+        for _ in range(max_redirects + 1):
             async with session.request(
                 request.method,
                 request.url,
@@ -192,7 +192,7 @@ class HttpProbe:
             if request.url.raw_host != asked[-1].raw_host:
                 # For the network rules: aiohttp asks the resolver only about names.
                 await self._resolver.addresses(request.url.raw_host or "")
-        return failed(f"more than {most} redirects")
+        return failed(f"more than {max_redirects} redirects")
 
     def _options(self, target: Target, request: Request) -> dict[str, Any]:
         if target.check is None:

@@ -42,7 +42,7 @@ MAX_LOOKUPS = 384
 MAX_SLOW_LOOKUPS = 128
 # Look-ups that run or wait. More fail at once.
 MAX_WAITING = 8192
-# Of one name.
+# The addresses that are used of one name.
 MAX_ADDRESSES = 16
 LEAST_KEPT_S = 5.0
 MAX_KEPT_S = 60.0
@@ -73,18 +73,18 @@ _NOT_FOUND = frozenset(
 
 
 @dataclass(frozen=True, slots=True)
-class _Answer:
+class _Resolution:
     """The result of a look-up. ``cause`` says why there are no addresses."""
 
     addresses: tuple[str, ...]
     cause: str
     until_s: float
-    # False if it came from the hosts file.
+    # True if c-ares keeps the result, too; False if it came from the hosts file.
     is_in_channel: bool = False
 
 
 class Resolver(AbstractResolver):
-    """It must be created in a running loop.
+    """Resolves and remembers host names. It must be created in a running loop.
 
     Invariants: there is at most one look-up per name at a time, and the rules allow
     each address that is returned.
@@ -108,10 +108,10 @@ class Resolver(AbstractResolver):
         # c-ares keeps answers for their TTL, too, and only a new channel has none.
         self._needs_new_channel = False
         self._renewed_s = -math.inf
-        # Look-ups may still be under way there.
+        # Replaced channels, in which look-ups may still be under way.
         self._former_channels: deque[aiodns.DNSResolver] = deque()
-        self._answers: OrderedDict[str, _Answer] = OrderedDict()
-        self._lookups: dict[str, asyncio.Task[_Answer]] = {}
+        self._answers: OrderedDict[str, _Resolution] = OrderedDict()
+        self._lookups: dict[str, asyncio.Task[_Resolution]] = {}
         self._turns = asyncio.Semaphore(MAX_LOOKUPS)
         self._slow_turns = asyncio.Semaphore(MAX_SLOW_LOOKUPS)
         self._silent: OrderedDict[str, None] = OrderedDict()
@@ -178,7 +178,7 @@ class Resolver(AbstractResolver):
     async def _renew_channel(self) -> None:
         await asyncio.sleep(max(0.0, self._renewed_s + RENEW_EVERY_S - self._now_s()))
         if not self._needs_new_channel:
-            return  # Another look-up has done it.
+            return  # Another look-up has renewed the channel.
         self._needs_new_channel, self._renewed_s = False, self._now_s()
         try:
             former, self._dns = self._dns, self._new_channel()
@@ -218,7 +218,7 @@ class Resolver(AbstractResolver):
             return ()
         return known.addresses
 
-    async def _look_up(self, name: str) -> _Answer:
+    async def _look_up(self, name: str) -> _Resolution:
         try:
             answer = await self._ask(self._hosts, name)
             if not answer.addresses:
@@ -233,39 +233,39 @@ class Resolver(AbstractResolver):
         # While the name server is silent, its last answer stays.
         if answer.addresses or answer.cause == NAME_NOT_FOUND:
             self._silent.pop(name, None)
-            _put(self._answers, name, answer, most=self._max_names)
+            _put(self._answers, name, answer, max_names=self._max_names)
         else:
-            _put(self._silent, name, None, most=self._max_names)
+            _put(self._silent, name, None, max_names=self._max_names)
         return answer
 
-    async def _ask(self, dns: aiodns.DNSResolver, name: str) -> _Answer:
+    async def _ask(self, dns: aiodns.DNSResolver, name: str) -> _Resolution:
         try:
             async with asyncio.timeout(LOOKUP_LIMIT_S):
                 found = await dns.getaddrinfo(name, type=socket.SOCK_STREAM)
         except TimeoutError:
-            return _Answer((), NAME_SERVER_SILENT, 0.0)
+            return _Resolution((), NAME_SERVER_SILENT, 0.0)
         except aiodns.error.DNSError as error:
             if error.args and error.args[0] in _NOT_FOUND:
                 until_s = self._now_s() + NOT_FOUND_KEPT_S
-                return _Answer((), NAME_NOT_FOUND, until_s)
-            return _Answer((), NAME_SERVER_SILENT, 0.0)
+                return _Resolution((), NAME_NOT_FOUND, until_s)
+            return _Resolution((), NAME_SERVER_SILENT, 0.0)
         except UnicodeError:
-            return _Answer((), NAME_NOT_FOUND, self._now_s() + NOT_FOUND_KEPT_S)
+            return _Resolution((), NAME_NOT_FOUND, self._now_s() + NOT_FOUND_KEPT_S)
         nodes = found.nodes[:MAX_ADDRESSES]
         ttl_s = min((node.ttl for node in nodes), default=0)
         kept_s = min(MAX_KEPT_S, max(LEAST_KEPT_S, float(ttl_s)))
         addresses = tuple(dict.fromkeys(_address(node.addr) for node in nodes))
-        return _Answer(addresses, NAME_NOT_FOUND, self._now_s() + kept_s)
+        return _Resolution(addresses, NAME_NOT_FOUND, self._now_s() + kept_s)
 
 
-def _put(places: OrderedDict[str, _T], name: str, value: _T, *, most: int) -> None:
+def _put(places: OrderedDict[str, _T], name: str, value: _T, *, max_names: int) -> None:
     places[name] = value
     places.move_to_end(name)
-    while len(places) > most:
+    while len(places) > max_names:
         places.popitem(last=False)
 
 
-def _taken(answer: _Answer) -> tuple[str, ...]:
+def _taken(answer: _Resolution) -> tuple[str, ...]:
     if not answer.addresses:
         raise NotReached(answer.cause)
     return answer.addresses

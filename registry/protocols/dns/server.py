@@ -1,12 +1,14 @@
-"""Wires the parts of DNS."""
+"""Wires the parts of DNS, and opens its port."""
 
+import socket
 from collections.abc import Callable
+from contextlib import ExitStack
 
 from registry.catalog.commands import Key
 from registry.catalog.machine import Listener
 from registry.catalog.views import Catalog
 from registry.config.settings import Address, Config
-from registry.protocols.dns import sockets
+from registry.protocols import listening
 from registry.protocols.dns.listings import Listings
 from registry.protocols.dns.records import Renderer
 from registry.protocols.dns.responder import Responder
@@ -15,6 +17,8 @@ from registry.protocols.dns.tcp import TcpServer
 from registry.protocols.dns.udp import UdpServer
 from registry.protocols.dns.zone import Zone
 from registry.protocols.host_addresses import HostAddresses
+
+_BACKLOG = 512
 
 
 class DnsServer(Listener):
@@ -51,7 +55,7 @@ class DnsServer(Listener):
 
     async def listen(self, where: Address, *, max_connections: int) -> None:
         """Raises CannotListen."""
-        udp, tcp = await sockets.listen(where)
+        udp, tcp = await open_sockets(where)
         self._udp = UdpServer(udp, self.responder.over_udp)
         self._tcp = TcpServer(
             tcp, self.responder.over_tcp, max_connections=max_connections
@@ -91,3 +95,25 @@ class DnsServer(Listener):
             "registry_dns_connections_cut_off_total": 0 if tcp is None else tcp.cut_off,
             "registry_dns_cache_bytes": self._listings.size_bytes,
         }
+
+
+async def open_sockets(where: Address) -> tuple[socket.socket, socket.socket]:
+    """Return a socket for UDP and one for TCP. Raises CannotListen.
+
+    ``[::]`` takes IPv4, too.
+    """
+    with listening.explained(where, "SERVICE_REGISTRY_DNS_BIND", usual_port=8600):
+        family, address = await listening.look_up(where)
+        with ExitStack() as opened:
+            udp = opened.enter_context(socket.socket(family, socket.SOCK_DGRAM))
+            tcp = opened.enter_context(socket.socket(family, socket.SOCK_STREAM))
+            # Not for UDP, where it would let two replicas share the port.
+            tcp.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            for sock in (udp, tcp):
+                if family == socket.AF_INET6:
+                    sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
+                sock.setblocking(False)
+                sock.bind(address)
+            tcp.listen(_BACKLOG)
+            opened.pop_all()
+    return udp, tcp

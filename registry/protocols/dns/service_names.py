@@ -1,4 +1,4 @@
-"""Finds services by a name of DNS, which has no letter case, and whose dots part it."""
+"""Finds services by a DNS name, which has no letter case and may consist of labels."""
 
 from bisect import bisect_left
 
@@ -8,7 +8,7 @@ from registry.protocols.spellings import Spellings
 
 
 class ServiceNames:
-    """It knows all services while ``scan.is_done``."""
+    """Knows all services while ``scan.is_done``."""
 
     def __init__(self, catalog: Catalog) -> None:
         self._catalog = catalog

@@ -14,14 +14,14 @@ from registry.protocols.dns.questions import MAX_QUESTION_BYTES
 from registry.protocols.dns.responder import Respond
 from registry.protocols.host_addresses import packed_address
 
-# For a whole question to arrive, and its answer to be taken.
+# The time for a whole question to arrive, and for its answer to be taken.
 IDLE_S = 10.0
 # Of all connections together.
 TURN_S = 0.001
 
 _READ_BYTES = 4_096
 _LENGTH_BYTES = 2
-# After an error such as a lack of descriptors, which would come again at once.
+# The pause after an error that would repeat at once, such as a lack of descriptors.
 _ACCEPT_AGAIN_S = 0.05
 
 
@@ -29,7 +29,7 @@ class TcpServer:
     """Answers at a listening socket, which it owns from now on.
 
     Beyond ``max_connections`` the one that is idle for longest is closed, so clients
-    that only hold connections keep nobody out.
+    that only hold connections keep no others out.
     """
 
     def __init__(
@@ -42,7 +42,7 @@ class TcpServer:
     ) -> None:
         self._listener = listener
         self._respond = respond
-        self._most = max_connections
+        self._max_connections = max_connections
         self._idle_s = idle_s
         self._loop = asyncio.get_running_loop()
         # The one that is idle for longest comes first.
@@ -72,7 +72,7 @@ class TcpServer:
                 await asyncio.sleep(_ACCEPT_AGAIN_S)
                 continue
             self._begin(connection)
-            if len(self._open) > self._most:
+            if len(self._open) > self._max_connections:
                 self.cut_off += 1
                 oldest = next(iter(self._open.values()))
                 oldest.cancel()

@@ -25,7 +25,7 @@ OnChange = Callable[[set[str] | None], None]
 
 
 class Changes(Listener):
-    """It does nothing until ``use`` is called."""
+    """Collects the changes of one turn of the loop. Idle until ``use`` is called."""
 
     def __init__(self, catalog: Catalog, hosts: HostAddresses, tell: OnChange) -> None:
         self._catalog = catalog
@@ -35,12 +35,12 @@ class Changes(Listener):
         self._spellings = Spellings(catalog)
         self._scan = CatalogScan[str](lambda name: self._spellings.follow(name))
         self._policies: dict[str, PolicyRecord] = {}
-        # By service: those that fail over to it.
+        # For each service, the services that fail over to it.
         self._dependents: dict[str, set[str]] = {}
         # By service: the version of ``hosts`` at which one of its hosts last moved.
         self._moved: dict[str, int] = {}
         self._names: Sequence[str] = ()
-        # What to tell in the next turn of the loop; None: all.
+        # The services to announce in the next turn of the loop; None: all.
         self._pending: set[str] | None = set()
         self._is_due = False
         # Rises when a service comes or goes, or a policy changes.

@@ -22,7 +22,7 @@ from registry.protocols.xds.resources import Client, Document, Kind, Resource
 from registry.protocols.xds.subsets import service_in, subsets_of
 from registry.routing.picks.selection import is_in
 
-# For the weights of one priority together.
+# The largest sum of the weights of one priority.
 _MAX_WEIGHT_SUM = 2**32 - 1
 
 # Zone and sub-zone.
@@ -150,7 +150,7 @@ class Endpoints:
         await self._pacer.pause()
         # The version must not depend on the order of registrations.
         targets.sort()
-        most = _MAX_WEIGHT_SUM // max(1, len(targets))
+        max_weight = _MAX_WEIGHT_SUM // max(1, len(targets))
         by_locality: defaultdict[_Locality, list[Document]] = defaultdict(list)
         weights: Counter[_Locality] = Counter()
         async for some in self._pacer.slices(targets):
@@ -160,9 +160,9 @@ class Endpoints:
                 taken.add((address, port))
                 locality = locality_of(zone, weight)
                 by_locality[locality].append(
-                    _endpoint(address, port, min(weight, most))
+                    _endpoint(address, port, min(weight, max_weight))
                 )
-                weights[locality] += min(weight, most)
+                weights[locality] += min(weight, max_weight)
         is_ring = locality_of is _all_in_one
         return [
             {

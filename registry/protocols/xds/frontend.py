@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from registry.protocols.xds.grpc.discovery import GrpcDiscovery
     from registry.protocols.xds.grpc.stream import Bounds
 
-# gRPC reads them at its import. Its own lines on stderr are no JSON, and any client
+# gRPC reads these at its import. Its own lines on stderr are no JSON, and any client
 # could cause them. A replica never forks.
 _GRPC_ENVIRONMENT = {"GRPC_VERBOSITY": "NONE", "GRPC_ENABLE_FORK_SUPPORT": "0"}
 
@@ -33,7 +33,7 @@ class XdsFrontend(Frontend):
         self._cache = ResourceCache(context)
         self._rejections = Rejections()
         self._grpc: GrpcDiscovery | None = None
-        # Of gRPC, once it listens.
+        # The port of gRPC, once it listens.
         self.port = 0
         context.metrics.register_families(self._rejections.families)
         if context.config.xds.bind_address is not None:
@@ -73,7 +73,7 @@ class XdsFrontend(Frontend):
             group.create_task(self._cache.run())
             if self._grpc is not None:
                 group.create_task(self._grpc.streams.run())
-                group.create_task(self._grpc.pauses.run())
+                group.create_task(self._grpc.run_pauses())
 
     async def stop(self) -> None:
         if self._grpc is not None:
@@ -92,7 +92,7 @@ def missing_libraries(config: Config) -> list[str]:
 
 
 def _import_grpc() -> "type[GrpcDiscovery]":
-    """Only if it is used: it is optional, and takes some tenths of a second."""
+    """Import gRPC only if it is used: it is optional, and takes long to import."""
     for name, value in _GRPC_ENVIRONMENT.items():
         os.environ.setdefault(name, value)
     try:

@@ -34,8 +34,8 @@ from registry.protocols.xds.resources import (
 )
 from registry.protocols.xds.subsets import is_cluster_name, service_in, usable_routes
 
-# Beyond it, the resources that were not read for longest are dropped, and built again
-# when they are needed.
+# Beyond this size, the resources that were not read for longest are dropped, and built
+# again when they are needed.
 MAX_CACHED_BYTES = 64 * 1024**2
 _ENTRY_BYTES = 600
 _VIRTUAL_HOSTS_PER_SLICE = 20
@@ -45,7 +45,7 @@ _Key = tuple[Kind, str, Client, str]
 
 
 @dataclass(frozen=True, slots=True)
-class _Entry:
+class _CachedResource:
     resource: Resource | None
     stamp: Hashable
     # When its build began, by the cache's counter.
@@ -54,7 +54,7 @@ class _Entry:
 
 
 class ResourceCache:
-    """It is idle until it is first asked. Check I10 and the client's rights first."""
+    """Idle until the first request. Callers check I10 and the client's rights."""
 
     def __init__(self, context: Context, max_bytes: int = MAX_CACHED_BYTES) -> None:
         self._catalog = context.catalog
@@ -69,7 +69,7 @@ class ResourceCache:
         self._changes = Changes(context.catalog, context.hosts, self._tell)
         self.on_policy = self._changes.on_policy
         self._endpoints = Endpoints(context.catalog, context.hosts, self.pacer)
-        self._entries: OrderedDict[_Key, _Entry] = OrderedDict()
+        self._entries: OrderedDict[_Key, _CachedResource] = OrderedDict()
         self._building: dict[_Key, asyncio.Event] = {}
         self._counter = count()
         self._clusters: tuple[int, Sequence[str]] = (-1, ())
@@ -167,7 +167,7 @@ class ResourceCache:
         size_bytes = _ENTRY_BYTES + sum(map(len, resource.pieces if resource else ()))
         if (replaced := self._entries.pop(key, None)) is not None:
             self.size_bytes -= replaced.size_bytes
-        self._entries[key] = _Entry(resource, stamp, begun, size_bytes)
+        self._entries[key] = _CachedResource(resource, stamp, begun, size_bytes)
         self.size_bytes += size_bytes
         while self.size_bytes > self._max_bytes and len(self._entries) > 1:
             self.size_bytes -= self._entries.popitem(last=False)[1].size_bytes
@@ -212,7 +212,7 @@ class ResourceCache:
         return Resource.of(name, document)
 
     async def _build_all_routes(self, client: Client) -> Resource:
-        """It may have many megabytes, so it is also encoded and hashed in slices."""
+        """This resource may have many megabytes, so it is encoded in slices, too."""
         first = routes.route_configuration(ALL_ROUTES, [routes.UNKNOWN_HOST])
         pieces = [encoded(first).removesuffix(END)]
         digest = sha256(pieces[0])

@@ -4,6 +4,7 @@ Envoy reads 304 as "nothing new".
 """
 
 import asyncio
+from collections import OrderedDict
 from functools import partial
 
 from aiohttp import web
@@ -22,16 +23,20 @@ from registry.protocols.xds import rest_requests
 from registry.protocols.xds.rejections import Rejections
 from registry.protocols.xds.resource_cache import ResourceCache
 from registry.protocols.xds.resources import Kind
-from registry.protocols.xds.rest_answers import Answer, Answers, Question, wake
-from registry.protocols.xds.rest_repeats import Repeats
+from registry.protocols.xds.rest_answers import Answers, Question, RestResponse, wake
 from registry.protocols.xds.rest_requests import DiscoveryRequest
 from registry.services.watch import LATE_WAIT_S
+
+SENT_UNTIL_REJECTED = 3
+# The subscriptions to remember. The one that has had no answer for longest goes first.
+MAX_REMEMBERED = 10_000
+_SENDS_REMEMBERED = 12
 
 PREFIX = "/v3/"
 # Envoy lists all its extensions in each request.
 MAX_BODY_BYTES = 512 * 1024
 TIMEOUT_HEADER = "X-Envoy-Expected-Rq-Timeout-Ms"
-# Of the client's time-out. A request without one is not held.
+# A request is held for this share of its time-out. Without a time-out it is not held.
 HELD_SHARE = 0.8
 MAX_HELD_S = 300.0
 # A version that an Envoy seems to reject is sent again only after this pause.
@@ -116,7 +121,7 @@ class RestDiscovery:
             return pieces_response(answer.pieces, headers)
 
     async def _let_clusters_go_first(
-        self, request: web.Request, answer: Answer, until_s: float
+        self, request: web.Request, answer: RestResponse, until_s: float
     ) -> None:
         loop, due_s = asyncio.get_running_loop(), self._answers.order.routes_due_s
         # Another change ends a wait early.
@@ -149,7 +154,9 @@ class RestDiscovery:
         age_ms = (await self._context.reach()).age_ms
         return {} if age_ms is None else {AGE_HEADER: str(age_ms)}
 
-    async def _wait(self, request: web.Request, answer: Answer, until_s: float) -> None:
+    async def _wait(
+        self, request: web.Request, answer: RestResponse, until_s: float
+    ) -> None:
         """Wait until the answer has another version, or the time is over."""
         wait_s = until_s - self._context.clock.now_s()
         if self._is_stopping:
@@ -200,3 +207,42 @@ def _error_response(request: web.Request, error: RegistryError) -> web.Response:
     if isinstance(error, NotFound) and not error.detail:
         error = NotFound(f"REST discovery has these paths: {', '.join(_PATHS)}")
     return error_response(request, error)
+
+
+class Repeats:
+    """Recognizes that an Envoy rejects an answer: over REST it sends no NACK.
+
+    Envoy just asks again with the version that it had before. One repeat proves
+    nothing: an answer may be lost, and Envoys may share an id. So the same version must
+    have been sent several times on one connection, without being accepted in between.
+    Only hashes are kept, as clients choose the texts.
+    """
+
+    def __init__(self) -> None:
+        # By subscription: the connection and both versions of its last answers.
+        self._sent: OrderedDict[int, tuple[int, ...]] = OrderedDict()
+
+    def is_rejected(
+        self, request: web.Request, asked: DiscoveryRequest, answer: RestResponse
+    ) -> bool:
+        """Take a request. Return True if its client rejects the answer's version."""
+        subscription = hash((asked.node_id, answer.question))
+        if asked.version == answer.version:
+            self._sent.pop(subscription, None)
+        times = self._sent.get(subscription, ()).count(_send(request, asked, answer))
+        return times >= SENT_UNTIL_REJECTED
+
+    def sent(
+        self, request: web.Request, asked: DiscoveryRequest, answer: RestResponse
+    ) -> None:
+        """Note that an answer is sent. Only Envoy counts: tools repeat freely."""
+        if asked.is_envoy:
+            subscription = hash((asked.node_id, answer.question))
+            sends = (*self._sent.pop(subscription, ()), _send(request, asked, answer))
+            self._sent[subscription] = sends[-_SENDS_REMEMBERED:]
+            if len(self._sent) > MAX_REMEMBERED:
+                self._sent.popitem(last=False)
+
+
+def _send(request: web.Request, asked: DiscoveryRequest, answer: RestResponse) -> int:
+    return hash((request.get_extra_info("peername"), asked.version, answer.version))

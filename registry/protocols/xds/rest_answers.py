@@ -5,11 +5,13 @@ So a change that alters none of its resources wakes no request.
 """
 
 import asyncio
-from collections import OrderedDict
-from collections.abc import Iterator, Sequence
+from collections import OrderedDict, deque
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
+from itertools import chain
 
+from registry.catalog.policy import Policy
 from registry.http.access.grants import EVERY, Grant, Right
 from registry.protocols.xds.resource_cache import ResourceCache
 from registry.protocols.xds.resources import (
@@ -21,15 +23,60 @@ from registry.protocols.xds.resources import (
     encoded,
     version_of,
 )
-from registry.protocols.xds.rest_order import Order
+from registry.protocols.xds.subsets import usable_routes
+
+# Enough time for Envoy to get a cluster and then its endpoints.
+ROUTES_DELAY_S = 0.8
+FORMER_CLUSTERS_KEPT_S = 5.0
+# With more former policies, the clusters of the next one end at once.
+MAX_FORMER_POLICIES = 100
 
 # The resources and names in all answers that no request uses. Beyond it, those that
 # were not used for longest are dropped.
 MAX_IDLE_RESOURCES = 50_000
-# An answer that nobody has asked for in this time is dropped with the next request.
+# An answer that no client has asked for in this time is dropped with the next request.
 IDLE_S = 60.0
 _PIECE_RESOURCES = 50
 _JOINED_BYTES = 256 * 1024
+
+
+class Order:
+    """Orders a change of a policy's routes, so that no call fails meanwhile.
+
+    Envoy asks for clusters and for routes in separate requests, even at different
+    replicas, and answers 503 while a route names a cluster that it does not have. No
+    replica knows what an Envoy has, so time gives the order:
+
+        new clusters at once -> routes after ROUTES_DELAY_S -> end of former clusters
+
+    ``expired`` is called when former clusters end.
+    """
+
+    def __init__(self, expired: Callable[[], None]) -> None:
+        self._expired = expired
+        self._former: deque[list[str]] = deque()
+        # By the loop's clock. Changed routes should not be sent before.
+        self.routes_due_s = 0.0
+
+    def policy_changed(self, service: str, former: Policy, policy: Policy) -> None:
+        """A service without a policy has the default one."""
+        if former.routes == policy.routes:
+            return
+        loop = asyncio.get_running_loop()
+        if policy.routes:
+            self.routes_due_s = loop.time() + ROUTES_DELAY_S
+        if former.routes and len(self._former) < MAX_FORMER_POLICIES:
+            routes = usable_routes(service, former)
+            self._former.append([name for _, names in routes for name in names])
+            loop.call_later(FORMER_CLUSTERS_KEPT_S, self._expire)
+
+    def former_clusters(self) -> Iterator[str]:
+        """Return the clusters that the routes of an Envoy may still name."""
+        return chain.from_iterable(self._former)
+
+    def _expire(self) -> None:
+        self._former.popleft()
+        self._expired()
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +91,7 @@ class Question:
     readable: tuple[str, ...] = ()
 
 
-class Answer:
+class RestResponse:
     """``version`` and ``pieces`` are valid after ``refresh``."""
 
     def __init__(self, question: Question, cache: ResourceCache, order: Order) -> None:
@@ -68,7 +115,7 @@ class Answer:
 
     @property
     def size(self) -> int:
-        """How many resources and names it holds, and one for itself."""
+        """The number of resources and names in this answer, plus one."""
         return 1 + len(self._resources) + len(self.question.names)
 
     def changed(self, services: set[str] | None) -> None:
@@ -84,7 +131,7 @@ class Answer:
         self.follow()
 
     def follow(self) -> None:
-        """Refresh it in the background if it is stale and requests wait."""
+        """Refresh the answer in the background if it is stale and requests wait."""
         if self.waiting and self._stale != set() and self._follower is None:
             self._follower = asyncio.create_task(self._follow())
 
@@ -179,11 +226,11 @@ class Answers:
 
     def __init__(self, cache: ResourceCache) -> None:
         self._cache = cache
-        self._answers: dict[Question, Answer] = {}
+        self._answers: dict[Question, RestResponse] = {}
         # Under None: the answers to wildcards.
-        self._by_service: dict[str | None, set[Answer]] = {}
-        # With the size and the time at their last use.
-        self._idle: OrderedDict[Answer, tuple[int, float]] = OrderedDict()
+        self._by_service: dict[str | None, set[RestResponse]] = {}
+        # The answers that no request uses, with their size and time at the last use.
+        self._idle: OrderedDict[RestResponse, tuple[int, float]] = OrderedDict()
         self._idle_size = 0
         self.order = Order(lambda: self._changed({EVERY}))
         cache.on_change.append(self._changed)
@@ -193,11 +240,13 @@ class Answers:
         return len(self._answers)
 
     @contextmanager
-    def using(self, question: Question) -> Iterator[Answer]:
+    def using(self, question: Question) -> Iterator[RestResponse]:
         """Keep the answer to a question while the block lasts."""
         answer = self._answers.get(question)
         if answer is None:
-            answer = self._answers[question] = Answer(question, self._cache, self.order)
+            answer = self._answers[question] = RestResponse(
+                question, self._cache, self.order
+            )
             for service in _followed(answer):
                 self._by_service.setdefault(service, set()).add(answer)
         self._idle_size -= self._idle.pop(answer, (0, 0.0))[0]
@@ -215,7 +264,7 @@ class Answers:
             for waiter in answer.waiting:
                 wake(waiter)
 
-    def _release(self, answer: Answer) -> None:
+    def _release(self, answer: RestResponse) -> None:
         now_s = asyncio.get_running_loop().time()
         self._idle[answer] = (answer.size, now_s)
         self._idle_size += answer.size
@@ -242,5 +291,5 @@ def wake(waiter: asyncio.Future[None]) -> None:
         waiter.set_result(None)
 
 
-def _followed(answer: Answer) -> Sequence[str | None]:
+def _followed(answer: RestResponse) -> Sequence[str | None]:
     return (None,) if answer.question.readable else list(answer.services)

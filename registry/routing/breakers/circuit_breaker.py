@@ -44,7 +44,7 @@ MONITOR = BreakerState.MONITOR
 
 # States that a breaker must leave when the policy's mode becomes this one.
 FORBIDDEN = {
-    BreakerMode.ENFORCE: (MONITOR,),  # While it lasts, no failure counts.
+    BreakerMode.ENFORCE: (MONITOR,),  # In that state no failure counts.
     BreakerMode.MONITOR: (OPEN, HALF_OPEN),
     BreakerMode.DISABLED: (OPEN, HALF_OPEN, MONITOR),
 }
@@ -86,7 +86,7 @@ class CircuitBreaker:
         self._settings = settings
         self._record = record
         self._restart(now_s)
-        # In a row, before the present round.
+        # Rounds in a row without a trial call, before the present one.
         self._unused_rounds = 0
         # When all trial calls that may be in flight have ended.
         self._trials_end_s = -math.inf
@@ -289,8 +289,12 @@ class CircuitBreaker:
             return Event.OVER, f"time limit reached, {lasted}" if is_limited else lasted
         trial, needed = self._trial, self._settings.half_open_successes
         if not trial.is_used and self._unused_rounds + 1 >= UNUSED_ROUNDS:
-            cause = f"{UNUSED_ROUNDS} deals of trial calls in a row were not used"
+            cause = f"no caller has tried this instance in {UNUSED_ROUNDS} rounds"
             return Event.UNUSED, cause
         if not trial.is_used:
-            return Event.OVER, "no trial call was made; dealt anew"
-        return Event.OVER, f"{trial.ok} of {needed} trial calls passed; dealt anew"
+            cause = "no caller has tried this instance yet; waiting for a trial call"
+            return Event.OVER, cause
+        return (
+            Event.OVER,
+            f"{trial.ok} of {needed} trial calls passed; waiting for more",
+        )

@@ -34,7 +34,7 @@ from registry.replication.context import ReplicaContext
 
 # Records to look at before other tasks get their turn: a few milliseconds.
 PER_TURN = 2_000
-# For an order on a breaker that keeps changing.
+# How often an order is tried on a breaker that keeps changing.
 TRIES = 4
 
 _SHOWN_CHARS = 300

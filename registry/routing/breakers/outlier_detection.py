@@ -1,9 +1,8 @@
 """The leader's outlier detection: it judges reported calls, and moves the breakers.
 
-    Outcomes (log) -> heard -> the instance's circuit breaker -> Step -> SetBreaker
-    (log)
-    health checks -> passed ------------^                                       |
-                                        '------- _follow <- changed <-----------'
+    Outcomes (log) -> heard -> the instance's breaker -> Step -> SetBreaker (log)
+    health checks -> passed ------^   ^                              |
+                                      '----- _follow <- changed <----'
 
 The catalog's record is the only state of a breaker. The leader's `CircuitBreaker`
 follows it, whether this leader, an earlier one or an operator changed it. A new leader
@@ -17,6 +16,7 @@ import asyncio
 import math
 from collections import OrderedDict, deque
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
 
 import msgspec
 import structlog
@@ -36,10 +36,11 @@ from registry.replication.work_queue import WorkQueue, in_slices, wait_for_event
 from registry.routing.breakers.circuit_breaker import CircuitBreaker
 from registry.routing.breakers.transitions import Step
 
-# Reports this old still count for a new leader: about the time without one, an election
-# and until the duties have started.
+# Reports of this age still count for a new leader. It is about the time from the loss
+# of a leader until the duties of the next one have started.
 UNJUDGED_S = 1.0
-# Beyond it the oldest reports are dropped. Calls that keep failing are reported again.
+# Beyond these, the oldest reports are dropped. Calls that keep failing are reported
+# again.
 MAX_UNJUDGED = 64
 MAX_UNREAD = 4_096
 
@@ -51,9 +52,9 @@ PER_TURN = 200
 # instance that was reported longest ago are dropped.
 MAX_CLOSED = 100_000
 
-# After a proposal that failed or has an unknown outcome.
+# The pause after a proposal that failed or has an unknown outcome.
 RETRY_S = 1.0
-# After a refusal because too many instances are cut off; it doubles with each one.
+# The pause after a refusal because too many instances are cut off, which doubles.
 FIRST_WAIT_S, LONGEST_WAIT_S = 1.0, 8.0
 # The health check of an instance is brought forward at most this often.
 CHECK_EACH_S = 1.0
@@ -133,35 +134,25 @@ class OutlierDetection(Listener):
             self._leadership = None
 
 
+@dataclass(slots=True, eq=False)
 class Judged:
-    """An instance, the leader's view of its breaker, and when it may be proposed."""
+    """An instance, the leader's view of its breaker, and when to propose a change."""
 
-    __slots__ = (
-        "breaker",
-        "checked_soon_s",
-        "has_news",
-        "key",
-        "not_before_s",
-        "refusals",
-        "turn",
-    )
-
-    def __init__(self, key: Key, breaker: CircuitBreaker, turn: int) -> None:
-        self.key = key
-        self.breaker = breaker
-        # The replica that gets the first of the next permits; see `shared_out`.
-        self.turn = turn
-        # When its health check was last brought forward.
-        self.checked_soon_s = -math.inf
-        self.resume()
+    key: Key
+    breaker: CircuitBreaker
+    # The replica that gets the first of the next permits; see `shared_out`.
+    turn: int
+    # When the instance's health check was last brought forward.
+    checked_soon_s: float = -math.inf
+    not_before_s: float = -math.inf
+    # False after a refusal, until more calls are reported.
+    has_news: bool = True
+    # Refusals in a row because too many instances of the service are cut off.
+    refusals: int = 0
 
     def resume(self) -> None:
         """Allow proposals at once: the record or the policy has changed."""
-        self.not_before_s = -math.inf
-        # False after a refusal, until more calls are reported.
-        self.has_news = True
-        # In a row, because too many instances of the service are cut off.
-        self.refusals = 0
+        self.not_before_s, self.has_news, self.refusals = -math.inf, True, 0
 
     def refused(self, now_s: float) -> None:
         """Wait for more reports, and longer after each refusal."""
@@ -191,7 +182,7 @@ class JudgedInstances:
         return self._all.get(key)
 
     def put(self, judged: Judged) -> Key | None:
-        """Add an instance or note its news. Return the one that was dropped for it."""
+        """Add an instance or note its news. Return an instance that made room."""
         key = judged.key
         self._all[key] = judged
         if judged.breaker.state is not BreakerState.CLOSED:

@@ -19,11 +19,11 @@ def reason_to_open(
     settings: BreakerSettings, window: SlidingWindow, now_s: float
 ) -> str | None:
     """Return the cause in a few words; None if the breaker should stay closed."""
-    most = settings.consecutive_connect_errors
-    if 0 < most <= window.consecutive_connect:
+    limit = settings.consecutive_connect_errors
+    if 0 < limit <= window.consecutive_connect:
         return f"{window.consecutive_connect} connect errors in a row"
-    most = settings.consecutive_errors
-    if 0 < most <= window.consecutive:
+    limit = settings.consecutive_errors
+    if 0 < limit <= window.consecutive:
         return f"{window.consecutive} errors in a row"
     # Both rates must reach the limit. A single broken client can raise the rate of all
     # calls, and the fair rate leaves out most calls of a large client that all pass.

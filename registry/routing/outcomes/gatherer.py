@@ -34,14 +34,15 @@ from registry.routing.outcomes.pending import PendingOutcomes
 from registry.routing.picks.leases import PickLeases
 
 SEND_EACH_S = 0.25
-# Beyond the deadline, since the consensus answers by then and knows the outcome better.
+# How long to wait beyond the deadline. The consensus answers before that, and knows
+# more about the outcome.
 GRACE_S = 0.5
-# After a command that the log has not taken.
+# The pause after a command that the log has not taken.
 RETRY_S = 1.0
 # Leases are ended together, at most this often.
 END_EACH_S = 0.05
-# Ends of leases that other replicas have reported: one for each lease. Beyond it they
-# are dropped, and the leases end by their time.
+# Reports on our picks that came through other replicas, and wait. Further ones are
+# dropped, and their leases end by time.
 MAX_ENDED = 100_000
 
 # The reporter of trial calls without a report.
@@ -57,7 +58,7 @@ _log = structlog.stdlib.get_logger("registry.routing")
 
 
 class OutcomeGatherer(Listener):
-    """Runs on every replica."""
+    """Gathers the outcomes that clients report to this replica, and sends them."""
 
     def __init__(
         self, context: ReplicaContext, leases: PickLeases, *, is_enabled: bool
@@ -210,7 +211,7 @@ class OutcomeGatherer(Listener):
             self._pending.give_back(batch, self._clock.now_s())
             return RETRY_S
         except (RegistryError, TimeoutError) as error:
-            # The log may have taken it.
+            # The log may have taken the command.
             self._lost += batch.calls
             if not isinstance(error, OutcomeUnknown | TimeoutError):
                 _log.warning("Outcomes were refused", error=str(error))

@@ -27,8 +27,8 @@ class _Run:
 
 
 class LocalSkips:
-    def __init__(self, most: int = MAX_SKIPS) -> None:
-        self._most = most
+    def __init__(self, max_skips: int = MAX_SKIPS) -> None:
+        self._max_skips = max_skips
         self._runs: OrderedDict[Key, _Run] = OrderedDict()
 
     def __len__(self) -> int:
@@ -58,7 +58,7 @@ class LocalSkips:
         if run is None or run.epoch != epoch:
             run = self._runs[key] = _Run(epoch)
         self._runs.move_to_end(key)
-        if len(self._runs) > self._most:
+        if len(self._runs) > self._max_skips:
             self._runs.popitem(last=False)
         if now_s < run.until_s:
             return  # Not extended, as the leader may have decided to keep the instance.

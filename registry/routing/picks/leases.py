@@ -32,7 +32,7 @@ class PickLease:
     pick: str
     key: Key
     service_id: str
-    # Of the instance's breaker when it was picked; 0 without a breaker record.
+    # The epoch of the instance's breaker at the time of the pick.
     epoch: int
     # Whether it is a trial call to a half-open instance.
     is_permit: bool
@@ -122,7 +122,7 @@ class PickLeases:
             return ""
         service = pick.rpartition(".")[0].rpartition(".")[2].partition(":")[2]
         if not service and issuer == self._node_id:
-            return ""  # It ended with the former process.
+            return ""  # The call ended with the former process.
         return service.replace(",", ".") or None
 
     def was_ended(self, pick: str) -> bool:

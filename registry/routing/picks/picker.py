@@ -51,7 +51,7 @@ _NONE: frozenset[str] = frozenset()
 
 
 class Picker:
-    """Owned by the event loop."""
+    """Makes the picks of one replica. Owned by the event loop."""
 
     def __init__(
         self,

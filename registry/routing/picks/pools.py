@@ -39,8 +39,8 @@ from registry.routing.picks.selection import (
 from registry.routing.picks.slow_start import SlowStart
 
 MAX_POOLS = 20_000
-# In all pools together. Beyond it, the pools of the service that was picked from
-# longest ago are dropped.
+# The instances in all pools together. Beyond either limit, the pools of the service
+# that was picked from longest ago are dropped.
 MAX_CANDIDATES = 300_000
 # Pools of one service. Beyond it, the one that was used longest ago is dropped.
 MAX_OF_SERVICE = 64
@@ -50,8 +50,8 @@ MAX_BALANCERS, LEAST_BALANCERS = 256, 8
 MAX_REMEMBERED = 64_000
 # Up to this size, a service is looked at again after each change.
 SMALL = 200
-# For each instance of a larger service, before it is looked at again: a look costs 2 to
-# 15 us, and a roll-out of 10,000 instances must leave time for other work.
+# The pools of a larger service stay in use this long for each of its instances. A look
+# costs 2 to 15 us, and a roll-out of 10,000 instances must leave time for other work.
 REST_S = 50e-6
 # How often the weights of starting instances grow.
 WEIGHED_EACH_S = 1.0
@@ -103,7 +103,7 @@ class PickPool:
         # The share of the picks that stays in ``near``.
         self.share = 1.0
         self.balancers: dict[str, tuple[BalancingPolicy, Pool]] = {}
-        # By the registered weights.
+        # The candidates with their registered weights.
         self.nominal = self._pool([1.0] * len(self.instances))
         # The same reduced by slow start, and slow start alone. They are ``nominal``
         # while no instance is starting.
@@ -276,7 +276,7 @@ class ServicePools:
         return min(MAX_BALANCERS, max(LEAST_BALANCERS, fitting))
 
     def _drop_balancers(self) -> None:
-        # All of them, as any single one may be in use by a pool.
+        # All balancers are dropped, as any single one may be in use by a pool.
         self._balancers.clear()
         for pool in filter(None, self._pools.values()):
             for side in filter(None, (pool, pool.near, pool.far)):

@@ -11,8 +11,9 @@ import dns.message
 import pytest
 
 from registry.config.settings import Address
-from registry.protocols.dns import sockets, tcp, udp
+from registry.protocols.dns import tcp, udp
 from registry.protocols.dns.responder import Respond
+from registry.protocols.dns.server import open_sockets
 from registry.protocols.frontend import CannotListen
 from tests.support.dns_bed import DnsBed, texts
 from tests.support.processes.ports import LOOPBACK, ReservedPorts
@@ -33,7 +34,7 @@ def port() -> Iterator[int]:
 async def serving(
     port: int, respond: Respond, *, most: int = 8, idle_s: float = WAIT_S
 ) -> AsyncIterator[tcp.TcpServer]:
-    datagrams, listener = await sockets.listen(Address(LOOPBACK, port))
+    datagrams, listener = await open_sockets(Address(LOOPBACK, port))
     over_udp = udp.UdpServer(datagrams, respond)
     over_tcp = tcp.TcpServer(listener, respond, max_connections=most, idle_s=idle_s)
     try:
@@ -189,4 +190,4 @@ async def test_a_taken_port_names_the_setting(kind: int) -> None:
         other.bind((LOOPBACK, 0))
 
         with pytest.raises(CannotListen, match=r"DNS_BIND.*another program"):
-            await sockets.listen(Address(*other.getsockname()))
+            await open_sockets(Address(*other.getsockname()))

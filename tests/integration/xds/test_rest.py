@@ -12,7 +12,7 @@ from structlog.testing import capture_logs
 
 from registry.http.mounts import Mount
 from registry.protocols.frontend import Context, Frontend
-from registry.protocols.xds import rest, rest_answers, rest_order
+from registry.protocols.xds import rest, rest_answers
 from registry.protocols.xds.rejections import Rejections
 from registry.protocols.xds.resource_cache import ResourceCache
 from registry.protocols.xds.resources import ALL_ROUTES
@@ -124,7 +124,7 @@ async def test_shared_answers_stay_equal_to_new_ones(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(rest_answers, "MAX_IDLE_RESOURCES", 20)
-    monkeypatch.setattr(rest_order, "FORMER_CLUSTERS_KEPT_S", 3600.0)
+    monkeypatch.setattr(rest_answers, "FORMER_CLUSTERS_KEPT_S", 3600.0)
     random = Random(26)
     async with running_envoy() as envoy:
         for step in range(120):
@@ -148,8 +148,8 @@ async def test_shared_answers_stay_equal_to_new_ones(
 async def test_changed_routes_wait_for_new_clusters_while_the_former_ones_stay(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(rest_order, "FORMER_CLUSTERS_KEPT_S", 3600.0)
-    monkeypatch.setattr(rest_order, "ROUTES_DELAY_S", 3600.0)
+    monkeypatch.setattr(rest_answers, "FORMER_CLUSTERS_KEPT_S", 3600.0)
+    monkeypatch.setattr(rest_answers, "ROUTES_DELAY_S", 3600.0)
     path, split = "/services/shop/policy", [{"subset": {}, "pct": 100}]
     async with running_envoy() as envoy:
         await envoy.add("shop", 1)
@@ -170,7 +170,7 @@ async def test_changed_routes_wait_for_new_clusters_while_the_former_ones_stay(
 async def test_the_clusters_of_former_routes_end(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(rest_order, "FORMER_CLUSTERS_KEPT_S", 0.05)
+    monkeypatch.setattr(rest_answers, "FORMER_CLUSTERS_KEPT_S", 0.05)
     path = "/services/shop/policy"
     async with running_envoy() as envoy:
         await envoy.add("shop", 1)

@@ -265,7 +265,7 @@ def _batches_forget_history() -> None:
     def register_new(state: State, *arguments: object) -> list[bytes]:
         history, state.history = (
             state.history,
-            CatalogHistory(most=9, max_of_service=9),
+            CatalogHistory(max_in_all=9, max_of_service=9),
         )
         try:
             return right(state, *arguments)

@@ -204,7 +204,7 @@ def _check_gone(state: State) -> None:
         size_bytes = sum(gone.size_bytes for gone in remembered.entries.values())
         _demand(remembered.size_bytes == size_bytes, "bytes of the gone miscounted")
         _demand(size_bytes <= remembered.max_bytes, "too many bytes of the gone")
-        _demand(len(remembered) <= remembered.most, "too many gone registrations")
+        _demand(len(remembered) <= remembered.max_count, "too many gone registrations")
         both = remembered.entries.keys() & state.leases.keys()
         _demand(not both, "registered and gone at once", both)
         for service_id, gone in remembered.entries.items():

@@ -14,13 +14,13 @@ from registry.catalog.records import POSITION_BITS, is_forced_open
 from registry.model import Instance, Status
 from registry.protocols.consul.reading.checks import PASSING
 from registry.protocols.consul.reading.documents import Document, stamped
-from registry.protocols.consul.reading.entries import Entry
+from registry.protocols.consul.reading.entries import ServiceEntry
 from registry.protocols.consul.reading.queries import Place, Query
 
-# What an item, or a note about an instance, costs in addition to its text, about.
+# An estimate of the memory of an item, or a note about an instance, beside its text.
 OVERHEAD_BYTES = 400
 
-# An item's place, and a digest of all in it whose change wakes a watcher.
+# An item's place, and a digest of the fields whose change wakes a watcher.
 Identity = tuple[Place, bytes]
 
 
@@ -28,7 +28,7 @@ class _Rendered(msgspec.Struct, gc=False):
     created: int
     modified: int
     text: bytes = b""
-    # How many instances add it.
+    # How many instances add this item.
     count: int = 0
 
 
@@ -42,12 +42,12 @@ class AnswerItems:
         self._items: dict[Identity, _Rendered] = {}
         self._order: list[Identity] = []
         self._of_instance: dict[Key, tuple[Identity, ...]] = {}
-        # Of the shown instances with named checks, as they were rendered.
+        # The outputs of the named checks of each shown instance, as they were rendered.
         self.outputs: dict[Key, tuple[str, ...]] = {}
-        # Of the instances that the query asks for, if it has a last resort: the healthy
-        # ones that are not cut off, and those that a breaker has ejected.
+        # If the query has a last resort: the wanted instances that are healthy and not
+        # cut off, and the wanted instances that a breaker has ejected.
         self._callable: set[Key] = set()
-        self._ejected: dict[Key, Entry] = {}
+        self._ejected: dict[Key, ServiceEntry] = {}
         self._item_bytes = 0
         # Rises with each change that must wake a watcher.
         self.changes = 0
@@ -56,11 +56,11 @@ class AnswerItems:
 
     @property
     def size_bytes(self) -> int:
-        """The memory that it takes, about, with a body that is made of it."""
+        """An estimate of the memory of the items, and of a body made of them."""
         notes = len(self._of_instance) + len(self._callable) + len(self._ejected)
         return 2 * self._item_bytes + (len(self._items) + notes) * OVERHEAD_BYTES
 
-    def put(self, key: Key, entry: Entry | None) -> Iterator[None]:
+    def put(self, key: Key, entry: ServiceEntry | None) -> Iterator[None]:
         """Set an instance, or remove it. Yields after each one that was rendered."""
         if self._query.has_last_resort:
             had_choice = bool(self._callable)
@@ -80,7 +80,7 @@ class AnswerItems:
                 last = identity[0]
                 yield last, self._items[identity].text
 
-    def _classify(self, key: Key, entry: Entry | None) -> None:
+    def _classify(self, key: Key, entry: ServiceEntry | None) -> None:
         self._callable.discard(key)
         self._ejected.pop(key, None)
         if entry is None or entry.instance.status is not Status.HEALTHY:
@@ -92,7 +92,7 @@ class AnswerItems:
         else:
             self._callable.add(key)
 
-    def _show(self, key: Key, entry: Entry | None) -> None:
+    def _show(self, key: Key, entry: ServiceEntry | None) -> None:
         former = self._of_instance.pop(key, ())
         self.outputs.pop(key, None)
         if entry is not None:
@@ -107,7 +107,9 @@ class AnswerItems:
         for identity in former:
             self._remove(identity)
 
-    def _add(self, place: Place, document: Document | None, entry: Entry) -> Identity:
+    def _add(
+        self, place: Place, document: Document | None, entry: ServiceEntry
+    ) -> Identity:
         text = b"" if document is None else orjson.dumps(document)
         identity = (place, b"" if document is None else _digest(document))
         item = self._items.get(identity)

@@ -16,7 +16,11 @@ from registry.http.mounts import Route
 from registry.protocols.consul.conventions import query_headers
 from registry.protocols.consul.reading import options, queries
 from registry.protocols.consul.reading.checks import CRITICAL, PASSING, WARNING
-from registry.protocols.consul.reading.live_query import FIRST_INDEX, Answer, LiveQuery
+from registry.protocols.consul.reading.live_query import (
+    FIRST_INDEX,
+    LiveQuery,
+    QueryResult,
+)
 from registry.protocols.consul.reading.queries import Listing, Query
 from registry.protocols.consul.reading.query_cache import QueryCache
 from registry.protocols.frontend import Context
@@ -24,7 +28,7 @@ from registry.protocols.plain_errors import shown
 from registry.services.discovery import Consistency
 from registry.services.watch import LATE_WAIT_S
 
-# Of the wait, so that clients that came together do not return together.
+# A share of the wait, so that clients that came together do not return together.
 JITTER = 1 / 16
 
 
@@ -70,7 +74,7 @@ class CatalogPaths:
         return routes
 
     def end_watches(self) -> None:
-        """Answer all that wait, as this replica stops."""
+        """Answer all requests that wait, as this replica stops."""
         self._is_stopping = True
         for watcher in self._cache.watchers():
             _wake(watcher)
@@ -151,7 +155,7 @@ class CatalogPaths:
             timer.cancel()
             del live.watchers[watcher]
 
-    def _response(self, answer: Answer, *, is_consistent: bool) -> web.Response:
+    def _response(self, answer: QueryResult, *, is_consistent: bool) -> web.Response:
         headers = query_headers(answer.index, self._context.view())
         level = "consistent" if is_consistent else "stale"
         headers["X-Consul-Effective-Consistency"] = level

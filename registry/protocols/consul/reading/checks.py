@@ -15,7 +15,7 @@ from typing import NamedTuple
 from registry.catalog import cause_texts
 from registry.model import Check, CheckState, Instance, NamedCheck, Status
 from registry.protocols.consul import annotations
-from registry.protocols.consul.reading.entries import Entry
+from registry.protocols.consul.reading.entries import ServiceEntry
 
 PASSING, WARNING, CRITICAL = "passing", "warning", "critical"
 
@@ -40,7 +40,7 @@ class ShownCheck(NamedTuple):
     timeout_s: float = 0.0
 
 
-def checks_of(entry: Entry) -> list[ShownCheck]:
+def checks_of(entry: ServiceEntry) -> list[ShownCheck]:
     """Return the checks of an instance; there is at least one."""
     instance = entry.instance
     registration = instance.registration
@@ -73,7 +73,7 @@ def checks_of(entry: Entry) -> list[ShownCheck]:
     return checks
 
 
-def cause_of(entry: Entry) -> str:
+def cause_of(entry: ServiceEntry) -> str:
     """Return why an instance is listed, or why not."""
     instance = entry.instance
     if entry.is_listed or instance.status is not Status.HEALTHY:
@@ -87,7 +87,7 @@ def worst(statuses: Iterable[str]) -> str:
     return max(statuses, key=(PASSING, WARNING, CRITICAL).index, default=PASSING)
 
 
-def _is_explained(entry: Entry, checks: list[ShownCheck]) -> bool:
+def _is_explained(entry: ServiceEntry, checks: list[ShownCheck]) -> bool:
     """True if the instance's own checks say why it is not listed."""
     instance = entry.instance
     if entry.maintenance is not None:

@@ -11,7 +11,7 @@ from uuid import NAMESPACE_DNS, uuid5
 from registry.model import Registration
 from registry.protocols.consul import annotations
 from registry.protocols.consul.reading.checks import checks_of
-from registry.protocols.consul.reading.entries import Entry
+from registry.protocols.consul.reading.entries import ServiceEntry
 from registry.services.discovery import as_text
 
 Document = dict[str, Any]
@@ -85,7 +85,7 @@ def catalog_service(registration: Registration, datacenter: str) -> Document:
     }
 
 
-def checks(entry: Entry) -> list[Document]:
+def checks(entry: ServiceEntry) -> list[Document]:
     """Return the checks of an instance."""
     registration = entry.instance.registration
     node_name = annotations.node_name(registration)
@@ -112,7 +112,7 @@ def checks(entry: Entry) -> list[Document]:
     ]
 
 
-def service_health(entry: Entry, datacenter: str) -> Document:
+def service_health(entry: ServiceEntry, datacenter: str) -> Document:
     """Return an element of `health/service`."""
     registration = entry.instance.registration
     return {

@@ -9,23 +9,23 @@ from registry.catalog.views import Catalog, is_listed
 from registry.model import Drain, Instance, Registration, Status
 
 
-class Entry(msgspec.Struct, frozen=True, gc=False):
-    """It stays true of its moment, so it may be rendered later."""
+class ServiceEntry(msgspec.Struct, frozen=True, gc=False):
+    """An instance at one moment. It never changes, so it may be rendered later."""
 
     instance: Instance
     maintenance: Drain | None
     is_listed: bool
-    # Of its service's last change.
+    # The index of the service's last change.
     index: int
 
 
-def entry_at(catalog: Catalog, key: Key) -> Entry | None:
+def entry_at(catalog: Catalog, key: Key) -> ServiceEntry | None:
     """Return an instance as readers see it now; None if there is none."""
     instance = catalog.shown(key)
     return None if instance is None else _entry(catalog, instance)
 
 
-def entry_of(catalog: Catalog, registration: Registration) -> Entry:
+def entry_of(catalog: Catalog, registration: Registration) -> ServiceEntry:
     """Return a present registration as if it were the newest one of its instance."""
     key, service_id = key_of(registration), registration.service_id
     instance, slot = catalog.shown(key), catalog.slot(key)
@@ -46,9 +46,9 @@ def entry_of(catalog: Catalog, registration: Registration) -> Entry:
     return _entry(catalog, own)
 
 
-def _entry(catalog: Catalog, instance: Instance) -> Entry:
+def _entry(catalog: Catalog, instance: Instance) -> ServiceEntry:
     registration = instance.registration
-    return Entry(
+    return ServiceEntry(
         instance,
         catalog.maintenance(registration.service_id),
         is_listed(instance, is_panic=catalog.is_panic(registration.name)),

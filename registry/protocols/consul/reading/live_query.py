@@ -5,9 +5,9 @@ The index is a Raft index, so it means the same on every replica.
 1. An answer with index i says: the answer was the same at every index from i until now.
 2. A query gets each change with the instance as it was then, and compares. So it knows
    the last index at which its answer changed, even if a later change undid that.
-3. Of the time before it was loaded, it knows only the last change of any service that
-   it covers: its ``ceiling``. It begins with that index, which may be too high. That
-   costs a client one needless answer, and never a change.
+3. Of the time before its loading, a query knows only the last change of any service
+   that it covers: its ``ceiling``. It begins with that index, which may be too high.
+   That costs a client one needless answer, and never a change.
 4. The ceiling at a Raft index is the same on every replica, and no answer has a higher
    index. A higher one that a client brings is therefore not from this cluster.
 
@@ -29,7 +29,7 @@ from registry.catalog.records import key_of
 from registry.catalog.views import Catalog
 from registry.ports import Clock
 from registry.protocols.consul.reading.answer_items import AnswerItems, outputs_of
-from registry.protocols.consul.reading.entries import Entry, entry_at
+from registry.protocols.consul.reading.entries import ServiceEntry, entry_at
 from registry.protocols.consul.reading.queries import Query
 
 # Consul's clients take 0 for an error. The log's first entry is never a command.
@@ -45,13 +45,13 @@ OUTPUTS_EACH_S = 60.0
 # Watchers that are woken in one turn of the loop.
 WOKEN_PER_TURN = 200
 
-Change = tuple[Key, Entry | None]
+Change = tuple[Key, ServiceEntry | None]
 # Work in small steps. True: end this turn of the loop.
 Steps = Iterator[bool | None]
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class QueryResult:
     """A body in pieces, which all readers share."""
 
     index: int
@@ -60,7 +60,7 @@ class Answer:
 
 
 class LiveQuery:
-    """It does nothing by itself: its owner calls ``step`` while it ``has_work``."""
+    """A query is passive: its owner calls ``step`` while ``has_work`` is true."""
 
     def __init__(
         self, query: Query, names: Sequence[str] | None, catalog: Catalog, clock: Clock
@@ -84,13 +84,13 @@ class LiveQuery:
         self._woken_at = 0
         self.is_loaded = False
         # Each gets an answer that includes all changes before it was added.
-        self.readers: dict[asyncio.Future[Answer], None] = {}
+        self.readers: dict[asyncio.Future[QueryResult], None] = {}
         # Each is woken when the index is beyond its own.
         self.watchers: dict[asyncio.Future[None], int] = {}
 
     @property
     def size_bytes(self) -> int:
-        """The memory that it takes, about."""
+        """An estimate of the query's memory."""
         return self._items.size_bytes
 
     @property
@@ -145,7 +145,7 @@ class LiveQuery:
         if readers:
             yield from self._update_outputs()
             yield from self._lay_out()
-            answer = Answer(self._index, ceiling, self._pieces)
+            answer = QueryResult(self._index, ceiling, self._pieces)
             for number, reader in enumerate(readers, 1):
                 self.readers.pop(reader, None)
                 if not reader.done():

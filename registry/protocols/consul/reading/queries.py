@@ -16,7 +16,7 @@ from registry.protocols.consul import annotations
 from registry.protocols.consul.reading import documents
 from registry.protocols.consul.reading.checks import PASSING
 from registry.protocols.consul.reading.documents import Document
-from registry.protocols.consul.reading.entries import Entry
+from registry.protocols.consul.reading.entries import ServiceEntry
 from registry.protocols.consul.reading.filtering import selectors
 from registry.protocols.consul.reading.filtering.expressions import Filter
 
@@ -31,7 +31,7 @@ Texts = Iterable[tuple[Place, bytes]]
 class Listing:
     """One kind of answer."""
 
-    items: Callable[["Query", Entry], list[Item]]
+    items: Callable[["Query", ServiceEntry], list[Item]]
     # Yields the parts of the body.
     layout: Callable[[Texts], Iterator[bytes]]
     # What ``filter`` can select.
@@ -40,7 +40,7 @@ class Listing:
 
 @dataclass(frozen=True)
 class Query:
-    """All that decides the body of an answer. Equal queries share one."""
+    """All that decides the body of an answer. Equal queries share one body."""
 
     listing: Listing
     datacenter: str
@@ -50,7 +50,7 @@ class Query:
     node: str = ""
     tags: frozenset[str] = frozenset()
     node_meta: frozenset[tuple[str, str]] = frozenset()
-    # Of checks; empty: any.
+    # The wanted status of checks; empty: any.
     status: str = ""
     only_passing: bool = False
     filter: Filter | None = None
@@ -67,7 +67,7 @@ class Query:
         return Grant("", {Right.DISCOVER: self.readable or ()})
 
     def selects(self, registration: Registration) -> bool:
-        """Return True if the rights and all options but ``filter`` allow it."""
+        """True if the rights and all options but ``filter`` allow a registration."""
         if self.node and annotations.node_name(registration).lower() != self.node:
             return False
         if self.tags and not self.tags <= {tag.lower() for tag in registration.tags}:
@@ -79,16 +79,16 @@ class Query:
         return self.may_see(registration.name)
 
     def matches(self, document: Document) -> bool:
-        """Return True if ``filter`` allows it."""
+        """Return True if ``filter`` matches the document."""
         return self.filter is None or self.filter.matches(document)
 
     @cached_property
     def has_last_resort(self) -> bool:
-        """True if it asks for a part of a service: see ``ServiceView.listed_of``."""
+        """True if only a part of a service is wanted: see ``ServiceView.listed_of``."""
         is_part = self.tags or self.node_meta or self._filters_instances
         return self.listing is HEALTH_SERVICE and bool(is_part)
 
-    def is_candidate(self, entry: Entry) -> bool:
+    def is_candidate(self, entry: ServiceEntry) -> bool:
         """Return True if the client would call this instance, were it healthy."""
         return self.selects(entry.instance.registration) and (
             not self._filters_instances
@@ -99,7 +99,7 @@ class Query:
     def _filters_instances(self) -> bool:
         return self.filter is not None and "Checks" not in self.filter.fields
 
-    def items(self, entry: Entry) -> list[Item]:
+    def items(self, entry: ServiceEntry) -> list[Item]:
         """Return what an instance adds to the answer."""
         is_selected = self.selects(entry.instance.registration)
         return self.listing.items(self, entry) if is_selected else []
@@ -114,7 +114,7 @@ def _place(registration: Registration) -> Place:
     )
 
 
-def _health(query: Query, entry: Entry) -> list[Item]:
+def _health(query: Query, entry: ServiceEntry) -> list[Item]:
     document = documents.service_health(entry, query.datacenter)
     if query.only_passing and any(c["Status"] != PASSING for c in document["Checks"]):
         return []
@@ -122,7 +122,7 @@ def _health(query: Query, entry: Entry) -> list[Item]:
     return [(place, document)] if query.matches(document) else []
 
 
-def _checks(query: Query, entry: Entry) -> list[Item]:
+def _checks(query: Query, entry: ServiceEntry) -> list[Item]:
     place = _place(entry.instance.registration)
     return [
         ((*place, check["CheckID"], str(number)), check)
@@ -131,13 +131,13 @@ def _checks(query: Query, entry: Entry) -> list[Item]:
     ]
 
 
-def _instances(query: Query, entry: Entry) -> list[Item]:
+def _instances(query: Query, entry: ServiceEntry) -> list[Item]:
     registration = entry.instance.registration
     document = documents.catalog_service(registration, query.datacenter)
     return [(_place(registration), document)] if query.matches(document) else []
 
 
-def _names(query: Query, entry: Entry) -> list[Item]:
+def _names(query: Query, entry: ServiceEntry) -> list[Item]:
     registration = entry.instance.registration
     if query.filter is not None and not _instances(query, entry):
         return []
@@ -145,12 +145,12 @@ def _names(query: Query, entry: Entry) -> list[Item]:
     return [((name,), None), *[((name, tag), None) for tag in registration.tags]]
 
 
-def _nodes(query: Query, entry: Entry) -> list[Item]:
+def _nodes(query: Query, entry: ServiceEntry) -> list[Item]:
     document = documents.node(entry.instance.registration, query.datacenter)
     return [((document["Node"],), document)] if query.matches(document) else []
 
 
-def _node_services(query: Query, entry: Entry) -> list[Item]:
+def _node_services(query: Query, entry: ServiceEntry) -> list[Item]:
     registration = entry.instance.registration
     items: list[Item] = [((), documents.node(registration, query.datacenter))]
     service = documents.node_service(registration)

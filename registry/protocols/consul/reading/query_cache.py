@@ -1,5 +1,4 @@
-"""All live queries of a replica: it tells them of changes, gives them time, and bounds
-their number and size.
+"""Tells the live queries of changes, gives them time, and bounds their number and size.
 
 A change costs nothing while no query covers its service. Otherwise it is noted at once
 and rendered later, in slices between the turns of the loop.
@@ -7,7 +6,7 @@ and rendered later, in slices between the turns of the loop.
 
 import asyncio
 from collections import OrderedDict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from time import perf_counter
@@ -17,15 +16,18 @@ from registry.catalog.machine import Listener
 from registry.catalog.views import Catalog
 from registry.errors import Overloaded
 from registry.ports import Clock
-from registry.protocols.consul.reading.covered import CoveredServices
 from registry.protocols.consul.reading.entries import entry_at
 from registry.protocols.consul.reading.live_query import (
     MAX_PENDING,
-    Answer,
     Change,
     LiveQuery,
+    QueryResult,
 )
 from registry.protocols.consul.reading.queries import Query
+from registry.protocols.spellings import Spellings
+
+# The services that one name may stand for.
+MAX_SPELLINGS = 100
 
 SLICE_S = 0.002
 # What a request does itself before it waits for the slices.
@@ -45,9 +47,47 @@ class Bounds:
     """Queries that no request uses make room; if that is not enough, new ones fail."""
 
     queries: int = 20_000
-    # With one name, or about all services: each of them hears of the same changes.
+    # The queries for one name, or for all services. They all get the same changes.
     of_scope: int = 1_000
     size_bytes: int = 256 * 1024**2
+
+
+class CoveredServices:
+    """Finds the services that a query covers: Consul ignores the case of a name.
+
+    It follows the names only after a query has asked for a name that no service has.
+    """
+
+    def __init__(self, catalog: Catalog) -> None:
+        self._catalog = catalog
+        self._spellings: Spellings | None = None
+
+    def of(self, query: Query) -> tuple[str, ...] | None:
+        """Return the services that a query covers; None: all.
+
+        That is the one with exactly its name. Without one, it is those in another case
+        that the client may see.
+        """
+        name = query.service
+        if not name:
+            return None
+        if self._catalog.counts(name)[0]:
+            return (name,)
+        if self._spellings is None:
+            self._spellings = Spellings(self._catalog)
+            self.changed(self._catalog.names())
+        found = sorted(filter(query.may_see, self._spellings.of(name.lower())))
+        return tuple(found[:MAX_SPELLINGS]) or (name,)
+
+    def changed(self, names: Iterable[str]) -> None:
+        """These services may have come or gone."""
+        if self._spellings is not None:
+            for name in names:
+                self._spellings.follow(name)
+
+    def forget(self) -> None:
+        """Any service may have come or gone."""
+        self._spellings = None
 
 
 class QueryCache(Listener):
@@ -65,12 +105,12 @@ class QueryCache(Listener):
         self._bounds = bounds or Bounds()
         self._covered = CoveredServices(catalog)
         self._scopes: dict[str, dict[Query, LiveQuery]] = {}
-        # With the time of their last use, the oldest first.
+        # The queries that no request uses, with the time of the last use; oldest first.
         self._unused: OrderedDict[LiveQuery, float] = OrderedDict()
-        # How many requests use each of the others.
+        # How many requests use each of the other queries.
         self._users: dict[LiveQuery, int] = {}
         self._bytes = 0
-        # Those with work, which take turns.
+        # The queries with work to do. They take turns.
         self._busy: OrderedDict[LiveQuery, None] = OrderedDict()
         self._is_scheduled = False
 
@@ -93,11 +133,11 @@ class QueryCache(Listener):
                     del self._users[live]
                     self._unused[live] = self._clock.now_s()
 
-    async def answer(self, live: LiveQuery) -> Answer:
+    async def answer(self, live: LiveQuery) -> QueryResult:
         """Return an answer with all that is applied by now. Raises Overloaded."""
         if not self.has(live):
             raise _too_large()
-        reader: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
+        reader: asyncio.Future[QueryResult] = asyncio.get_running_loop().create_future()
         live.readers[reader] = None
         if len(live.readers) == 1:
             self._work_on(live, perf_counter() + AT_ONCE_S)
@@ -129,7 +169,7 @@ class QueryCache(Listener):
         by_scope: dict[str, list[Change]] = {}
         for key in dict.fromkeys(keys):
             heard = [scope for scope in (key[0].lower(), _ALL) if scope in scopes]
-            # Otherwise it is the drain of an address without an instance.
+            # The service's index stays if only the drain of an absent instance changed.
             if heard and catalog.service_index(key[0]) == index:
                 change = (key, entry_at(catalog, key))
                 for scope in heard:
@@ -155,7 +195,7 @@ class QueryCache(Listener):
         }
 
     def watchers(self) -> list[asyncio.Future[None]]:
-        """Return all that wait for a change."""
+        """Return the futures of all requests that wait for a change."""
         return [watcher for live in self._users for watcher in live.watchers]
 
     async def run(self) -> None:
@@ -254,10 +294,14 @@ class QueryCache(Listener):
         return has_time
 
     def _trim(self, grown: LiveQuery) -> None:
-        most = self._bounds.size_bytes
-        while self._bytes > most and self._unused:
+        max_bytes = self._bounds.size_bytes
+        while self._bytes > max_bytes and self._unused:
             self._drop(next(iter(self._unused)))
-        if self._bytes > most and grown.size_bytes > SMALL_BYTES and self.has(grown):
+        if (
+            self._bytes > max_bytes
+            and grown.size_bytes > SMALL_BYTES
+            and self.has(grown)
+        ):
             self._fail(grown, _too_large())
 
 

@@ -1,4 +1,4 @@
-"""Renders lists between the turns of the loop, once for all who ask, and keeps them."""
+"""Renders lists between the turns of the loop, once for all clients, and keeps them."""
 
 import asyncio
 import zlib
@@ -28,7 +28,7 @@ MAX_LARGE = 2
 DELTA_STEP_S = 10.0
 SLICE_S = 0.002
 PIECE_BYTES = 256 * 1024
-# Less is compressed on the loop, which is quicker than to wake a thread.
+# Smaller bodies are compressed on the loop, which is quicker than waking a thread.
 THREAD_FROM_BYTES = 32 * 1024
 # Netflix's server gives the lists of VIP addresses no version.
 NO_VERSION = -1
@@ -49,7 +49,7 @@ class Query:
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class RenderedList:
     """A body, and the state that it shows."""
 
     # None: there is no such application.
@@ -66,12 +66,12 @@ class Answers:
     def __init__(self, mirror: Mirror, clock: Clock) -> None:
         self._mirror = mirror
         self._clock = clock
-        self._kept: Cache[Answer] = Cache(MAX_KEPT_BYTES)
-        self._renderings: dict[Query, asyncio.Task[Answer]] = {}
+        self._kept: Cache[RenderedList] = Cache(MAX_KEPT_BYTES)
+        self._renderings: dict[Query, asyncio.Task[RenderedList]] = {}
         self._turn = asyncio.Lock()
         self._large = asyncio.Semaphore(MAX_LARGE)
 
-    async def get(self, query: Query) -> Answer:
+    async def get(self, query: Query) -> RenderedList:
         """Return the answer as of now. The caller sets a deadline.
 
         Raises Overloaded.
@@ -79,7 +79,7 @@ class Answers:
         await self._mirror.settle()
         stamp, asked_s = self._stamp(query), self._clock.now_s()
 
-        def serves(answer: Answer) -> bool:
+        def serves(answer: RenderedList) -> bool:
             is_recent = answer.is_large and answer.taken_s > asked_s - REUSE_S
             return is_recent or answer.stamp == stamp
 
@@ -90,7 +90,7 @@ class Answers:
             answer = await asyncio.shield(self._renderings[query])
             if serves(answer):
                 return answer
-        # This one began after the request.
+        # This rendering began after the request.
         return await asyncio.shield(self._renderings.get(query) or self._begin(query))
 
     def close(self) -> None:
@@ -104,7 +104,7 @@ class Answers:
             return stamp
         return stamp, self._mirror.is_complete, self._clock.now_s() // DELTA_STEP_S
 
-    def _begin(self, query: Query) -> asyncio.Task[Answer]:
+    def _begin(self, query: Query) -> asyncio.Task[RenderedList]:
         if len(self._renderings) >= MAX_RENDERINGS:
             raise Overloaded(
                 f"this replica is rendering {MAX_RENDERINGS} different lists; ask"
@@ -113,7 +113,7 @@ class Answers:
         task = self._renderings[query] = asyncio.create_task(self._make(query))
         return task
 
-    async def _make(self, query: Query) -> Answer:
+    async def _make(self, query: Query) -> RenderedList:
         try:
             if self._mirror.size(query.term) > LARGE:
                 async with self._large:
@@ -125,7 +125,7 @@ class Answers:
         self._kept.put(query, None, answer, sum(map(len, answer.pieces or ())))
         return answer
 
-    async def _render(self, query: Query) -> Answer:
+    async def _render(self, query: Query) -> RenderedList:
         mirror = self._mirror
         await mirror.settle()
         stamp, taken_s = self._stamp(query), self._clock.now_s()
@@ -146,7 +146,7 @@ class Answers:
             pieces = (
                 _gzip(pieces) if is_small else await asyncio.to_thread(_gzip, pieces)
             )
-        return Answer(pieces or None, stamp, taken_s, len(state.entries) > LARGE)
+        return RenderedList(pieces or None, stamp, taken_s, len(state.entries) > LARGE)
 
 
 def _steps(query: Query, state: State, pieces: list[bytes]) -> Iterator[None]:

@@ -12,7 +12,7 @@ from typing import Any, Protocol
 import orjson
 
 from registry.model import Registration
-from registry.protocols.eureka.reading.entries import Entry, described
+from registry.protocols.eureka.reading.entries import Mirrored, described
 from registry.protocols.eureka.reading.lists import (
     Action,
     Application,
@@ -28,7 +28,7 @@ ENDLESS_S = 2**31 - 1
 _EMPTY_MAP = {"@class": "java.util.Collections$EmptyMap"}
 
 _ESCAPES = {"&": "&amp;", "<": "&lt;", ">": "&gt;", "\r": "&#xd;"}
-# Beside these, what XML 1.0 cannot hold in any form.
+# The characters to escape, and those that XML 1.0 cannot hold in any form.
 _ESCAPED = re.compile("[&<>\x00-\x08\x0b-\x1f\ud800-\udfff\ufffe\uffff]")
 # Letters that every parser takes in a name: Latin, Cyrillic, kana and Chinese.
 _LETTERS = (
@@ -46,8 +46,8 @@ class Format(Protocol):
     application_end: bytes
     applications_end: bytes
 
-    def instance(self, entry: Entry, heartbeat_ms: int) -> bytes: ...
-    def kept(self, entry: Entry) -> bytes: ...
+    def instance(self, entry: Mirrored, heartbeat_ms: int) -> bytes: ...
+    def kept(self, entry: Mirrored) -> bytes: ...
     def instance_end(self, action: Action) -> bytes: ...
     def application(self, app: str) -> bytes: ...
     def applications(self, version: int, hashcode: str) -> bytes: ...
@@ -60,10 +60,10 @@ class _Json:
     application_end = b"]}"
     applications_end = b"]}}"
 
-    def instance(self, entry: Entry, heartbeat_ms: int) -> bytes:
+    def instance(self, entry: Mirrored, heartbeat_ms: int) -> bytes:
         return orjson.dumps(_fields(entry, heartbeat_ms, "overriddenStatus"))[:-1]
 
-    def kept(self, entry: Entry) -> bytes:
+    def kept(self, entry: Mirrored) -> bytes:
         if not entry.json:
             entry.json = self.instance(entry, entry.sighting.instance.last_heartbeat_ms)
         return entry.json
@@ -90,11 +90,11 @@ class _Xml:
     application_end = b"</application>"
     applications_end = b"</applications>"
 
-    def instance(self, entry: Entry, heartbeat_ms: int) -> bytes:
+    def instance(self, entry: Mirrored, heartbeat_ms: int) -> bytes:
         fields = _fields(entry, heartbeat_ms, "overriddenstatus")
         return f"<instance>{_elements(fields)}".encode()
 
-    def kept(self, entry: Entry) -> bytes:
+    def kept(self, entry: Mirrored) -> bytes:
         if not entry.xml:
             entry.xml = self.instance(entry, entry.sighting.instance.last_heartbeat_ms)
         return entry.xml
@@ -119,7 +119,7 @@ JSON: Format = _Json()
 XML: Format = _Xml()
 
 
-def instance_document(form: Format, entry: Entry, heartbeat_ms: int) -> bytes:
+def instance_document(form: Format, entry: Mirrored, heartbeat_ms: int) -> bytes:
     """Return the answer about one instance."""
     start, end = form.root("instance")
     text = form.instance(entry, heartbeat_ms)
@@ -156,7 +156,7 @@ def _application(form: Format, app: str, runs: list[Run]) -> Iterator[bytes]:
     yield form.application_end
 
 
-def _fields(entry: Entry, heartbeat_ms: int, overridden: str) -> dict[str, Any]:
+def _fields(entry: Mirrored, heartbeat_ms: int, overridden: str) -> dict[str, Any]:
     """Return an instance in the form of JSON, where "@" marks an attribute of XML."""
     instance = entry.sighting.instance
     registration = instance.registration

@@ -40,9 +40,9 @@ class Sighting(msgspec.Struct, frozen=True, gc=False):
 
 
 class Names(msgspec.Struct, frozen=True, gc=False):
-    """All by which some client finds an instance, or tells it from others."""
+    """The names by which clients find an instance, or tell it from others."""
 
-    # Rights go by it.
+    # The rights of tokens refer to this name.
     service: str
     # The Java clients and py-eureka-client go by this.
     identity: Identity
@@ -52,17 +52,17 @@ class Names(msgspec.Struct, frozen=True, gc=False):
     secure_vips: str
 
 
-class Entry(msgspec.Struct, gc=False):
-    """In the mirror only its texts are set. A change makes a new entry."""
+class Mirrored(msgspec.Struct, gc=False):
+    """An entry of the mirror. Only its texts are set later: a change replaces it."""
 
     sighting: Sighting
     names: Names
     status: EurekaStatus
-    # By this replica's monotonic clock.
+    # The time of the last change, by this replica's monotonic clock.
     changed_s: float
-    # True if no client can know it in another state.
+    # True if no client can know the instance in another state.
     is_new: bool = False
-    # That of the mirror when it got this entry.
+    # The revision of the mirror when it got this entry.
     revision: int = 0
     # As rendered for lists; empty until a client asks.
     json: bytes = b""
@@ -81,8 +81,10 @@ def sighting_at(catalog: Catalog, key: Key) -> Sighting | None:
     return Sighting(instance, False, catalog.drain(key) is not None, override)
 
 
-def entry_of(sighting: Sighting, changed_s: float, *, is_spare: bool = False) -> Entry:
-    """``is_spare``: it has weight 0, and others of its service take the calls."""
+def entry_of(
+    sighting: Sighting, changed_s: float, *, is_spare: bool = False
+) -> Mirrored:
+    """``is_spare``: the instance has weight 0, and others take the calls."""
     registration = sighting.instance.registration
     said = described(registration)
     names = Names(
@@ -93,7 +95,7 @@ def entry_of(sighting: Sighting, changed_s: float, *, is_spare: bool = False) ->
         said.secure_vip_address,
     )
     status = EurekaStatus.OUT_OF_SERVICE if is_spare else _status(sighting, said.status)
-    return Entry(sighting, names, status, changed_s)
+    return Mirrored(sighting, names, status, changed_s)
 
 
 def described(registration: Registration) -> Original:

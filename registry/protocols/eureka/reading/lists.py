@@ -12,16 +12,16 @@ from operator import attrgetter
 from typing import TypeVar
 
 from registry.catalog.indexes import stands_for
-from registry.protocols.eureka.reading.entries import Entry, Identity
+from registry.protocols.eureka.reading.entries import Identity, Mirrored
 from registry.protocols.eureka.reading.mirror import State
 
-# Between two yields.
+# The instances to handle between two yields.
 STEP = 50
 
 T = TypeVar("T")
 Steps = Generator[None, None, T]
 MayRead = Callable[[str], bool]
-ByApp = dict[str, list[Entry]]
+ByApp = dict[str, list[Mirrored]]
 
 
 class Action(StrEnum):
@@ -33,7 +33,7 @@ class Action(StrEnum):
 
 
 # Instances of one application, with one action.
-Run = tuple[Action, list[Entry]]
+Run = tuple[Action, list[Mirrored]]
 Application = tuple[str, list[Run]]
 
 
@@ -67,13 +67,13 @@ def delta(state: State, may_read: MayRead) -> Steps[Listing]:
     """
     shown, _ = yield from _shown(state.entries, may_read)
     hashcode = yield from _hashcode(shown)
-    gone: dict[Identity, Entry] = {}
+    gone: dict[Identity, Mirrored] = {}
     vacated = set()
     for part in parts((yield from _deleted(state, may_read))):
         gone.update([(entry.names.identity, entry) for entry in part])
         vacated.update([entry.names.address for entry in part])
         yield
-    runs: dict[str, tuple[list[Entry], ...]] = {}
+    runs: dict[str, tuple[list[Mirrored], ...]] = {}
     for part in parts(shown):
         for entry in part:
             names = entry.names
@@ -125,7 +125,7 @@ def parts(items: Sequence[T]) -> Iterator[Sequence[T]]:
     return (items[start : start + STEP] for start in range(0, len(items), STEP))
 
 
-def rank_of(entry: Entry) -> tuple[bool, int]:
+def rank_of(entry: Mirrored) -> tuple[bool, int]:
     """Rank instances with one identity: clients get only the highest.
 
     That is the newest one, unless it came second to a service of another token.
@@ -135,14 +135,14 @@ def rank_of(entry: Entry) -> tuple[bool, int]:
 
 
 def _shown(
-    entries: list[Entry], may_read: MayRead
-) -> Steps[tuple[list[Entry], list[Entry]]]:
+    entries: list[Mirrored], may_read: MayRead
+) -> Steps[tuple[list[Mirrored], list[Mirrored]]]:
     """Return one entry for each identity, and those that these hide.
 
     Two APIs can register the same identity. Clients would count it once.
     """
-    shown: dict[Identity, Entry] = {}
-    hidden: list[Entry] = []
+    shown: dict[Identity, Mirrored] = {}
+    hidden: list[Mirrored] = []
     for part in parts(entries):
         for entry in part:
             if may_read(entry.names.service):
@@ -155,8 +155,8 @@ def _shown(
     return list(shown.values()), hidden
 
 
-def _deleted(state: State, may_read: MayRead) -> Steps[list[Entry]]:
-    found: list[Entry] = []
+def _deleted(state: State, may_read: MayRead) -> Steps[list[Mirrored]]:
+    found: list[Mirrored] = []
     for part in parts(state.deleted):
         recent = [entry for entry in part if entry.changed_s >= state.since_s]
         found += [entry for entry in recent if may_read(entry.names.service)]
@@ -164,7 +164,7 @@ def _deleted(state: State, may_read: MayRead) -> Steps[list[Entry]]:
     return found
 
 
-def _hashcode(shown: list[Entry]) -> Steps[str]:
+def _hashcode(shown: list[Mirrored]) -> Steps[str]:
     counts: Counter[str] = Counter()
     for part in parts(shown):
         counts.update([entry.status for entry in part])
@@ -172,7 +172,7 @@ def _hashcode(shown: list[Entry]) -> Steps[str]:
     return "".join(f"{status}_{count}_" for status, count in sorted(counts.items()))
 
 
-def _by_app(entries: list[Entry]) -> Steps[ByApp]:
+def _by_app(entries: list[Mirrored]) -> Steps[ByApp]:
     found: ByApp = {}
     for part in parts(entries):
         for entry in part:
@@ -187,6 +187,6 @@ def _sorted(action: Action, by_app: ByApp) -> Iterator[Application]:
 
 
 def _runs_of(
-    runs: dict[str, tuple[list[Entry], ...]], entry: Entry
-) -> tuple[list[Entry], ...]:
+    runs: dict[str, tuple[list[Mirrored], ...]], entry: Mirrored
+) -> tuple[list[Mirrored], ...]:
     return runs.setdefault(entry.names.identity[0], ([], [], [], []))

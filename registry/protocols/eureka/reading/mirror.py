@@ -1,6 +1,6 @@
 """The catalog as entries, with what was deleted lately.
 
-It does nothing until the first read. From then on it sees every state of every
+The mirror is idle until the first read. From then on it sees every state of every
 instance, also one that lasts for a single entry of the log: a client may have got that
 state from another replica.
 """
@@ -21,7 +21,7 @@ from registry.catalog.views import Catalog
 from registry.model import Instance, Registration, ServiceName, Status, Transition
 from registry.ports import Clock
 from registry.protocols.eureka.reading.entries import (
-    Entry,
+    Mirrored,
     Names,
     Sighting,
     entry_of,
@@ -59,10 +59,10 @@ Term = str
 class State:
     """The mirror, or a part of it, at one moment."""
 
-    entries: list[Entry]
+    entries: list[Mirrored]
     version: int
     # Only for deltas: the deleted ones, the oldest first, and when the delta begins.
-    deleted: Sequence[Entry] = ()
+    deleted: Sequence[Mirrored] = ()
     since_s: float = inf
     is_complete: bool = True
 
@@ -77,14 +77,14 @@ class Mirror(Listener):
         self._clock = clock
         self._max_deleted = max_deleted
         self._is_used = False
-        self._entries: dict[Key, Entry] = {}
-        # By term and revision, the oldest first. With a tuple as their key the garbage
-        # collector would visit all these maps.
-        self._found: dict[Term, dict[int, Entry]] = {}
-        # By the names that they had, the oldest first. They may live on under others.
-        self._deleted: OrderedDict[Names, Entry] = OrderedDict()
-        # Of the listed instances, by service in lower case: how many have a weight, and
-        # which have none. As in DNS, these are a reserve.
+        self._entries: dict[Key, Mirrored] = {}
+        # The entries by term and revision, the oldest first. With a tuple as the key,
+        # the garbage collector would visit all these maps.
+        self._found: dict[Term, dict[int, Mirrored]] = {}
+        # Deleted entries by their names, oldest first. An instance may have new names.
+        self._deleted: OrderedDict[Names, Mirrored] = OrderedDict()
+        # By service in lower case: how many listed instances have a weight, and which
+        # have none. As in DNS, those without a weight are a reserve.
         self._weighted: dict[str, int] = {}
         self._reserves: dict[str, set[Key]] = {}
         # The work that is left, in the order in which it is done.
@@ -101,7 +101,7 @@ class Mirror(Listener):
         self._revision = 0
 
     async def settle(self) -> None:
-        """Wait until it shows the catalog as it is now."""
+        """Wait until the mirror shows the catalog as it is now."""
         if not self._is_used:
             self._is_used = True
             self.restored()
@@ -110,7 +110,7 @@ class Mirror(Listener):
 
     @property
     def is_complete(self) -> bool:
-        """True if it knows all changes of the last ``DELTA_S``."""
+        """True if the mirror knows all changes of the last ``DELTA_S``."""
         return self._known_since_s <= self._clock.now_s() - DELTA_S
 
     def stamp(self, term: Term | None) -> Hashable:
@@ -124,7 +124,7 @@ class Mirror(Listener):
         """Return how many entries have this term; None: how many there are."""
         return len(self._entries if term is None else self._found.get(term, ()))
 
-    def find(self, term: Term) -> list[Entry]:
+    def find(self, term: Term) -> list[Mirrored]:
         """Return the entries with an application, an id or a VIP address."""
         return list(self._found.get(term, {}).values())
 
@@ -247,12 +247,12 @@ class Mirror(Listener):
         if had_weighted != (service in self._weighted):
             self._reserves_due.update(self._reserves.get(service, ()))
 
-    def _add(self, key: Key, entry: Entry) -> None:
+    def _add(self, key: Key, entry: Mirrored) -> None:
         self._entries[key] = entry
         for term in _terms(entry.names):
             self._found.setdefault(term, {})[entry.revision] = entry
 
-    def _remove(self, key: Key, entry: Entry) -> None:
+    def _remove(self, key: Key, entry: Mirrored) -> None:
         if self._entries[key] is entry:
             del self._entries[key]
         for term in _terms(entry.names):
@@ -260,7 +260,7 @@ class Mirror(Listener):
             if not self._found[term]:
                 del self._found[term]
 
-    def _count(self, key: Key, entry: Entry, change: int) -> None:
+    def _count(self, key: Key, entry: Mirrored, change: int) -> None:
         """Count an entry as weighted or as a reserve (1), or no longer (-1)."""
         service = key[0].lower()
         if _is_reserve(entry.sighting):
@@ -273,11 +273,11 @@ class Mirror(Listener):
             if not self._weighted[service]:
                 del self._weighted[service]
 
-    def _delete(self, entry: Entry) -> None:
+    def _delete(self, entry: Mirrored) -> None:
         deleted, now_s = self._deleted, self._clock.now_s()
         deleted[entry.names] = replace(entry, changed_s=now_s)
         deleted.move_to_end(entry.names)
-        # Two for each new one, so that the old ones go without a long turn.
+        # Up to two old entries go for each new one, so that no turn takes long.
         for _ in range(2):
             oldest = next(iter(deleted.values()))
             if len(deleted) > self._max_deleted or oldest.changed_s < now_s - DELTA_S:

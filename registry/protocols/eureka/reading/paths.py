@@ -20,7 +20,7 @@ from registry.protocols.eureka.conventions import refuse_if_cut_off
 from registry.protocols.eureka.reading import documents, lists
 from registry.protocols.eureka.reading.answers import Answers, Query
 from registry.protocols.eureka.reading.documents import JSON, XML, Format
-from registry.protocols.eureka.reading.mirror import MAX_DELETED, By, Mirror, term_of
+from registry.protocols.eureka.reading.mirror import By, Mirror, term_of
 from registry.protocols.frontend import Context
 from registry.texts.visible import visible
 
@@ -36,9 +36,9 @@ Handler = Callable[[web.Request], Awaitable[web.Response]]
 class Reads:
     """The handlers that read. They answer only while ``run`` runs."""
 
-    def __init__(self, context: Context, max_deleted: int = MAX_DELETED) -> None:
+    def __init__(self, context: Context) -> None:
         self._context = context
-        self._mirror = Mirror(context.catalog, context.clock, max_deleted)
+        self._mirror = Mirror(context.catalog, context.clock)
         self._answers = Answers(self._mirror, context.clock)
         context.listen(self._mirror)
 

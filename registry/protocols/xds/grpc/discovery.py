@@ -1,13 +1,25 @@
-"""Wires the parts of xDS over gRPC."""
+"""Runs xDS over gRPC, and closes its port now and then while this replica is cut off.
 
-from registry.protocols.frontend import Context
-from registry.protocols.xds.grpc.pauses import Pauses
+Ending the streams of the clients is not enough to send them elsewhere: gRPC keeps its
+connection, and for a new one takes the first address that accepts it. The port cannot
+stay closed either. If no replica has a leader, a client that starts needs the last
+known state.
+"""
+
+import asyncio
+
+import structlog
+
+from registry.errors import NotCaughtUp
+from registry.protocols.frontend import CannotListen, Context
 from registry.protocols.xds.grpc.server import Server
-from registry.protocols.xds.grpc.stream import Bounds, Shared
+from registry.protocols.xds.grpc.stream import CUT_OFF, Bounds, Shared
 from registry.protocols.xds.grpc.streams import Streams
 from registry.protocols.xds.rejections import Rejections
 from registry.protocols.xds.resource_cache import ResourceCache
 from registry.protocols.xds.resources import Kind
+
+log = structlog.get_logger()
 
 
 class GrpcDiscovery:
@@ -21,7 +33,6 @@ class GrpcDiscovery:
         self._shared = Shared(context, cache, rejections, bounds or Bounds())
         self.streams = Streams(self._shared)
         self.server = Server(self.streams, context.certificates)
-        self.pauses = Pauses(self._shared, self.streams, self.server)
         cache.on_change.append(self.streams.changed)
         context.metrics.register_families(self._families)
         context.metrics.register_source(self._counters)
@@ -35,3 +46,43 @@ class GrpcDiscovery:
             "registry_xds_streams": len(self.streams),
             "registry_xds_streams_cut_off_total": self.streams.cut_off,
         }
+
+    async def run_pauses(self) -> None:
+        """Close the port now and then while clients should leave, until cancelled."""
+        bounds = self._shared.bounds
+        while True:
+            await self._until_useless()
+            log.warning("Sending xDS clients to other replicas")
+            while self._shared.is_cut_off() or not self._is_caught_up():
+                await self._pause()
+                await asyncio.sleep(bounds.open_s)
+
+    def _is_caught_up(self) -> bool:
+        return self._shared.context.view().caught_up
+
+    async def _until_useless(self) -> None:
+        shared = self._shared
+        behind_s = 0.0
+        while behind_s <= shared.bounds.silence_s:
+            await asyncio.sleep(shared.bounds.check_every_s)
+            if not self._is_caught_up():
+                behind_s += shared.bounds.check_every_s
+            elif shared.is_cut_off():
+                return
+            else:
+                behind_s = 0.0
+
+    async def _pause(self) -> None:
+        bounds = self._shared.bounds
+        self.streams.end_all(lambda: NotCaughtUp(CUT_OFF))
+        await self.server.pause()
+        await asyncio.sleep(bounds.closed_s)
+        # A replica that has not caught up would refuse every client.
+        while not self._is_caught_up():
+            await asyncio.sleep(bounds.check_every_s)
+        while True:
+            try:
+                return await self.server.resume()
+            except CannotListen as error:
+                log.error("Cannot open the port of xDS again", reason=str(error))
+                await asyncio.sleep(bounds.open_s)

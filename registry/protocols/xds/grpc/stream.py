@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
+from math import ceil
 from typing import Any, Protocol
 
 import structlog
@@ -14,17 +15,23 @@ from envoy.service.discovery.v3.discovery_pb2 import (
 )
 from google.protobuf.message import DecodeError
 
-from registry.errors import BadRequest, BodyTimeout, NotCaughtUp, TooManyWatchers
+from registry.errors import (
+    BadRequest,
+    BodyTimeout,
+    NotCaughtUp,
+    NotPermitted,
+    RegistryError,
+    TooManyRequests,
+    TooManyWatchers,
+)
 from registry.http.access.audit import Audit
-from registry.http.access.gate import Caller
-from registry.http.access.grants import EVERY
+from registry.http.access.gate import Caller, Gate
+from registry.http.access.grants import EVERY, Grant, Right
 from registry.protocols.frontend import Context
 from registry.protocols.xds import resources
 from registry.protocols.xds.endpoints import without_endpoints
-from registry.protocols.xds.grpc.access import Access
-from registry.protocols.xds.grpc.conversation import Conversation
 from registry.protocols.xds.grpc.encoding import Encoded, Encoder, response_bytes
-from registry.protocols.xds.grpc.subscription import Subscription
+from registry.protocols.xds.grpc.subscription import Conversation, Subscription
 from registry.protocols.xds.rejections import Rejections
 from registry.protocols.xds.resource_cache import ResourceCache
 from registry.protocols.xds.resources import ANY_CALLER, Client, Kind
@@ -42,14 +49,14 @@ log = structlog.get_logger()
 @dataclass(frozen=True, slots=True)
 class Bounds:
     streams: int = 10_000
-    # In one request, and of one type in one stream; a wildcard counts as one.
+    # The names in one request, and of one type in one stream; a wildcard counts as one.
     names: int = 20_000
-    # That all streams together keep in mind, with those that wildcards stand for.
+    # The names that all streams remember, including those that wildcards stand for.
     names_in_all: int = 2_000_000
     first_request_s: float = 10.0
-    # For a response to be read and answered. Envoy answers clusters when they are warm.
+    # The time to read and answer a response. Envoy answers clusters once they are warm.
     answer_s: float = 60.0
-    # Without a word from the leader. Then clients are sent to the other replicas.
+    # If the leader is silent for so long, clients are sent to the other replicas.
     silence_s: float = 15.0
     # From then on the port is closed and open in turn. gRPC tries again within 1.2 s.
     closed_s: float = 3.0
@@ -113,6 +120,68 @@ class Shared:
         return (self.context.view().contact_age_s or 0.0) > self.bounds.silence_s
 
 
+class Access:
+    """Who the client of one stream is, and which services it may discover.
+
+    Each refusal is a line of the audit log.
+    """
+
+    def __init__(
+        self, gate: Gate, audit: Audit, caller: Caller, method: str, authorization: str
+    ) -> None:
+        self._gate = gate
+        self._audit = audit
+        self._caller = caller
+        self._method = method
+        self._authorization = authorization
+        self._tokens = gate.tokens
+        self._grant: Grant | None = None
+
+    @property
+    def is_outdated(self) -> bool:
+        """True if the file of tokens was read again since ``admit``."""
+        return self._gate.tokens is not self._tokens
+
+    def admit(self) -> bool:
+        """Return True if the rights have changed. Raises like ``Gate.admit``."""
+        self._tokens, former = self._gate.tokens, self._grant
+        try:
+            self._grant = self._gate.admit(self._caller, self._authorization or None)
+        except RegistryError as error:
+            self._refuse(error.code)
+            raise
+        return _rights(former) != _rights(self._grant)
+
+    def count(self, now_s: float) -> None:
+        """Count the stream as one request of its token. Raises TooManyRequests."""
+        grant = self._grant
+        if grant is None or (limit := grant.rate_limit) is None:
+            return
+        if wait_s := limit.wait_s(now_s):
+            self._refuse(TooManyRequests.code)
+            raise TooManyRequests(
+                f"{grant.name} may send {limit.per_second:g} requests per second",
+                retry_after_s=ceil(wait_s),
+            )
+
+    def allows(self, service: str) -> bool:
+        return self._grant is None or self._grant.allows(Right.DISCOVER, service)
+
+    def refuse(self, service: str) -> None:
+        """Note that the client has asked for a service that it may not discover."""
+        self._refuse(NotPermitted.code, service)
+
+    def _refuse(self, code: str, service: str = "") -> None:
+        client = "" if self._grant is None else self._grant.name
+        self._audit.refused_call(
+            self._caller.address, self._method, client, code, service
+        )
+
+
+def _rights(grant: Grant | None) -> object:
+    return grant and (grant.is_admin, grant.services.get(Right.DISCOVER))
+
+
 class Stream:
     """Only ``run`` waits. The other methods leave a note for it."""
 
@@ -138,7 +207,7 @@ class Stream:
         self._kept: set[str] = set()
 
     def touch(self, services: AbstractSet[str]) -> None:
-        """Their resources may have changed. With ``EVERY``: also which ones exist."""
+        """Note services that may have changed; with ``EVERY``, also which exist."""
         for kind, subscription in self._conversation.subscriptions.items():
             others = self._services[kind].items()
             subscription.touch(services)
@@ -210,7 +279,7 @@ class Stream:
         if kind is None:
             return
         is_first = kind not in self._conversation.subscriptions
-        # What it has may be newer. A client that has nothing gets the last known state.
+        # The client's state may be newer. One without a state gets the last known one.
         if is_first and has_state and answer_age_ms(self._shared.context.view()):
             raise NotCaughtUp(CUT_OFF)
         subscription = self._conversation.of(kind)
@@ -248,8 +317,8 @@ class Stream:
         self._bound(len(subscription.names))
 
     def _bound(self, names: int) -> None:
-        if names > (most := self._shared.bounds.names):
-            raise TooManyWatchers(f"a stream may name {most} resources of a type")
+        if names > (limit := self._shared.bounds.names):
+            raise TooManyWatchers(f"a stream may name {limit} resources of a type")
 
     def _greet(self, node: Any) -> None:
         """Only the first request need say who the client is."""

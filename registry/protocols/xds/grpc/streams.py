@@ -12,7 +12,7 @@ from registry.errors import (
 )
 from registry.protocols.xds.grpc.stream import Call, Shared, Stream, Wire
 
-# Between two rounds through all streams. The changes of that time go out together.
+# The pause between two rounds through all streams. Its changes go out together.
 PAUSE_S = 0.02
 _STOPPING = "this replica is shutting down; ask another one"
 
@@ -40,8 +40,8 @@ class Streams:
             raise Stopping(_STOPPING)
         if not shared.context.view().caught_up:
             raise NotCaughtUp("this replica has not caught up; ask another one")
-        if len(self._open) >= (most := shared.bounds.streams):
-            raise TooManyWatchers(f"this replica has {most} streams; ask another one")
+        if len(self._open) >= (limit := shared.bounds.streams):
+            raise TooManyWatchers(f"this replica has {limit} streams; ask another one")
         stream = Stream(shared, call, wire)
         self._open[stream] = task = asyncio.create_task(stream.run())
         try:
@@ -55,7 +55,7 @@ class Streams:
         task.result()
 
     def changed(self, services: set[str] | None) -> None:
-        """Their resources may have changed; None: all."""
+        """Note the services whose resources may have changed; None: all."""
         if not self._open:
             return
         if services is None:
@@ -74,7 +74,7 @@ class Streams:
             self._end(stream, reason())
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Pass changes on and check the streams, until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._pass_changes_on())
             group.create_task(self._check())

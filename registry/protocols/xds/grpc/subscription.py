@@ -17,6 +17,11 @@ from collections.abc import Set as AbstractSet
 from dataclasses import dataclass
 from typing import Generic, Protocol, TypeVar
 
+from registry.protocols.xds.resources import Kind
+
+_ROOTS = (Kind.CLUSTER, Kind.LISTENER)
+_CALLERS = (Kind.LISTENER, Kind.ROUTE)
+
 WILDCARD = "*"
 
 
@@ -58,7 +63,7 @@ class Subscription(Generic[R]):
         self._nonce = 0
         self._stale: set[str] = set()
         self._sent: dict[str, R] = {}
-        # None: it does not exist.
+        # None: the resource does not exist.
         self._unsent: dict[str, R | None] = {}
         # These are sent even if they have not changed.
         self._owed: set[str] = set()
@@ -145,16 +150,16 @@ class Subscription(Generic[R]):
     # What the registry says.
 
     def wants(self, name: str) -> bool:
-        """Return False if ``learn`` must be told that it does not exist."""
+        """Return False if ``learn`` must be told that the resource does not exist."""
         return name in self.names or name in self._listed
 
     def set_listed(self, names: AbstractSet[str]) -> None:
-        """The wildcard stands for these from now on."""
+        """Let the wildcard stand for these names from now on."""
         self._stale |= self._listed ^ names
         self._listed = names
 
     def touch(self, names: AbstractSet[str]) -> None:
-        """These may have changed."""
+        """Note that these resources may have changed."""
         self._stale.update(self.names & names, self._listed & names)
 
     def touch_all(self) -> None:
@@ -175,7 +180,7 @@ class Subscription(Generic[R]):
         return self.needs_listing or bool(self._stale)
 
     def is_owed(self, name: str) -> bool:
-        """Return True if the client has asked for it, and has no answer yet."""
+        """Return True if the client has asked for a name, and has no answer yet."""
         return name in self._owed
 
     def take_stale(self) -> set[str]:
@@ -242,3 +247,49 @@ class Subscription(Generic[R]):
 
 def _version(resource: Versioned | None) -> str | None:
     return None if resource is None else resource.version
+
+
+class Conversation(Generic[R]):
+    """The subscriptions of one stream, and the order of their responses.
+
+    Make before break: new clusters, their endpoints, listeners, routes, and only then
+    the end of clusters. So no route leads to a cluster that the client does not have.
+    """
+
+    def __init__(self, *, is_delta: bool) -> None:
+        self._is_delta = is_delta
+        self.subscriptions: dict[Kind, Subscription[R]] = {}
+
+    def __len__(self) -> int:
+        """Return how many names it keeps in mind."""
+        return sum(map(len, self.subscriptions.values()))
+
+    def of(self, kind: Kind) -> Subscription[R]:
+        """Return the subscription that a request is about."""
+        if kind not in self.subscriptions:
+            self.subscriptions[kind] = Subscription(
+                is_delta=self._is_delta, is_root=kind in _ROOTS
+            )
+        return self.subscriptions[kind]
+
+    def respond(self) -> tuple[Kind, Response[R]] | None:
+        """Return the next response. Learn all stale names before each call."""
+        found = self.subscriptions
+        clusters, endpoints = found.get(Kind.CLUSTER), found.get(Kind.ENDPOINTS)
+        callers = {kind: found[kind] for kind in _CALLERS if kind in found}
+        if clusters is not None:
+            may_break = not any(each.has_news for each in callers.values())
+            if response := clusters.respond(with_removals=may_break):
+                if endpoints is not None:
+                    # Envoy uses a changed cluster only after it got endpoints for it.
+                    endpoints.repeat(response.changed)
+                return Kind.CLUSTER, response
+        # Endpoints never wait for clusters: Envoy answers those once it has endpoints.
+        if endpoints is not None and (response := endpoints.respond()):
+            return Kind.ENDPOINTS, response
+        if clusters is not None and clusters.has_additions:
+            return None
+        for kind, subscription in callers.items():
+            if response := subscription.respond():
+                return kind, response
+        return None

@@ -25,7 +25,7 @@ from registry.protocols.consul.reading import queries
 from registry.protocols.consul.reading.checks import cause_of
 from registry.protocols.consul.reading.entries import entry_at
 from registry.protocols.consul.reading.filtering.expressions import parse_filter
-from registry.protocols.consul.reading.live_query import Answer
+from registry.protocols.consul.reading.live_query import QueryResult
 from registry.protocols.consul.reading.queries import Query
 from registry.protocols.consul.reading.query_cache import UNUSED_S, QueryCache
 from registry.services.discovery import Discovery, InstanceFilter
@@ -124,12 +124,12 @@ class History:
         self.driver.apply(replace(command, schema=needing(command)))
 
 
-async def ask(cache: QueryCache, query: Query) -> Answer:
+async def ask(cache: QueryCache, query: Query) -> QueryResult:
     with cache.using(query) as live:
         return await cache.answer(live)
 
 
-def content(answer: Answer) -> bytes:
+def content(answer: QueryResult) -> bytes:
     """The body without what may change under the same index."""
     body = re.sub(rb'Index":\d+', b"", b"".join(answer.pieces))
     return re.sub(rb'("passing","Notes":"","Output":)"[^"]*"', rb"\1", body)

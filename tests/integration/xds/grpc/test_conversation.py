@@ -6,8 +6,7 @@ from random import Random
 
 import pytest
 
-from registry.protocols.xds.grpc.conversation import Conversation
-from registry.protocols.xds.grpc.subscription import Response
+from registry.protocols.xds.grpc.subscription import Conversation, Response
 from registry.protocols.xds.resources import Kind
 
 CLUSTER, ENDPOINTS, ROUTE = Kind.CLUSTER, Kind.ENDPOINTS, Kind.ROUTE

@@ -130,7 +130,7 @@ class Counting(dict[int, tuple[ServiceName, Transition]]):
 
 
 def test_the_oldest_transition_is_found_quickly() -> None:
-    history = History(most=40, max_of_service=3)
+    history = History(max_in_all=40, max_of_service=3)
     history.entries = entries = Counting()
     busy, names = ServiceName("busy"), [ServiceName(f"s-{n}") for n in range(40)]
     transition = Transition(1, T0_MS, ServiceId("a"), "10.0.0.1", 80, "", "healthy", "")

@@ -8,7 +8,6 @@ import msgspec
 import pytest
 from structlog.testing import capture_logs
 
-from cluster.links.lifetimes import lifetime_in
 from cluster.links.settings import Tls
 from registry.config.settings import (
     Address,
@@ -41,7 +40,7 @@ def settle(protection: Protection) -> None:
 def protected(file: Path) -> Protection:
     """Return the protection of a replica with this file of tokens."""
     auth = AuthConfig(tokens_file=str(file))
-    return Protection(msgspec.structs.replace(Config(), auth=auth), lifetime_in)
+    return Protection(msgspec.structs.replace(Config(), auth=auth))
 
 
 def test_changed_tokens_apply_without_a_restart(tmp_path: Path) -> None:
@@ -119,7 +118,7 @@ def test_an_expiring_certificate_is_reported_until_it_is_replaced(
     authority = Authority(tmp_path)
     tls = authority.issue("http", left=-DAY / 2)
     files = TlsConfig(cert_file=str(tls.cert_file), key_file=str(tls.key_file))
-    protection = Protection(msgspec.structs.replace(Config(), tls=files), lifetime_in)
+    protection = Protection(msgspec.structs.replace(Config(), tls=files))
 
     def troubles() -> tuple[str, ...]:
         settle(protection)
@@ -186,7 +185,7 @@ def serving(tls: Tls) -> Protection:
     files = TlsConfig(cert_file=str(tls.cert_file), key_file=str(tls.key_file))
     cluster = ClusterSettings(advertise="https://host1:8100")
     config = msgspec.structs.replace(Config(), tls=files, cluster=cluster)
-    return Protection(config, lifetime_in)
+    return Protection(config)
 
 
 def test_a_missing_file_of_tokens_prevents_the_start(tmp_path: Path) -> None:
@@ -208,7 +207,7 @@ def test_an_unprotected_port_causes_a_warning(
 ) -> None:
     file = tmp_path / "tokens.toml"
     file.write_text(entry("ops")[1])
-    protection = protected(file) if has_tokens else Protection(Config(), lifetime_in)
+    protection = protected(file) if has_tokens else Protection(Config())
 
     with capture_logs() as lines:
         protection.warn_if_open(Address(host, 8100))

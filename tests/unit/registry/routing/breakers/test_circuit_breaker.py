@@ -412,7 +412,7 @@ def test_a_new_round_of_trial_calls_follows_a_timeout() -> None:
 
     step = followed.due_step()
     assert (step.event, step.after, step.permits) == (Event.OVER, HALF_OPEN, 3)
-    assert step.cause == "2 of 3 trial calls passed; dealt anew"
+    assert step.cause == "2 of 3 trial calls passed; waiting for more"
     assert followed.now_s == began_s + 10.0 + LATE_S
     followed.hear(Counts(ok=1))
     assert followed.step().after is CLOSED

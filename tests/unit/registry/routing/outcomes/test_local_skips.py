@@ -94,7 +94,7 @@ def test_a_skip_ends_with_the_instance() -> None:
 
 
 def test_skips_are_bounded() -> None:
-    skips = LocalSkips(most=2)
+    skips = LocalSkips(max_skips=2)
     for port in (80, 81, 82):
         for _ in range(3):
             skips.add(key_of(port), 0, CONNECT_ERROR, BreakerSettings(), 1.0)
