@@ -12,7 +12,7 @@ DEADLINE_S = 300
 # Mistakes that need a rare seed begin with one that shows them today.
 FIRST = {
     "merges-nothing": 3,
-    "hands-out-late": 9,
+    "hands-out-late": 23,
     "announces-no-panic": 4,
     "forgets-what-it-lost": 1,
     "follows-at-once": 31,
