@@ -52,8 +52,8 @@ MIN_METADATA_INTEGER = -(2**63)
 # range, because JSON does not distinguish a whole number beyond it from a fraction.
 MAX_METADATA_INTEGER = 2**64 - 1
 
-MAX_ZONE_LENGTH = 128
-MAX_VERSION_LENGTH = 128
+# For each label, such as the zone and the version.
+MAX_LABEL_LENGTH = 128
 
 MIN_WEIGHT = 0
 MAX_WEIGHT = 65_535

@@ -6,6 +6,9 @@ from typing import Any, TypeVar
 import click
 
 from registry.commands.failures import WrongSetting
+from registry.labels import (
+    LABELS,
+)
 from registry.texts import scalars
 
 F = TypeVar("F", bound=Callable[..., object])
@@ -51,8 +54,7 @@ _INSTANCE_OPTIONS = (
     click.option(
         "--metadata", multiple=True, metavar="KEY=VALUE", help="May be repeated."
     ),
-    click.option("--zone", default="", help="Its zone; callers can prefer their own."),
-    click.option("--version", default="", help="Its version, shown to clients."),
+    *(click.option(f"--{one.name}", default="", help=one.about) for one in LABELS),
 )
 
 

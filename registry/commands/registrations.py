@@ -22,10 +22,13 @@ from registry.commands.replicas import (
 )
 from registry.commands.service_state import Left, left_of, left_on_host
 from registry.commands.targets import Target, act, every_option
+from registry.labels import (
+    PLAIN_NAMES,
+)
 
 SERVICE_COLUMNS = ("service", "instances", "healthy")
 INSTANCE_COLUMNS = (
-    "service_id", "address", "status", "zone", "weight", "version", "tags",
+    "service_id", "address", "status", "zone", "weight", *PLAIN_NAMES, "tags",
     "last heartbeat",
 )  # fmt: skip
 HISTORY_COLUMNS = ("at", "service_id", "address", "from", "to", "cause")

@@ -8,9 +8,12 @@ from registry.commands.known_names import service_names
 from registry.commands.options import key_and_value
 from registry.commands.output import plain, print_json, print_objects, say
 from registry.commands.replicas import ask, parse_urls, path_of, target_options
+from registry.labels import (
+    PLAIN_NAMES,
+)
 
 PICK_COLUMNS = (
-    "service_id", "address", "zone", "version", "weight", "breaker", "policy",
+    "service_id", "address", "zone", *PLAIN_NAMES, "weight", "breaker", "policy",
 )  # fmt: skip
 CANDIDATE_COLUMNS = ("service_id", "address", "kept", "weight", "why not")
 

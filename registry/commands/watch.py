@@ -17,11 +17,14 @@ from registry.commands.known_names import service_names
 from registry.commands.live_view import Frame, show, whole_table
 from registry.commands.output import json_text, plain, print_table, say, show_warnings
 from registry.commands.replicas import authorization_for, parse_urls, target_options
+from registry.labels import (
+    PLAIN_NAMES,
+)
 
 if TYPE_CHECKING:
     from registry.client import BlockingView, Change, Instance
 
-COLUMNS = ("service_id", "address", "zone", "weight", "version", "tags", "since")
+COLUMNS = ("service_id", "address", "zone", "weight", *PLAIN_NAMES, "tags", "since")
 # From this age on, the screen says how old the list is.
 OLD_S = 1.0
 REFRESH_S = 0.25
@@ -129,7 +132,7 @@ def _row(instance: "Instance") -> tuple[object, ...]:
         instance.address,
         instance.zone,
         instance.weight,
-        instance.version,
+        *(getattr(instance, name) for name in PLAIN_NAMES),
         plain(list(instance.tags)),
         instance.registered_at,
     )

@@ -1,16 +1,20 @@
 """What the writing sides of the protocols share: rights, our rules, and retries."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from typing import Any
 
 from aiohttp import web
 from msgspec.structs import replace
 
+from registry.catalog import limits
 from registry.errors import NotPermitted, RegistrationChanged, ServiceIdTaken
 from registry.http.access.grants import EVERY, Right
 from registry.http.guard import caller_of, judged_grant, may, permit
 from registry.http.warnings import Warn, ignore
+from registry.labels import (
+    LABEL_NAMES,
+)
 from registry.model import FROM_ELSEWHERE, NamedCheck, RegistrationRequest
 from registry.protocols.registrations import registration
 
@@ -75,11 +79,15 @@ def by_our_rule(
     return _OUR_RULES[field](value, sent_as, reading)
 
 
-def label(value: object, max_length: int) -> str:
-    """Return a value of the metadata, if it fits a field of ours."""
-    if isinstance(value, str) and len(value) <= max_length and value.isprintable():
-        return value
-    return ""
+def labels_in(metadata: Mapping[str, object]) -> dict[str, Any]:
+    """Return the labels that a client's metadata names, where their values fit ours."""
+    return {
+        name: value
+        for name in LABEL_NAMES
+        if isinstance(value := metadata.get(name), str)
+        and 0 < len(value) <= limits.MAX_LABEL_LENGTH
+        and value.isprintable()
+    }
 
 
 async def repeated(attempt: Callable[[], Awaitable[None]]) -> None:

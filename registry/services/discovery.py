@@ -50,28 +50,26 @@ class Consistency:
 
 @dataclass(frozen=True, slots=True)
 class InstanceFilter:
-    """Which instances of a service to list; all conditions must hold."""
+    """Which instances a list or a pick accepts; all conditions must hold."""
 
     # None lists every status.
     status: Status | None = Status.HEALTHY
     tags: tuple[str, ...] = ()
-    zone: str | None = None
+    # Pairs of name and value; an empty value asks for instances without that label.
+    labels: tuple[tuple[str, str], ...] = ()
     # Pairs of key and value. Values that are not strings are compared as JSON.
     metadata: tuple[tuple[str, str], ...] = ()
-    # Empty: any.
-    version: str = ""
 
     def matches(self, instance: Instance) -> bool:
         registration = instance.registration
         if self.status is not None and instance.status is not self.status:
             return False
-        if self.zone is not None and registration.zone != self.zone:
+        for name, value in self.labels:
+            if getattr(registration, name) != value:
+                return False
+        if self.tags and not _has_tags(registration.tags, self.tags):
             return False
-        if self.version and registration.version != self.version:
-            return False
-        if self.tags and not has_tags(registration.tags, self.tags):
-            return False
-        return has_metadata(registration.metadata, self.metadata)
+        return _has_metadata(registration.metadata, self.metadata)
 
 
 PLAIN = Consistency()
@@ -279,7 +277,7 @@ class Discovery:
 _FRESH = Provenance()
 
 
-def has_tags(tags: Collection[str], wanted: Iterable[str]) -> bool:
+def _has_tags(tags: Collection[str], wanted: Iterable[str]) -> bool:
     """Return True if all wanted tags are there.
 
     ``a,b`` is a tag of that name, or both a and b: people write lists like that.
@@ -290,7 +288,7 @@ def has_tags(tags: Collection[str], wanted: Iterable[str]) -> bool:
     )
 
 
-def has_metadata(
+def _has_metadata(
     metadata: Mapping[str, MetadataValue], wanted: Iterable[tuple[str, str]]
 ) -> bool:
     """Return True if all wanted values are there.

@@ -29,7 +29,16 @@ ROOMS = (
     ("replication",),
     ("fields",),
     ("catalog",),
-    ("addresses", "balancing", "errors", "model", "ports", "texts", "version"),
+    (
+        "addresses",
+        "balancing",
+        "errors",
+        "labels",
+        "model",
+        "ports",
+        "texts",
+        "version",
+    ),
 )
 LINE = {room: number for number, rooms in enumerate(ROOMS) for room in rooms}
 
@@ -59,6 +68,7 @@ PROTOCOLS = ("consul", "dns", "eureka", "native", "xds")
 PURE = (
     "registry/catalog/",
     "registry/balancing/",
+    "registry/labels.py",
     "registry/model.py",
     "registry/addresses.py",
 )
@@ -81,6 +91,7 @@ CLIENT_LIBRARIES = (
     "registry.addresses",
     "registry.balancing",
     "registry.client",
+    "registry.labels",
     "registry.texts",
     "aiohttp",
     "msgspec",

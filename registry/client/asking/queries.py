@@ -6,6 +6,9 @@ from urllib.parse import quote, urlencode
 
 from registry.client.errors import InvalidRequest
 from registry.client.instance import MetadataValue
+from registry.labels import (
+    LABEL_NAMES,
+)
 
 # One word, or several.
 Words = str | Sequence[str]
@@ -60,8 +63,7 @@ def route_path(name: str, **wanted: Unpack[RouteOptions]) -> str:
     options = {
         "policy": wanted.get("policy", ""),
         "key": wanted.get("key", ""),
-        "zone": wanted.get("zone", ""),
-        "version": wanted.get("version", ""),
+        **{name: str(wanted.get(name) or "") for name in LABEL_NAMES},
         "n": "" if count == 1 else str(count),
         "lease": "1" if wanted.get("lease") else "",
     }

@@ -26,12 +26,23 @@ from registry.commands.importing.kind import (
     Registrant,
     for_each,
 )
+from registry.labels import (
+    PLAIN_NAMES,
+)
 from registry.texts.spelling import Names
 
 # Two heartbeat intervals of the clients in the earlier registry's documentation.
 FRESH_S = 60.0
 # Fields of an instance, beside its address, that a registration takes.
-FIELDS = ("health_endpoint", "check", "metadata", "tags", "zone", "weight", "version")
+FIELDS = (
+    "health_endpoint",
+    "check",
+    "metadata",
+    "tags",
+    "zone",
+    "weight",
+    *PLAIN_NAMES,
+)
 # Other programs write the same fields as serviceId or lastHeartbeat.
 _SPELLINGS = Names(
     ("service_id", "host", "port", "status", "last_heartbeat", *FIELDS),

@@ -41,6 +41,10 @@ from registry.http.reading.hosts import ENDPOINT_RULE, HOST_RULE, is_endpoint, i
 from registry.http.reading.json_body import Fields, json_object
 from registry.http.reading.known_fields import KnownFields
 from registry.http.warnings import Warn, ignore
+from registry.labels import (
+    PLAIN_NAMES,
+    ZONE,
+)
 from registry.model import Check, MetadataValue, RegistrationRequest, Status
 from registry.protocols.registrations import checks
 from registry.protocols.registrations.typical_registration import typical
@@ -358,9 +362,9 @@ _ROWS: Table = (
         other_words=("meta", "labels"),
     ),
     Field("tags", Kind(_tags, _TAGS)),
-    Field("zone", text(limits.MAX_ZONE_LENGTH)),
+    Field(ZONE.name, text(limits.MAX_LABEL_LENGTH)),
     Field("weight", Kind(_weight, _WEIGHT.schema), other_words=("weights",)),
-    Field("version", text(limits.MAX_VERSION_LENGTH)),
+    *(Field(name, text(limits.MAX_LABEL_LENGTH)) for name in PLAIN_NAMES),
     Field("check", Kind(_check, checks.SCHEMA), other_words=("checks", "health_check")),
     Field(
         "initial_status",

@@ -114,7 +114,7 @@ def _caller(node: _Node, kind: Kind, host: str) -> Caller:
     if kind is Kind.ENDPOINTS:
         zone = (node.locality or _Locality()).zone or ""
         # What is longer is the zone of no instance, also when it is cut.
-        return Caller(zone=zone[: limits.MAX_ZONE_LENGTH + 1])
+        return Caller(zone=zone[: limits.MAX_LABEL_LENGTH + 1])
     if kind is not Kind.CLUSTER:
         return Caller()
     cluster = (node.metadata or {}).get(CLUSTER_KEY) or host or "registry"

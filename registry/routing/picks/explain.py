@@ -12,7 +12,7 @@ from registry.catalog.records import key_of
 from registry.model import Instance, Status
 from registry.routing.picks.choosing import Choice, Parts
 from registry.routing.picks.pools import ServicePools, address_of
-from registry.routing.picks.request import NO_FILTERS, PickRequest, Verdict
+from registry.routing.picks.request import PickRequest, Verdict
 from registry.routing.picks.selection import (
     EXCLUDED,
     FILTER,
@@ -23,6 +23,7 @@ from registry.routing.picks.selection import (
     reason_of,
     subset_of,
 )
+from registry.services.discovery import EVERY
 
 MAX_EXPLAINED = 1_000
 # For people, the reasons that do not explain themselves behind a number of instances.
@@ -98,7 +99,7 @@ def reason_in(
     None is the subset of all instances.
     """
     filters = wanted.filters
-    matches = None if filters == NO_FILTERS else filters.matches
+    matches = None if filters == EVERY else filters.matches
     is_healthy, registration = instance.status is Status.HEALTHY, instance.registration
     if is_healthy and not any(s is None or is_in(registration, s) for s in subsets):
         return SUBSET

@@ -36,10 +36,11 @@ from registry.routing.picks.pools import (
     ServicePools,
     address_of,
 )
-from registry.routing.picks.request import NO_FILTERS, Picked, PickRequest
+from registry.routing.picks.request import Picked, PickRequest
 from registry.routing.picks.selection import WHOLE, is_in, subset_of
 from registry.routing.picks.slow_start import SlowStart
 from registry.routing.picks.trial_calls import TrialPermits
+from registry.services.discovery import EVERY
 
 # Policies that use the calls in flight. Their answers show the number.
 BY_LOAD = frozenset(("least_connections", "p2c"))
@@ -109,7 +110,7 @@ class Picker:
             return None
         if self._policy_of(service) != ROUND_ROBIN:
             return None
-        pool = service.pool(WHOLE, NO_FILTERS, "", now_s)
+        pool = service.pool(WHOLE, EVERY, "", now_s)
         if pool is None or pool.is_panic or pool.since_s:
             return None
         if now_s >= service.looked_for_skipped_s + LOOK_EACH_S:

@@ -26,7 +26,6 @@ from registry.catalog.policy import DEFAULT, Policy, ZoneUse
 from registry.catalog.records import ServiceView, key_of
 from registry.catalog.views import Catalog
 from registry.model import Instance
-from registry.routing.picks.request import NO_FILTERS, Filters
 from registry.routing.picks.selection import (
     Part,
     Sifted,
@@ -37,6 +36,7 @@ from registry.routing.picks.selection import (
     warmth,
 )
 from registry.routing.picks.slow_start import SlowStart
+from registry.services.discovery import EVERY, InstanceFilter
 
 MAX_POOLS = 20_000
 # The instances in all pools together. Beyond either limit, the pools of the service
@@ -58,7 +58,7 @@ WEIGHED_EACH_S = 1.0
 ROUND_ROBIN, WEIGHTED = "round_robin", "weighted"
 
 # The last part is the caller's zone, if the service's policy uses zones.
-PoolKey = tuple[Part, Filters, str]
+PoolKey = tuple[Part, InstanceFilter, str]
 
 
 class PickPool:
@@ -218,7 +218,7 @@ class ServicePools:
             balancer.released(address)
 
     def pool(
-        self, part: Part, filters: Filters, zone: str, now_s: float
+        self, part: Part, filters: InstanceFilter, zone: str, now_s: float
     ) -> PickPool | None:
         """Return the pool for a pick; None if it would be empty."""
         if zone and zone not in self._zones:
@@ -286,7 +286,7 @@ class ServicePools:
         part, filters, zone = key
         balancing = self.policy.balancing
         subset = subset_of(self.policy.routes, part)
-        matches = None if filters == NO_FILTERS else filters.matches
+        matches = None if filters == EVERY else filters.matches
         instances = self.instances
         if zone and balancing.zone is ZoneUse.REQUIRE:
             instances = tuple([i for i in instances if i.registration.zone == zone])

@@ -8,31 +8,13 @@ import msgspec
 from registry.catalog.policy import Retry
 from registry.model import Instance
 from registry.routing.picks.leases import PickLease
-from registry.services.discovery import has_metadata, has_tags
+from registry.services.discovery import (
+    EVERY,
+    InstanceFilter,
+)
 
 # Instances in one answer, the one to call among them.
 MAX_PICKED = 10
-
-
-@dataclass(frozen=True, slots=True)
-class Filters:
-    """Which instances a request accepts; all conditions must hold."""
-
-    tags: tuple[str, ...] = ()
-    version: str = ""
-    # Pairs of key and value. Values that are not strings are compared as JSON.
-    metadata: tuple[tuple[str, str], ...] = ()
-
-    def matches(self, instance: Instance) -> bool:
-        registration = instance.registration
-        if self.version and registration.version != self.version:
-            return False
-        if self.tags and not has_tags(registration.tags, self.tags):
-            return False
-        return has_metadata(registration.metadata, self.metadata)
-
-
-NO_FILTERS = Filters()
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,8 +28,9 @@ class PickRequest:
     key: str = ""
     # The caller's zone.
     zone: str = ""
-    filters: Filters = NO_FILTERS
-    # Of the call, for the service's routes.
+    # Without a status: the pick itself judges that.
+    filters: InstanceFilter = EVERY
+    # Attributes of the call, for the routes of the service's policy.
     attributes: Mapping[str, str] = field(default_factory=dict)
     # Service ids or addresses (``host:port``) that were tried already.
     exclude: frozenset[str] = frozenset()

@@ -195,9 +195,9 @@ _ON = once_each(
 _SERVICE = SERVICE.saying(limits.NAME_RULE)
 _SUBSET = struct(
     Subset,
-    Field("version", _text(limits.MAX_VERSION_LENGTH)),
+    Field("version", _text(limits.MAX_LABEL_LENGTH)),
     Field("tags", once_each(_text(limits.MAX_TAG_LENGTH, 1), MAX_SUBSET_TAGS)),
-    Field("zone", _text(limits.MAX_ZONE_LENGTH)),
+    Field("zone", _text(limits.MAX_LABEL_LENGTH)),
     Field("metadata", named(_METADATA, MAX_SUBSET_METADATA)),
 )
 _SHARE = struct(Share, Field("subset", _SUBSET), Field("pct", _number(0, 100)))

@@ -158,9 +158,9 @@ WRONG = {
         _many | st.integers(28, 34),
         st.sampled_from((2, 60, 61, 62, 120, 125, 128)),
     ),
-    "zone": _texts(*_lengths(limits.MAX_ZONE_LENGTH), "\x7f", "\xa0", "é"),
+    "zone": _texts(*_lengths(limits.MAX_LABEL_LENGTH), "\x7f", "\xa0", "é"),
     "weight": numbers,
-    "version": _texts(*_lengths(limits.MAX_VERSION_LENGTH), "\u200b", "é"),
+    "version": _texts(*_lengths(limits.MAX_LABEL_LENGTH), "\u200b", "é"),
     "check": _objects(words, anything),
     "initial_status": _texts("unhealthy", "draining", "Healthy", ""),
 }

@@ -1,7 +1,7 @@
 // The filter of the lists: words, a status, a zone and a tag, and the level of a whole service. It is kept in the page's address.
 
 import { judge } from "./verdicts.js";
-import { address, causeText } from "./words.js";
+import { LABELS, address, causeText } from "./words.js";
 
 export const FIELDS = ["text", "level", "status", "zone", "tag"];
 
@@ -11,8 +11,8 @@ function textOf(instance) {
   let text = texts.get(instance);
   if (text === undefined) {
     text = [
-      instance.service_name, address(instance), instance.service_id, instance.status, instance.breaker, instance.zone,
-      instance.version, instance.cause, causeText(instance.cause), ...(instance.tags ?? []), judge(instance)[1],
+      instance.service_name, address(instance), instance.service_id, instance.status, instance.breaker,
+      ...LABELS.map((label) => instance[label]), instance.cause, causeText(instance.cause), ...(instance.tags ?? []), judge(instance)[1],
     ].join(" ").toLowerCase();
     texts.set(instance, text);
   }

@@ -12,7 +12,7 @@ import { link, replace } from "./router.js";
 import { forbidden, stateOf } from "./service.js";
 import { siteOf } from "./site.js";
 import { hasBreakerCause, judge, reason } from "./verdicts.js";
-import { Mark, Since, address, causeText, duration, plural, useClock } from "./words.js";
+import { LABELS, Mark, Since, address, capitalized, causeText, duration, plural, useClock } from "./words.js";
 
 const LOOK_EACH_MS = 5_000; // heartbeats cause no events, so we poll
 const MAX_NEIGHBOURS = 20;
@@ -69,8 +69,7 @@ function Facts({ told }) {
         ["Check", check ? checkText(check) : !checks && "none: heartbeats only"],
         ["Drained", drained && html`<${Since} time=${drained.at} /> ago: ${drained.reason || "no reason given"}`],
         ["Drain ends", drained && (drained.limit_seconds ? html`<${Until} time=${endOf(drained)} />` : "when ended manually")],
-        ["Zone", told.zone],
-        ["Version", told.version],
+        ...LABELS.map((label) => [capitalized(label), told[label]]),
         ["Weight", told.weight],
         ["Tags", told.tags?.join(", ")],
         ["Registered", html`<${Since} time=${told.registered_at} /> ago`],

@@ -11,10 +11,11 @@ import { Field, Options } from "./field.js";
 import { choices } from "./filter.js";
 import { bodyOf, fieldOf, future } from "./registration.js";
 import { go, link } from "./router.js";
-import { address } from "./words.js";
+import { LABELS, address, capitalized } from "./words.js";
 
-const EMPTY = { name: "", host: "", port: "", check: "none", path: "", stays: "ttl", ttl: "", service_id: "", tags: "", zone: "", version: "", weight: "", metadata: "" };
-const MORE = ["service_id", "tags", "zone", "version", "weight", "metadata"];
+const EMPTY = { name: "", host: "", port: "", check: "none", path: "", stays: "ttl", ttl: "", service_id: "", tags: "", weight: "", metadata: "" };
+for (const label of LABELS) EMPTY[label] = "";
+const MORE = ["service_id", "tags", ...LABELS, "weight", "metadata"];
 const MAX_NAMES = 50;
 
 const newId = () => [...crypto.getRandomValues(new Uint8Array(16))].map((byte) => byte.toString(16).padStart(2, "0")).join("");
@@ -133,13 +134,13 @@ export function Register({ query }) {
       ${form.stays === "ttl" && fieldset("ttl", "Expires after (TTL)", { placeholder: "300 (seconds), 10m, 1h" })}
       <p class="wide future" role="status">${future(form)}</p>
       <details ref=${more} class="wide">
-        <summary>More: id, tags, zone, version, weight, metadata</summary>
+        <summary>More: id, tags, ${LABELS.join(", ")}, weight, metadata</summary>
         <div class="form">
           ${fieldset("service_id", "Id", { hint: "Identifies the instance in heartbeats, such as shop-7. Random by default." })}
           ${fieldset("tags", "Tags", { placeholder: "web, blue" })}
           ${fieldset("zone", "Zone", { list: "known-zones" })}
           <${Suggestions} id="known-zones" of=${choices(catalog.picture.services).zone.values} />
-          ${fieldset("version", "Version")}
+          ${LABELS.filter((label) => label !== "zone").map((label) => fieldset(label, capitalized(label)))}
           ${fieldset("weight", "Weight", { inputmode: "numeric", placeholder: "1", hint: "Its relative share of the calls. With 0, it is used only if there is no other instance." })}
           ${fieldset("metadata", "Metadata", { as: "textarea", rows: 3, isWide: true, placeholder: "owner=payments\nport_admin=9001" })}
         </div>

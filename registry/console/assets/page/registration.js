@@ -1,5 +1,7 @@
 // From the fields of the form to the body of POST /register.
 
+import { LABELS } from "./words.js";
+
 const pause = /[,\n]/;
 
 // Raises { field, message }.
@@ -33,7 +35,7 @@ export function bodyOf(form) {
   Object.assign(body, CHECKS[form.check](form));
   if (form.stays === "forever") body.ttl_seconds = 0;
   else if (form.ttl.trim()) body.ttl_seconds = /^\d+$/.test(form.ttl.trim()) ? Number(form.ttl) : form.ttl.trim();
-  for (const field of ["service_id", "zone", "version"]) if (form[field].trim()) body[field] = form[field].trim();
+  for (const field of ["service_id", ...LABELS]) if (form[field].trim()) body[field] = form[field].trim();
   if (form.weight.trim()) body.weight = /^\d+$/.test(form.weight.trim()) ? Number(form.weight) : form.weight.trim();
   const tags = form.tags.split(pause).map((tag) => tag.trim()).filter(Boolean);
   if (tags.length) body.tags = tags;

@@ -16,7 +16,7 @@ import { Filter } from "./services.js";
 import { may, session } from "./session.js";
 import { byLevel, hasBreakerCause, judge, reason } from "./verdicts.js";
 import { LongList, useNarrow } from "./virtual.js";
-import { Mark, Since, address, duration, plural } from "./words.js";
+import { LABELS, Mark, Since, address, capitalized, duration, plural } from "./words.js";
 
 const NAME = /^[A-Za-z0-9_][A-Za-z0-9._:~-]{0,254}$/;
 const NONE = new Map();
@@ -58,8 +58,7 @@ function useHeartbeats(name, count) {
 
 // [title, what a row shows, width]; a column that is empty for all instances is left out.
 const EXTRAS = [
-  ["Zone", (one) => one.zone, "6rem"],
-  ["Version", (one) => one.version, "6rem"],
+  ...LABELS.map((label) => [capitalized(label), (one) => one[label], "6rem"]),
   ["Weight", (one) => String(one.weight), "4rem"],
 ];
 

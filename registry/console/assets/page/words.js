@@ -4,6 +4,10 @@ import { html, useEffect, useState } from "./dom.js";
 
 export { address } from "../stream.js";
 
+// The labels of an instance, as in registry/labels.py.
+export const LABELS = ["zone", "version"];
+export const capitalized = (word) => word[0].toUpperCase() + word.slice(1);
+
 export const plural = (count, word, words = `${word}s`) => `${count.toLocaleString("en")} ${count === 1 ? word : words}`;
 
 export const some = (names, maxNames = 5) =>

@@ -8,6 +8,9 @@ from functools import lru_cache
 from typing import Any
 from uuid import NAMESPACE_DNS, uuid5
 
+from registry.labels import (
+    labels_of,
+)
 from registry.model import Registration
 from registry.protocols.consul import annotations
 from registry.protocols.consul.reading.checks import checks_of
@@ -124,10 +127,8 @@ def service_health(entry: ServiceEntry, datacenter: str) -> Document:
 
 def _service(registration: Registration) -> Document:
     meta = {key: as_text(value) for key, value in registration.metadata.items()}
-    if registration.zone:
-        meta.setdefault("zone", registration.zone)
-    if registration.version:
-        meta.setdefault("version", registration.version)
+    for name, text in labels_of(registration).items():
+        meta.setdefault(name, text)
     warning = annotations.text(registration, annotations.WARNING_WEIGHT)
     tagged = annotations.json_object(registration, annotations.TAGGED_ADDRESSES)
     overrides = annotations.text(registration, annotations.TAG_OVERRIDE) == "true"

@@ -17,7 +17,7 @@ from registry.protocols.consul import annotations
 from registry.protocols.consul.writing import checks
 from registry.protocols.consul.writing.document import Document
 from registry.protocols.probe_urls import Address
-from registry.protocols.writes import by_our_rule, label
+from registry.protocols.writes import by_our_rule, labels_in
 
 # So that the ids that are made up for its checks fit.
 MAX_ID_LENGTH = limits.MAX_CHECK_ID_LENGTH - len(
@@ -132,8 +132,7 @@ def _service(sent: Document, name_key: str, default_host: str) -> Service:
         port=sent.integer("Port", limits.MAX_PORT),
         metadata=metadata,
         tags=_by_our_rule("tags", sent, "Tags") if sent.get("Tags") else (),
-        zone=label(metadata.get("zone"), limits.MAX_ZONE_LENGTH),
-        version=label(metadata.get("version"), limits.MAX_VERSION_LENGTH),
+        **labels_in(metadata),
         weight=weights.integer("Passing", limits.MAX_WEIGHT) or DEFAULT_WEIGHT,
         annotations=_annotations(sent, weights),
         ttl_seconds=0.0,

@@ -11,6 +11,9 @@ from typing import Any, Protocol
 
 import orjson
 
+from registry.labels import (
+    labels_of,
+)
 from registry.model import Registration
 from registry.protocols.eureka.reading.entries import Mirrored, described
 from registry.protocols.eureka.reading.lists import (
@@ -225,11 +228,10 @@ class _Texts(dict[str, str]):
 def _metadata(registration: Registration) -> _Texts:
     texts = _Texts({k: as_text(value) for k, value in registration.metadata.items()})
     if all(key != ANNOTATION for key, _ in registration.annotations):
-        # Spring's load balancer reads the first two here.
-        weight = "" if registration.weight == 1 else str(registration.weight)
-        own = {"zone": registration.zone, "weight": weight}
-        own["version"] = registration.version
-        texts.update({key: text for key, text in own.items() if text})
+        # Spring's load balancer reads the zone and the weight here.
+        texts.update(labels_of(registration))
+        if registration.weight != 1:
+            texts["weight"] = str(registration.weight)
     return texts
 
 

@@ -13,12 +13,15 @@ from registry.addresses import is_wildcard
 from registry.catalog import limits
 from registry.fields import invalid
 from registry.http.reading.hosts import HOST_RULE, is_host
+from registry.labels import (
+    ZONE,
+)
 from registry.model import REPORTED_KIND, NamedCheck, RegistrationRequest, Status
 from registry.protocols.eureka import stored
 from registry.protocols.eureka.stored import EurekaStatus, Original
 from registry.protocols.eureka.writing.instances import SentInstance
 from registry.protocols.probe_urls import Address, requesting
-from registry.protocols.writes import by_our_rule, label
+from registry.protocols.writes import by_our_rule, labels_in
 from registry.texts import scalars
 
 # With this key of the metadata an instance asks to be probed.
@@ -38,9 +41,7 @@ def request_of(sent: SentInstance) -> RegistrationRequest:
         host=address.host,
         port=address.port,
         metadata=by_our_rule("metadata", dict(metadata), "metadata"),
-        zone=label(metadata.get("zone"), limits.MAX_ZONE_LENGTH)
-        or label(amazons_zone, limits.MAX_ZONE_LENGTH),
-        version=label(metadata.get("version"), limits.MAX_VERSION_LENGTH),
+        **labels_in({ZONE.name: amazons_zone}) | labels_in(metadata),
         weight=_weight(metadata.get("weight")),
         checks=(*status_checks(original.status), *probes),
         annotations=_annotations(original),

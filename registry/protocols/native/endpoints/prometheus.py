@@ -16,6 +16,9 @@ from aiohttp import web
 from registry.addresses import host_port
 from registry.errors import InvalidField, Overloaded
 from registry.http.answers import pieces_response, read_headers
+from registry.labels import (
+    labels_of,
+)
 from registry.model import Instance
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints
@@ -123,10 +126,7 @@ def _labels(instance: Instance) -> Iterator[tuple[str, str]]:
     yield "service", r.name
     yield "service_id", r.service_id
     yield "health", instance.status.value
-    if r.zone:
-        yield "zone", r.zone
-    if r.version:
-        yield "version", r.version
+    yield from labels_of(r).items()
     if r.tags:
         # With commas at both ends, so that the pattern ",web," matches only this tag.
         yield "tags", f",{','.join(r.tags)},"

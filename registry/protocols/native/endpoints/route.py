@@ -19,6 +19,9 @@ from registry.http.answers import INDEX_HEADER, age_headers, json_response
 from registry.http.guard import permit
 from registry.http.problems import problem_document, problem_response
 from registry.http.warnings import warn
+from registry.labels import (
+    labels_of,
+)
 from registry.model import BreakerState, Instance
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints
@@ -167,10 +170,7 @@ def _fields(instance: Instance) -> dict[str, object]:
         "weight": registration.weight,
         "breaker": state.value,
     }
-    if registration.zone:
-        fields["zone"] = registration.zone
-    if registration.version:
-        fields["version"] = registration.version
+    fields |= labels_of(registration)
     if registration.tags:
         fields["tags"] = registration.tags
     if registration.metadata:

@@ -31,6 +31,10 @@ from registry.fields import (
     whole,
 )
 from registry.http.warnings import Warn
+from registry.labels import (
+    LABEL_NAMES,
+    ZONE,
+)
 from registry.model import BreakerState, Instance, ServiceName, Status
 from registry.protocols.native.messages import route_options
 from registry.protocols.native.messages.parameters import (
@@ -41,7 +45,7 @@ from registry.protocols.native.messages.parameters import (
     Query,
     values,
 )
-from registry.protocols.native.messages.route_options import METADATA, TAG, VERSION
+from registry.protocols.native.messages.route_options import METADATA, TAG
 from registry.routing.breakers.control import BreakerWanted
 from registry.services.discovery import (
     EVERY,
@@ -112,8 +116,8 @@ def _sorted_set(given: list[object], *_: object) -> tuple[Any, ...]:
 
 
 def _only_one(given: list[str], *_: object) -> str | None:
-    """Version 0.1.0 ignored the option, so several values must not be refused."""
-    return given[0] if len(given) == 1 else None
+    """Earlier versions ignored the option, so several values must not be refused."""
+    return (given[0] or None) if len(given) == 1 else None
 
 
 # Unlike picks, lists do not refuse a filter that is too long: it matches nothing.
@@ -125,13 +129,16 @@ FILTERS: tuple[Option[Any], ...] = (
     ),
     replace(TAG, kind=Kind(_sorted_set, TAG.kind.schema)),
     Option(
-        "zone",
-        Kind(STRING.check, text(limits.MAX_ZONE_LENGTH).schema),
+        ZONE.name,
+        Kind(STRING.check, text(limits.MAX_LABEL_LENGTH).schema),
         "Only instances in this zone",
         if_empty="only instances without a zone match",
-        other_words=route_options.ZONE_WORDS,
+        other_words=ZONE.other_words,
     ),
-    replace(VERSION, kind=Kind(_only_one, VERSION.kind.schema), may_repeat=True),
+    *(
+        replace(option, kind=Kind(_only_one, option.kind.schema), may_repeat=True)
+        for option in route_options.LABEL_FILTERS
+    ),
     replace(METADATA, kind=Kind(_sorted_set, METADATA.kind.schema)),
 )
 UNCHANGED = Header(
@@ -149,7 +156,9 @@ def service_options(url: URL) -> tuple[InstanceFilter, Consistency]:
 def instance_filter(url: URL, *, default_status: str) -> InstanceFilter:
     """Parse the ``FILTERS``."""
     found = values(FILTERS, url.query)
-    wanted = InstanceFilter(_STATUSES[found.pop("status", default_status)], **found)
+    status = _STATUSES[found.pop("status", default_status)]
+    labels = tuple((name, found.pop(name)) for name in LABEL_NAMES if name in found)
+    wanted = InstanceFilter(status, labels=labels, **found)
     # The same object for the same filter: its answers are cached.
     return _CACHED.get(wanted, wanted)
 

@@ -9,6 +9,9 @@ import orjson
 from aiohttp import web
 
 from registry.http.answers import INDEX_HEADER, json_response
+from registry.labels import (
+    labels_of,
+)
 from registry.model import BreakerState, CheckResult, Drain, Instance, NamedCheck
 from registry.ports import ClusterView, Condition, MemberView, Vitals
 from registry.protocols.registrations.checks import fields_of
@@ -52,11 +55,8 @@ def instance_fields(instance: Instance) -> dict[str, object]:
         fields["metadata"] = registration.metadata
     if registration.tags:
         fields["tags"] = registration.tags
-    if registration.zone:
-        fields["zone"] = registration.zone
+    fields |= labels_of(registration)
     fields["weight"] = registration.weight
-    if registration.version:
-        fields["version"] = registration.version
     if registration.health_endpoint:
         fields["health_endpoint"] = registration.health_endpoint
     if registration.check is not None:

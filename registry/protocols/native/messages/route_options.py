@@ -32,9 +32,14 @@ from registry.fields import (
 from registry.http.reading.json_body import Fields, json_object
 from registry.http.reading.known_fields import KnownFields
 from registry.http.warnings import MAX_WARNINGS, Warn, ignore
+from registry.labels import (
+    PLAIN_LABELS,
+    PLAIN_NAMES,
+    ZONE,
+)
 from registry.protocols.native.messages.parameters import IGNORED, NAME, Option, Query
-from registry.routing.picks.request import MAX_PICKED, NO_FILTERS, Filters, PickRequest
-from registry.services.discovery import as_text
+from registry.routing.picks.request import MAX_PICKED, PickRequest
+from registry.services.discovery import EVERY, InstanceFilter, as_text
 
 MAX_KEY_LENGTH = 512
 MAX_ATTRIBUTES = 32
@@ -103,9 +108,8 @@ def _service(value: object, field: str, _: object) -> str:
 
 
 _SCALAR = {"anyOf": [{"type": t} for t in ("string", "integer", "number", "boolean")]}
-ZONE_WORDS = ("datacenter", "dc", "region")
 
-# Lists of instances have these three filters, too.
+# Lists of instances have these filters, too.
 TAG: Option[Any] = Option(
     "tag",
     _texts(limits.MAX_TAGS, limits.MAX_TAG_LENGTH),
@@ -113,11 +117,15 @@ TAG: Option[Any] = Option(
     key="tags",
     if_empty="no instance has an empty tag",
 )
-VERSION: Option[Any] = Option(
-    "version",
-    text(limits.MAX_VERSION_LENGTH),
-    "Only instances of this version",
-    if_empty=IGNORED,
+LABEL_FILTERS: tuple[Option[Any], ...] = tuple(
+    Option(
+        label.name,
+        text(limits.MAX_LABEL_LENGTH),
+        f"Only instances of this {label.name}",
+        if_empty=IGNORED,
+        other_words=label.other_words,
+    )
+    for label in PLAIN_LABELS
 )
 METADATA: Option[Any] = Option(
     "metadata",
@@ -142,14 +150,14 @@ OPTIONS: tuple[Option[Any], ...] = (
         if_empty=IGNORED,
     ),
     Option(
-        "zone",
-        text(limits.MAX_ZONE_LENGTH),
+        ZONE.name,
+        text(limits.MAX_LABEL_LENGTH),
         "The caller's zone: its instances are preferred",
         if_empty=IGNORED,
-        other_words=ZONE_WORDS,
+        other_words=ZONE.other_words,
     ),
     TAG,
-    VERSION,
+    *LABEL_FILTERS,
     METADATA,
     Option(
         "attr",
@@ -240,9 +248,10 @@ def _once_each(prefix: str, pairs: list[tuple[str, str]]) -> Mapping[str, str]:
 def _request(name: str, sent: Fields) -> PickRequest:
     found = Reading(sent).values(_CHECKED)
     is_leased = found.get("lease", "lease_ms" in found)
-    filters = Filters(
+    filters = InstanceFilter(
+        status=None,
         tags=tuple(sorted(set(found.get("tags", ())))),
-        version=found.get("version", ""),
+        labels=tuple((name, found[name]) for name in PLAIN_NAMES if found.get(name)),
         metadata=tuple(sorted(found.get("metadata", {}).items())),
     )
     return PickRequest(
@@ -251,7 +260,7 @@ def _request(name: str, sent: Fields) -> PickRequest:
         key=found.get("key", ""),
         zone=found.get("zone", ""),
         # The same object for no filters, which nearly all picks have.
-        filters=NO_FILTERS if filters == NO_FILTERS else filters,
+        filters=EVERY if filters == EVERY else filters,
         attributes=found.get("attrs", {}),
         exclude=frozenset(filter(None, found.get("exclude", ()))),
         count=found.get("n", 1),

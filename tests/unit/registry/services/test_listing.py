@@ -42,9 +42,9 @@ async def test_zone_matches_exactly() -> None:
     await cases.register(port=1, zone="eu-1")
     await cases.register(port=2)
 
-    assert _ports(cases, InstanceFilter(zone="eu-1")) == [1]
-    assert _ports(cases, InstanceFilter(zone="eu")) == []
-    assert _ports(cases, InstanceFilter(zone="")) == [2]
+    assert _ports(cases, InstanceFilter(labels=(("zone", "eu-1"),))) == [1]
+    assert _ports(cases, InstanceFilter(labels=(("zone", "eu"),))) == []
+    assert _ports(cases, InstanceFilter(labels=(("zone", ""),))) == [2]
 
 
 async def test_metadata_values_are_compared_as_json() -> None:

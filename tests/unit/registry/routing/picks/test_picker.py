@@ -13,7 +13,7 @@ from registry.errors import (
 )
 from registry.model import BreakerState, Status
 from registry.routing.picks.picker import LOOK_EACH_S
-from registry.routing.picks.request import Filters
+from registry.services.discovery import InstanceFilter
 from tests.unit.registry.routing.picks.pick_world import (
     FREE,
     WEB,
@@ -126,13 +126,13 @@ def test_only_instances_that_match_the_filters_are_picked() -> None:
     world.add(1, version="v1", tags=("a", "b"), metadata={"gpu": True})
     world.add(2, version="v2", tags=("a",))
     for filters in (
-        Filters(version="v1"),
-        Filters(tags=("a", "b")),
-        Filters(metadata=(("gpu", "true"),)),
+        InstanceFilter(None, labels=(("version", "v1"),)),
+        InstanceFilter(None, tags=("a", "b")),
+        InstanceFilter(None, metadata=(("gpu", "true"),)),
     ):
         assert world.ports(4, filters=filters) == {1: 4}
     with pytest.raises(NoAvailableInstance) as caught:
-        world.pick(filters=Filters(version="v3"))
+        world.pick(filters=InstanceFilter(None, labels=(("version", "v3"),)))
 
     assert caught.value.reasons == {"filter": 2}
 
@@ -365,10 +365,20 @@ def test_a_trial_call_must_suit_the_request() -> None:
     world.breaker(1, OPEN)
     world.breaker(1, BreakerState.HALF_OPEN, permits=(("a", 1),))
 
-    assert port_of(world.pick(filters=Filters(version="v2"))) == 2
+    assert (
+        port_of(world.pick(filters=InstanceFilter(None, labels=(("version", "v2"),))))
+        == 2
+    )
     assert port_of(world.pick(zone="z2")) == 2
     assert port_of(world.pick(exclude=frozenset(["web-1"]))) == 2
-    assert port_of(world.pick(zone="z1", filters=Filters(version="v1"))) == 1
+    assert (
+        port_of(
+            world.pick(
+                zone="z1", filters=InstanceFilter(None, labels=(("version", "v1"),))
+            )
+        )
+        == 1
+    )
 
 
 def test_a_trial_call_needs_a_lease() -> None:

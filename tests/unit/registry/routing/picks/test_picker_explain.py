@@ -7,7 +7,8 @@ from hypothesis import strategies as st
 from registry.catalog.policy import Balancing, Policy, Route, Share, Subset
 from registry.errors import NoAvailableInstance
 from registry.model import BreakerState, Status
-from registry.routing.picks.request import Filters, Picked
+from registry.routing.picks.request import Picked
+from registry.services.discovery import EVERY, InstanceFilter
 from tests.support.examples import examples
 from tests.unit.registry.routing.picks.pick_world import (
     World,
@@ -40,7 +41,7 @@ def test_each_instance_has_its_reason() -> None:
     picked = world.pick(
         is_explained=True,
         zone="z1",
-        filters=Filters(version="v1"),
+        filters=InstanceFilter(None, labels=(("version", "v1"),)),
         exclude=frozenset(["web-5"]),
     )
 
@@ -127,7 +128,9 @@ _POLICY = st.builds(
 _REQUEST = st.fixed_dictionaries(
     {
         "zone": st.sampled_from(["", "z1", "z3"]),
-        "filters": st.sampled_from([Filters(), Filters(version="v1")]),
+        "filters": st.sampled_from(
+            [EVERY, InstanceFilter(None, labels=(("version", "v1"),))]
+        ),
         "exclude": st.sampled_from([_NOBODY, frozenset(["web-1", "h:2"])]),
         "policy": st.sampled_from(
             ["", "weighted", "p2c", "least_connections", "consistent_hash"]
@@ -181,7 +184,7 @@ def _assert_right(picked: Picked, request: dict[str, object]) -> None:
         assert registration.service_id not in excluded
         assert f"h:{registration.port}" not in excluded
         filters = request["filters"]
-        assert isinstance(filters, Filters)
+        assert isinstance(filters, InstanceFilter)
         assert filters.matches(instance)
     if not request["zone"]:
         kept = {port for port, reason in reasons.items() if not reason}
@@ -195,7 +198,7 @@ def _assert_nobody_could_be(
     """All healthy instances that match were excluded, forced open, or in no part."""
     assert sum(refusal.reasons.values()) == len(world.driver.instances())
     filters, excluded = request["filters"], request["exclude"]
-    assert isinstance(filters, Filters)
+    assert isinstance(filters, InstanceFilter)
     assert isinstance(excluded, frozenset)
     record = world.driver.catalog.policy("web")
     routes = () if record is None else record.policy.routes

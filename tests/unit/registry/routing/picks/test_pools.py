@@ -14,8 +14,8 @@ from registry.routing.picks.pools import (
     Pools,
     ServicePools,
 )
-from registry.routing.picks.request import NO_FILTERS, Filters
 from registry.routing.picks.selection import WHOLE
+from registry.services.discovery import EVERY, InstanceFilter
 from tests.unit.registry.routing.picks.pick_world import (
     World,
     key_of,
@@ -50,12 +50,12 @@ def test_a_pool_is_kept_until_the_service_changes() -> None:
     world = World()
     world.add(1, 2)
     pools = _pools(world)
-    first = _of(pools).pool(WHOLE, NO_FILTERS, "", 0.0)
+    first = _of(pools).pool(WHOLE, EVERY, "", 0.0)
     world.driver.renew("web-1", at_ms=2_000_000_000_000)
-    assert _of(pools).pool(WHOLE, NO_FILTERS, "", 0.0) is first
+    assert _of(pools).pool(WHOLE, EVERY, "", 0.0) is first
 
     world.driver.deregister("web-1")
-    second = _of(pools).pool(WHOLE, NO_FILTERS, "", 0.0)
+    second = _of(pools).pool(WHOLE, EVERY, "", 0.0)
     assert second is not None
     assert [i.registration.port for i in second.instances] == [2]
     assert (pools.pools, pools.candidates) == (1, 1)
@@ -81,11 +81,11 @@ def test_the_pools_of_a_service_are_bounded() -> None:
     world.add(1, 2)
     pools = _pools(world)
     service = _of(pools)
-    kept = Filters(version="kept")
+    kept = InstanceFilter(None, labels=(("version", "kept"),))
     for number in range(3 * MAX_OF_SERVICE):
         service.pool(WHOLE, kept, "", 0.0)
-        service.pool(WHOLE, Filters(tags=(f"t{number}",)), "", 0.0)
-        service.pool(WHOLE, NO_FILTERS, f"z{number}", 0.0)
+        service.pool(WHOLE, InstanceFilter(None, tags=(f"t{number}",)), "", 0.0)
+        service.pool(WHOLE, EVERY, f"z{number}", 0.0)
 
     assert pools.pools == MAX_OF_SERVICE
     assert pools.candidates <= 2, "zones that do not exist are no pools"
@@ -99,9 +99,9 @@ def test_the_pools_of_all_services_are_bounded() -> None:
     world.add(1, 2, 3, name="large")
     pools = _pools(world, max_pools=3, max_candidates=5)
     for name in names:
-        _of(pools, name).pool(WHOLE, NO_FILTERS, "", 0.0)
+        _of(pools, name).pool(WHOLE, EVERY, "", 0.0)
         assert pools.pools <= 3
-    _of(pools, "large").pool(WHOLE, NO_FILTERS, "", 0.0)
+    _of(pools, "large").pool(WHOLE, EVERY, "", 0.0)
 
     assert (pools.pools, pools.candidates) == (3, 5)
 
@@ -113,7 +113,9 @@ def test_balancers_are_bounded_and_those_in_use_hear_of_ended_calls() -> None:
     leases = [world.pick(lease_ms=1_000).lease for _ in range(4)]
     for policy in POLICIES:
         for tag in tags:
-            world.pick(policy=policy, key="k", filters=Filters(tags=(tag,)))
+            world.pick(
+                policy=policy, key="k", filters=InstanceFilter(None, tags=(tag,))
+            )
             world.pick()
     world.pick()
     served = world.pick().instance.registration.service_id
@@ -173,7 +175,9 @@ def test_the_share_of_a_zone_counts_matching_instances() -> None:
     world.add(1, 2, zone="z1", version="v2")
     world.add(11, 12, zone="z2", version="v2")
 
-    assert _local(world, filters=Filters(version="v2")) == 1.0
+    assert (
+        _local(world, filters=InstanceFilter(None, labels=(("version", "v2"),))) == 1.0
+    )
 
 
 def test_all_zones_serve_a_zone_without_instances() -> None:
@@ -384,10 +388,13 @@ def test_a_new_instance_prevents_panic() -> None:
 def test_a_filter_finds_a_new_instance_at_once() -> None:
     world = _large()
     with pytest.raises(NoAvailableInstance):
-        world.pick(filters=Filters(version="v2"))
+        world.pick(filters=InstanceFilter(None, labels=(("version", "v2"),)))
     world.add(COUNT + 1, version="v2")
 
-    assert port_of(world.pick(filters=Filters(version="v2"))) == COUNT + 1
+    assert (
+        port_of(world.pick(filters=InstanceFilter(None, labels=(("version", "v2"),))))
+        == COUNT + 1
+    )
 
 
 def test_a_changed_policy_applies_at_once() -> None:

@@ -60,9 +60,8 @@ def test_all_options() -> None:
     assert wanted == InstanceFilter(
         status=None,
         tags=("a", "b"),
-        zone="z",
+        labels=(("zone", "z"), ("version", "v2")),
         metadata=(("k", "v"), ("k.x", "1")),
-        version="v2",
     )
     assert consistency == Consistency(consistent=True, min_index=7)
 

@@ -6,7 +6,8 @@ from yarl import URL
 
 from registry.errors import InvalidField, InvalidJson
 from registry.protocols.native.messages import route_options
-from registry.routing.picks.request import NO_FILTERS, Filters, PickRequest
+from registry.routing.picks.request import PickRequest
+from registry.services.discovery import EVERY, InstanceFilter
 
 
 def _by_query(query: str) -> PickRequest:
@@ -20,7 +21,7 @@ def _many(picks: object) -> list[object]:
 def test_a_pick_without_options_is_plain() -> None:
     assert _by_query("") == PickRequest("web")
     assert _by_query("unknown=option") == PickRequest("web")
-    assert _by_query("unknown=option").filters is NO_FILTERS
+    assert _by_query("unknown=option").filters is EVERY
 
 
 def test_a_query_and_json_give_the_same_request() -> None:
@@ -48,7 +49,9 @@ def test_a_query_and_json_give_the_same_request() -> None:
         policy="p2c",
         key="k",
         zone="z",
-        filters=Filters(("a", "b"), "v1", (("gpu", "true"), ("n", "1.5"))),
+        filters=InstanceFilter(
+            None, ("a", "b"), (("version", "v1"),), (("gpu", "true"), ("n", "1.5"))
+        ),
         attributes={"header.x-canary": "1"},
         exclude=frozenset(["one", "two", "h:80"]),
         count=3,

@@ -301,7 +301,9 @@ async def test_requests_with_filters_do_not_delay_the_plain_list() -> None:
         await cases.register(port=port)
     built = ServiceBodies(cases.discovery, cases.clock)
     crowd = [
-        asyncio.create_task(built.build("web", InstanceFilter(zone=str(number))))
+        asyncio.create_task(
+            built.build("web", InstanceFilter(labels=(("zone", str(number)),)))
+        )
         for number in range(50)
     ]
     await asyncio.sleep(0)

@@ -1,0 +1,37 @@
+"""The labels of an instance: short texts by which callers choose it. Pure.
+
+A row of ``LABELS`` makes a label a field of registrations, a filter of lists and picks,
+a field of answers, a key in Consul's and Eureka's metadata, and an option and a column
+of the command line. `docs/development.md` lists what else a new label needs.
+"""
+
+from typing import NamedTuple
+
+
+class Label(NamedTuple):
+    """One label. Registrations have an attribute of this name; empty: not set."""
+
+    name: str
+    # The help of its option in `registry register` and `registry run`.
+    about: str
+    # What other software calls it. A query that has such an option gets a suggestion.
+    other_words: tuple[str, ...] = ()
+
+
+# In a pick, ``zone`` is no filter: it names the caller's zone, which is preferred.
+ZONE = Label(
+    "zone",
+    "The instance's zone; callers can prefer their own.",
+    ("datacenter", "dc", "region"),
+)
+# These only describe an instance, and filter in lists and picks alike.
+PLAIN_LABELS = (Label("version", "The instance's version, shown to clients."),)
+LABELS = (ZONE, *PLAIN_LABELS)
+
+LABEL_NAMES = tuple(label.name for label in LABELS)
+PLAIN_NAMES = LABEL_NAMES[1:]
+
+
+def labels_of(registration: object) -> dict[str, str]:
+    """Return the labels that are set, by name."""
+    return {name: text for name in LABEL_NAMES if (text := getattr(registration, name))}
