@@ -115,9 +115,11 @@ def as_released(command: AnyCommand) -> bytes:
     """
     if not isinstance(command, Register):
         return msgspec.msgpack.encode(command)
-    fields = msgspec.structs.asdict(command)
-    for name in ("checks", "annotations", "expected"):
-        del fields[name]
+    names = (
+        "name host port health_endpoint metadata tags zone weight version check schema"
+        " service_id at_ms ttl_seconds initial_status exclusive"
+    )
+    fields = {name: getattr(command, name) for name in names.split()}
     return msgspec.msgpack.encode({"type": "register", **fields})
 
 
