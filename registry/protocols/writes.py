@@ -1,4 +1,6 @@
-"""What the writing sides of the protocols share: rights, our rules, and retries."""
+"""What the writes of Consul's and Eureka's API share: rights, field rules, retries, and
+the base class of their writers.
+"""
 
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
@@ -8,18 +10,29 @@ from aiohttp import web
 from msgspec.structs import replace
 
 from registry.catalog import limits
-from registry.errors import NotPermitted, RegistrationChanged, ServiceIdTaken
+from registry.errors import (
+    NotPermitted,
+    RegistrationChanged,
+    ServiceIdTaken,
+    UnknownServiceId,
+)
 from registry.http.access.grants import EVERY, Right
+from registry.http.access.rules import Rule
 from registry.http.guard import caller_of, judged_grant, may, permit
 from registry.http.warnings import Warn, ignore
-from registry.labels import (
-    LABEL_NAMES,
-)
-from registry.model import FROM_ELSEWHERE, NamedCheck, RegistrationRequest
+from registry.labels import LABEL_NAMES
+from registry.model import FROM_ELSEWHERE, NamedCheck, Registration, RegistrationRequest
+from registry.protocols.frontend import Context
 from registry.protocols.registrations import registration
+from registry.protocols.scope import Scope
+from registry.services.discovery import CONSISTENT
 
 # One of several writers wins each round, and a service may add all its checks at once.
 MAX_TRIES = 20
+
+# These rules name no service: the writer finds it, and checks the right for it.
+WRITE = Rule(Right.REGISTER)
+ROUTINE_WRITE = Rule(Right.REGISTER, is_routine=True)
 
 _OUR_RULES = {field.name: field.kind.check for field in registration.FIELDS}
 
@@ -54,7 +67,7 @@ class Rights:
     def confined(self, request: RegistrationRequest) -> RegistrationRequest:
         """Return a registration whose probes can do no more than this client.
 
-        That includes the checks from before, as the client may have changed their host.
+        Existing checks are confined, too: the client may have changed their host.
         """
         caller = caller_of(self._request)
         if caller.is_local or caller.is_by_socket:
@@ -66,6 +79,48 @@ def _from_elsewhere(check: NamedCheck) -> NamedCheck:
     if check.only_reads or FROM_ELSEWHERE in check.headers:
         return check
     return replace(check, headers=(*check.headers, FROM_ELSEWHERE))
+
+
+class BaseWriter:
+    """Carries out one request with our own use cases, and raises like ``Registrar``.
+
+    Create it after the body has arrived, because the request's deadline begins then.
+    Subclasses check the client's rights before they call these methods.
+    """
+
+    def __init__(self, context: Context, rights: Rights, warn: Warn) -> None:
+        self._context = context
+        self._catalog = context.catalog
+        self._registrar = context.registrar
+        self._scope = Scope(context.catalog, rights.covers)
+        self._rights = rights
+        self._warn = warn
+        self._deadline_s = context.deadline_s()
+
+    async def _catch_up(self) -> None:
+        """Wait until this replica has applied every acknowledged write."""
+        await self._context.discovery.reach(CONSISTENT, deadline_s=self._deadline_s)
+
+    async def _register(
+        self, request: RegistrationRequest, *, may_replace: bool = True
+    ) -> None:
+        # Only a client with the right for all services may end others at its address.
+        # Services without a port share no address.
+        may_replace = may_replace and request.port != 0 and self._rights.covers_all()
+        await self._registrar.register(
+            self._rights.confined(request),
+            deadline_s=self._deadline_s,
+            may_replace=may_replace,
+        )
+
+    async def _end(self, ending: Registration) -> None:
+        await self._registrar.deregister(
+            ending.service_id, name=ending.name, deadline_s=self._deadline_s
+        )
+
+    async def _end_if_there(self, ending: Registration) -> None:
+        with suppress(UnknownServiceId):
+            await self._end(ending)
 
 
 def by_our_rule(

@@ -95,8 +95,7 @@ def error_response(
 ) -> web.Response:
     """Return an error as Consul does: one line of plain text."""
     status, text = error.status, error.detail or error.title
-    headers = {}
-    # Clients look for the first words of these two.
+    # Clients match on the first words of the two texts with status 403.
     if isinstance(error, UnknownToken):
         status, text = 403, f"ACL not found: {text}"
     elif isinstance(error, Unauthenticated | NotPermitted):
@@ -104,12 +103,11 @@ def error_response(
     elif isinstance(error, MethodNotAllowed):
         text = f"method {request.method} not allowed: {text}"
     elif isinstance(error, NotFound) and not error.detail:
-        text = _not_offered(request.path)
-        # So clients of the key-value store read it as "no such key".
-        headers = query_headers(1, view)
-    response = plain_error(error, status, text)
-    response.headers.update(headers)
-    return response
+        response = plain_error(error, status, _not_offered(request.path))
+        # With these headers, clients of the key-value store read "no such key".
+        response.headers.update(query_headers(1, view))
+        return response
+    return plain_error(error, status, text)
 
 
 def _not_offered(path: str) -> str:

@@ -12,6 +12,7 @@ from enum import StrEnum
 import msgspec
 
 from registry.catalog import limits
+from registry.fields import NAME, SERVICE_ID
 from registry.model import (
     Drain,
     InstanceDescription,
@@ -70,8 +71,6 @@ class Original(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
 
 
 _DECODER = msgspec.json.Decoder(Original)
-_NAME = re.compile(limits.NAME_PATTERN)
-_SERVICE_ID = re.compile(limits.SERVICE_ID_PATTERN)
 _ODD = re.compile(r"[^A-Za-z0-9_.:]+")
 _DIGEST_CHARS_OF_ID = 20
 _DIGEST_CHARS_OF_NAME = 8
@@ -85,7 +84,7 @@ def service_id_of(app: str, instance_id: str) -> ServiceId:
     """
     app = app.upper()
     readable = f"{app.lower()}~{instance_id}"
-    if app.isascii() and "~" not in app and _SERVICE_ID.fullmatch(readable):
+    if app.isascii() and "~" not in app and SERVICE_ID.fullmatch(readable):
         return ServiceId(readable)
     digest = _digest(f"{len(app)} {app}{instance_id}", _DIGEST_CHARS_OF_ID)
     return ServiceId(_ending_with(digest, readable, limits.MAX_SERVICE_ID_LENGTH))
@@ -97,7 +96,7 @@ def service_name_of(word: str) -> ServiceName:
     A word that cannot be a name gets a digest, so that it stays apart from others.
     """
     lower = word.strip().lower()
-    if _NAME.fullmatch(lower):
+    if NAME.fullmatch(lower):
         return ServiceName(lower)
     digest = _digest(lower, _DIGEST_CHARS_OF_NAME)
     return ServiceName(_ending_with(digest, lower, limits.MAX_NAME_LENGTH))

@@ -8,9 +8,7 @@ from functools import lru_cache
 from typing import Any
 from uuid import NAMESPACE_DNS, uuid5
 
-from registry.labels import (
-    labels_of,
-)
+from registry.labels import labels_of
 from registry.model import Registration
 from registry.protocols.consul import annotations
 from registry.protocols.consul.reading.checks import checks_of

@@ -9,8 +9,7 @@ from aiohttp.typedefs import Handler
 
 from registry.catalog import limits
 from registry.errors import NotFound, UnknownCheck, UnknownServiceId
-from registry.fields import invalid, remark
-from registry.http.access.grants import Right
+from registry.fields import FLAG, remark
 from registry.http.access.rules import Rule
 from registry.http.connections.request_queue import Priority
 from registry.http.mounts import Route
@@ -26,18 +25,15 @@ from registry.protocols.consul.writing.writer import Writer
 from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
 from registry.protocols.probe_urls import Address
-from registry.protocols.writes import Rights
+from registry.protocols.writes import ROUTINE_WRITE, WRITE, Rights
 from registry.texts import scalars
 
-# The writer finds out which service a request is about, and checks the right for it.
-_WRITE = Rule(Right.REGISTER)
-_REPORT = Rule(Right.REGISTER, is_routine=True)
 # Ids may have slashes.
 _SERVICE, _CHECK = "{service_id:.+}", "{check_id:.+}"
-_STATE_OF_VERB = {
-    "pass": CheckState.PASSING,
-    "warn": CheckState.WARNING,
-    "fail": CheckState.FAILING,
+_STATE_OF_PATH = {
+    "agent/check/pass/": CheckState.PASSING,
+    "agent/check/warn/": CheckState.WARNING,
+    "agent/check/fail/": CheckState.FAILING,
 }
 
 _Judge = Callable[[Document, Warn], None]
@@ -60,10 +56,10 @@ class Writes:
             _put("agent/check/register", self._add_check, priority=queued),
             _put(f"agent/check/deregister/{_CHECK}", self._remove_check),
             *[
-                _put(f"agent/check/{verb}/{_CHECK}", partial(self._set, state), _REPORT)
-                for verb, state in _STATE_OF_VERB.items()
+                _put(path + _CHECK, partial(self._set, state), ROUTINE_WRITE)
+                for path, state in _STATE_OF_PATH.items()
             ],
-            _put(f"agent/check/update/{_CHECK}", self._update, _REPORT),
+            _put(f"agent/check/update/{_CHECK}", self._update, ROUTINE_WRITE),
             _put("catalog/register", self._register_in_catalog, priority=queued),
             _put("catalog/deregister", self._deregister_in_catalog, priority=queued),
         ]
@@ -82,9 +78,7 @@ class Writes:
         return web.Response()
 
     async def _set_maintenance(self, request: web.Request) -> web.Response:
-        is_on = scalars.flag(request.query.get("enable", ""))
-        if is_on is None:
-            raise invalid("enable", "must be true or false")
+        is_on = FLAG.check(request.query.get("enable", ""), "enable", None)
         reason = remark(request.query.get("reason", ""), limits.MAX_REASON_LENGTH)
         consul_id = request.match_info["service_id"]
         await self._writer(request).set_maintenance(consul_id, is_on, reason)
@@ -151,10 +145,8 @@ class Writes:
         return web.json_response(True)
 
     async def _catalog_body(self, request: web.Request, judge: _Judge) -> Document:
-        body, own = (
-            await self._body(request, judge),
-            self._context.config.consul.datacenter,
-        )
+        body = await self._body(request, judge)
+        own = self._context.config.consul.datacenter
         if (asked := body.free_text("Datacenter")).lower() not in ("", own):
             rule = f"is {shown(asked)}, but this registry is {own}"
             raise body.invalid("Datacenter", rule)
@@ -173,10 +165,7 @@ class Writes:
 
 
 def _put(
-    path: str,
-    handler: Handler,
-    rule: Rule = _WRITE,
-    priority: Priority = Priority.FIRST,
+    path: str, handler: Handler, rule: Rule = WRITE, priority: Priority = Priority.FIRST
 ) -> Route:
     return Route("PUT", PREFIX + path, handler, rule, priority)
 

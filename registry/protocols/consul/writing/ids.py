@@ -172,11 +172,7 @@ def find_check(scope: Scope, check_id: str, client: Client) -> Found:
         for own in own_registrations(scope, consul_id, client):
             if any(check.id == check_id for check in own.checks):
                 return Found(own, is_certain=True)
-    owners = [
-        owner
-        for owner in map(scope.exact, scope.catalog.check_owners(check_id))
-        if owner is not None
-    ]
+    owners = list(filter(None, map(scope.exact, scope.catalog.check_owners(check_id))))
     if owned := [owner for owner in owners if client.owns(owner)]:
         # As on an agent, the id belongs to the check that was registered last.
         return Found(max(owned, key=lambda owner: owner.generation), is_certain=True)
@@ -192,10 +188,12 @@ def find_check(scope: Scope, check_id: str, client: Client) -> Found:
 def was_replaced(scope: Scope, consul_id: str, client: Client) -> bool:
     """True if another client has taken an id, and this one has not registered since."""
     holder = scope.last_holder(plain_id(consul_id))
-    former = (
-        "" if holder is None else annotations.text(holder, annotations.FORMER_ORIGINS)
-    )
-    if client.origin not in former.split():
+    if holder is None:
+        return False
+    if (
+        client.origin
+        not in annotations.text(holder, annotations.FORMER_ORIGINS).split()
+    ):
         return False
     return not own_registrations(scope, consul_id, client)
 

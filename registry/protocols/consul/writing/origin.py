@@ -30,7 +30,7 @@ def origin_of(request: web.Request, config: Config) -> str:
     address = _address_of(request)
     if address != SOCKET and not is_loopback(address):
         return address
-    own = next(filter(_is_for_others, _own_hosts(config)), "")
+    own = _own_host(config)
     return canonical_host(own) if own else address
 
 
@@ -55,22 +55,19 @@ def default_host(request: web.Request, config: Config) -> str:
     for host in ("" if origin == SOCKET else origin, peer):
         if _is_for_others(host):
             return host
-    if own := next(filter(_is_for_others, _own_hosts(config)), ""):
+    if own := _own_host(config):
         return own
     # Few services listen at ::1, although their client has resolved localhost to it.
     return peer if peer.startswith("127.") else "127.0.0.1"
 
 
-def _own_hosts(config: Config) -> list[str]:
-    """Return what this replica knows of its machine, the best first."""
+def _own_host(config: Config) -> str:
+    """Return the host at which other machines reach this replica; empty if unknown."""
     cluster = config.cluster
-    addresses = (
-        cluster.peers.get(cluster.node_id),
-        cluster.raft_bind,
-        config.bind_address,
-    )
+    peer = cluster.peers.get(cluster.node_id)
+    hosts = [at.host for at in (peer, cluster.raft_bind, config.bind_address) if at]
     advertised = urlsplit(cluster.advertise).hostname or ""
-    return [advertised, *(address.host for address in addresses if address is not None)]
+    return next(filter(_is_for_others, (advertised, *hosts)), "")
 
 
 def _is_for_others(host: str) -> bool:

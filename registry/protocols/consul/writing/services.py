@@ -99,16 +99,12 @@ def _on_node(sent: Document, body: Document, node: str) -> Service:
     # Registrators that skip the node's update send only its name.
     service = _service(sent, "Service", node_address or (node if is_host(node) else ""))
     request = service.request
-    node_meta = _metadata(body, "NodeMeta")
-    more = (
-        (annotations.NODE, node),
-        (
-            annotations.NODE_ADDRESS,
-            "" if node_address == request.host else node_address,
-        ),
-        (annotations.NODE_META, _json(node_meta)),
-    )
-    pairs = request.annotations + tuple(pair for pair in more if pair[1])
+    more = {
+        annotations.NODE: node,
+        annotations.NODE_ADDRESS: "" if node_address == request.host else node_address,
+        annotations.NODE_META: _json(_metadata(body, "NodeMeta")),
+    }
+    pairs = request.annotations + tuple(pair for pair in more.items() if pair[1])
     return Service(service.consul_id, replace(request, annotations=pairs))
 
 

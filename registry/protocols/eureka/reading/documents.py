@@ -11,9 +11,7 @@ from typing import Any, Protocol
 
 import orjson
 
-from registry.labels import (
-    labels_of,
-)
+from registry.labels import labels_of
 from registry.model import Registration
 from registry.protocols.eureka.reading.entries import Mirrored, described
 from registry.protocols.eureka.reading.lists import (

@@ -5,8 +5,6 @@ from functools import partial
 from aiohttp import web
 
 from registry.errors import EncodedBody
-from registry.http.access.grants import Right
-from registry.http.access.rules import Rule
 from registry.http.connections.request_queue import Priority
 from registry.http.mounts import Route
 from registry.http.reading import parse
@@ -18,11 +16,8 @@ from registry.protocols.eureka.writing import bodies, instances
 from registry.protocols.eureka.writing.translation import request_of
 from registry.protocols.eureka.writing.writer import Writer
 from registry.protocols.frontend import Context
-from registry.protocols.writes import Rights, by_our_rule
+from registry.protocols.writes import ROUTINE_WRITE, WRITE, Rights, by_our_rule
 
-# The writer finds out which service a request is about, and checks the right for it.
-_WRITE = Rule(Right.REGISTER)
-_RENEW = Rule(Right.REGISTER, is_routine=True)
 _INSTANCE = "/apps/{app}/{instance_id}"
 
 
@@ -36,12 +31,12 @@ class Writes:
         """Return the paths of these handlers, without the prefix."""
         queued = Priority.REGISTRATION
         return [
-            Route("POST", "/apps/{app}", self._register, _WRITE, queued),
-            Route("PUT", _INSTANCE, self._renew, _RENEW),
-            Route("DELETE", _INSTANCE, self._cancel, _WRITE),
-            Route("PUT", f"{_INSTANCE}/status", self._set_override, _WRITE),
-            Route("DELETE", f"{_INSTANCE}/status", self._remove_override, _WRITE),
-            Route("PUT", f"{_INSTANCE}/metadata", self._add_metadata, _WRITE, queued),
+            Route("POST", "/apps/{app}", self._register, WRITE, queued),
+            Route("PUT", _INSTANCE, self._renew, ROUTINE_WRITE),
+            Route("DELETE", _INSTANCE, self._cancel, WRITE),
+            Route("PUT", f"{_INSTANCE}/status", self._set_override, WRITE),
+            Route("DELETE", f"{_INSTANCE}/status", self._remove_override, WRITE),
+            Route("PUT", f"{_INSTANCE}/metadata", self._add_metadata, WRITE, queued),
         ]
 
     async def _register(self, request: web.Request) -> web.Response:
@@ -101,8 +96,9 @@ class Writes:
         # Spring gives up a heartbeat that outlasts its interval, and then stays here.
         context = self._context
         refuse_if_cut_off(context.discovery, context.config.request_deadline_seconds)
-        rights = Rights(request)
-        return Writer(context, app, instance_id, rights, partial(warn, request))
+        return Writer(
+            context, app, instance_id, Rights(request), partial(warn, request)
+        )
 
     async def _body(self, request: web.Request) -> bytes:
         try:

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 import orjson
 
 from registry.catalog import limits
-from registry.fields import invalid, kind_of, printable, whole_number
+from registry.fields import FLAG, invalid, kind_of, printable, whole_number
 from registry.http.reading.json_body import Fields
 from registry.protocols.eureka.stored import EurekaStatus, Original
 from registry.protocols.plain_errors import shown
@@ -169,9 +169,9 @@ def _port(sent: _Object, key: str, *, is_enabled_by_default: bool) -> tuple[int,
         number, said = inner.get("$"), inner.get("@enabled")
         if number is None:
             raise invalid(key, 'must be a number, or {"$": 8080, "@enabled": "true"}')
-    is_enabled = is_enabled_by_default if said is None else scalars.flag(said)
-    if is_enabled is None:
-        raise invalid(f"{key}.@enabled", "must be true or false")
+    is_enabled = is_enabled_by_default
+    if said is not None:
+        is_enabled = FLAG.check(said, f"{key}.@enabled", None)
     if number is None or not is_enabled:
         # Clients write -1 for a port that they do not have.
         return _natural(number, limits.MAX_PORT), False

@@ -11,11 +11,9 @@ import msgspec
 
 from registry.addresses import is_wildcard
 from registry.catalog import limits
-from registry.fields import invalid
+from registry.fields import FLAG, invalid
 from registry.http.reading.hosts import HOST_RULE, is_host
-from registry.labels import (
-    ZONE,
-)
+from registry.labels import ZONE
 from registry.model import REPORTED_KIND, NamedCheck, RegistrationRequest, Status
 from registry.protocols.eureka import stored
 from registry.protocols.eureka.stored import EurekaStatus, Original
@@ -84,10 +82,7 @@ def _weight(text: str | None) -> int:
 def _probes(
     original: Original, metadata: Mapping[str, str], address: Address
 ) -> tuple[NamedCheck, ...]:
-    is_wanted = scalars.flag(metadata.get(PROBE_KEY) or "false")
-    if is_wanted is None:
-        raise invalid(f"metadata.{PROBE_KEY}", "must be true or false")
-    if not is_wanted:
+    if not FLAG.check(metadata.get(PROBE_KEY) or False, f"metadata.{PROBE_KEY}", None):
         return ()
     field, url = "healthCheckUrl", original.health_check_url
     # With TLS, Spring still sends a plain URL, of the same port.
@@ -103,6 +98,6 @@ def _probes(
 def _annotations(original: Original) -> tuple[tuple[str, str], ...]:
     annotations = (stored.as_annotation(original),)
     if len(msgspec.msgpack.encode(annotations)) > limits.MAX_ANNOTATIONS_BYTES:
-        most = limits.MAX_ANNOTATIONS_BYTES
-        raise invalid("instance", f"may have at most {most} bytes beside its metadata")
+        rule = f"may have at most {limits.MAX_ANNOTATIONS_BYTES} bytes"
+        raise invalid("instance", f"{rule} beside its metadata")
     return annotations

@@ -34,31 +34,25 @@ from registry.protocols.eureka.writing.instances import SentInstance
 from registry.protocols.eureka.writing.translation import request_of, status_checks
 from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
-from registry.protocols.scope import Scope, annotations_for
-from registry.protocols.writes import Rights, repeated
-from registry.services.discovery import CONSISTENT, as_text
+from registry.protocols.scope import annotations_for
+from registry.protocols.writes import BaseWriter, Rights, repeated
+from registry.services.discovery import as_text
 
 # For so long after a registration, a request with an older stamp counts as delayed.
 LATE_WITHIN_S = 30.0
 
 
-class Writer:
-    """For one request about one instance. Its methods raise like ``Registrar``'s."""
+class Writer(BaseWriter):
+    """Carries out one request about one instance."""
 
     def __init__(
         self, context: Context, app: str, instance_id: str, rights: Rights, warn: Warn
     ) -> None:
-        self._context = context
-        self._catalog = context.catalog
-        self._registrar = context.registrar
+        super().__init__(context, rights, warn)
         self._identity = app.upper(), instance_id
-        self._scope = Scope(context.catalog, rights.covers)
         self._wanted = stored.service_id_of(app, instance_id)
         # Chosen again whenever this replica has caught up, and for each attempt.
         self._service_id = self._our_id()
-        self._rights = rights
-        self._warn = warn
-        self._deadline_s = context.deadline_s()
 
     # The instance's own client
 
@@ -83,8 +77,7 @@ class Writer:
         override = self._override(self._service_id) or sent.override
         if holder is not None and holder.name != request.name:
             # The log gives no id to another name.
-            with suppress(UnknownServiceId):
-                await self._end(holder)
+            await self._end_if_there(holder)
         if override and not self._override(self._service_id):
             await self._begin_overridden(request, override)
         await self._write(request, sent.original.status, self._generation())
@@ -277,7 +270,7 @@ class Writer:
         return UnknownServiceId(f"the application {app} has no instance {instance_id}")
 
     async def _catch_up(self) -> None:
-        await self._context.discovery.reach(CONSISTENT, deadline_s=self._deadline_s)
+        await super()._catch_up()
         self._service_id = self._our_id()
 
     # Commands
@@ -287,13 +280,10 @@ class Writer:
     ) -> None:
         service_id = self._service_id
         pairs = request.annotations + annotations_for(self._wanted, service_id)
-        await self._registrar.register(
+        await self._register(
             structs.replace(
                 request, service_id=service_id, annotations=pairs, expected=expected
-            ),
-            deadline_s=self._deadline_s,
-            # Services without a port share no address.
-            may_replace=request.port != 0 and self._rights.covers_all(),
+            )
         )
         if check_id := self._unreported(status):
             # A later request may have replaced or ended the registration.
@@ -317,11 +307,6 @@ class Writer:
             reason=stored.OVERRIDE_REASON + override if override else "",
             name=name,
             deadline_s=self._deadline_s,
-        )
-
-    async def _end(self, registration: Registration) -> None:
-        await self._registrar.deregister(
-            registration.service_id, name=registration.name, deadline_s=self._deadline_s
         )
 
 
