@@ -5,7 +5,7 @@ wants to know now if they are in force. Settings need a restart, and so do a few
 """
 
 import asyncio
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 
 import structlog
@@ -54,7 +54,7 @@ class Reload:
         self._load = load
         self._read_now = read_now
         self._troubles = troubles
-        self._marks = dict(self._look((*READ_AGAIN, *READ_ONCE)))
+        self._marks = self._look((*READ_AGAIN, *READ_ONCE))
 
     async def run(self, asked: asyncio.Event) -> None:
         """Read the files each time when ``asked`` is set, until cancelled."""
@@ -76,7 +76,7 @@ class Reload:
         troubles = dict(self._troubles())
         # The other replicas are asked about it; the log says what they answer.
         unchecked = troubles.pop(RAFT_FILES_UNCHECKED, "")
-        now = await asyncio.to_thread(lambda: dict(self._look(READ_AGAIN)))
+        now = await asyncio.to_thread(self._look, READ_AGAIN)
         changed = [str(file) for file in now if now[file] != self._marks[file]]
         self._marks |= now
         # What cannot be used was logged as an error when it was read.
@@ -91,7 +91,7 @@ class Reload:
         await asyncio.to_thread(self._compare_settings)
 
     def _compare_settings(self) -> None:
-        once = dict(self._look(READ_ONCE))
+        once = self._look(READ_ONCE)
         files = [str(file) for file in once if once[file] != self._marks[file]]
         try:
             new = self._load()
@@ -116,7 +116,6 @@ class Reload:
         else:
             _log.info("No setting has changed since the start", not_seen=NOT_SEEN)
 
-    def _look(self, names: tuple[str, ...]) -> Iterator[tuple[Path, Mark]]:
-        for name in names:
-            if file := str(value_of(self._config, name)):
-                yield Path(file), mark_of(Path(file))
+    def _look(self, names: tuple[str, ...]) -> dict[Path, Mark]:
+        files = (str(value_of(self._config, name)) for name in names)
+        return {Path(file): mark_of(Path(file)) for file in files if file}

@@ -18,7 +18,6 @@ import structlog
 from cluster.links.lifetimes import lifetime_in
 from registry.addresses import is_loopback
 from registry.config.settings import Address, AuthConfig, Config, TlsConfig
-from registry.http.access import token_file
 from registry.http.access.as_a_client import NO_FLAWS
 from registry.http.access.certificates import Certificates, TlsFiles
 from registry.http.access.gate import Gate
@@ -107,7 +106,7 @@ class Protection:
         """Raises ValueError with the reason if a file cannot be used."""
         tls, tokens_file = config.tls, config.auth.tokens_file
         self._tokens_file = Path(tokens_file)
-        self.gate = Gate(self._read_tokens() if tokens_file else None)
+        self.gate = Gate(read_tokens(self._tokens_file) if tokens_file else None)
         self.certificates: Certificates | None = None
         self._troubles: dict[str, str] = {}
         # Why clients refuse the certificate in use, if they do.
@@ -227,10 +226,7 @@ class Protection:
         return watched
 
     def _renew_tokens(self) -> None:
-        self.gate.tokens = self._read_tokens()
-
-    def _read_tokens(self) -> token_file.Tokens:
-        return read_tokens(self._tokens_file)
+        self.gate.tokens = read_tokens(self._tokens_file)
 
 
 def unusable_files(config: Config) -> list[str]:

@@ -357,9 +357,8 @@ def _last_cluster(clusters: list[list[Saved]]) -> list[Saved] | None:
     """Return the snapshots of the cluster that follows all others, if there is one."""
     for files in clusters:
         others = [other for other in clusters if other is not files]
-        if all(_is_after(files, other) for other in others) and not _rivals(
-            files, others
-        ):
+        is_last = all(_is_after(files, other) for other in others)
+        if is_last and not _rivals(files, others):
             return files
     return None
 

@@ -30,9 +30,8 @@ def came_from(cluster_id: str, former_id: str) -> bool:
 
     Those that earlier versions restored do not say it.
     """
-    return first_index(cluster_id) > 1 and int(cluster_id[8:12], 16) == origin_mark(
-        former_id
-    )
+    is_restored = first_index(cluster_id) > 1
+    return is_restored and int(cluster_id[8:12], 16) == origin_mark(former_id)
 
 
 def origin_mark(cluster_id: str) -> int:
@@ -47,29 +46,19 @@ class StoppedReplica:
         self._directory = directory
         self._held = held
         self._state = state
+        me = held.identity
+        # Empty if no replica has started in the directory yet.
+        self.node_id = me.node_id
+        # The last known members of the cluster.
+        self.members = me.members
+        is_joining = me.node_id in me.member_list.joining
+        # False if the replica had lost its disk and had not caught up again.
+        self.is_whole = me.standing is Standing.MEMBER and not is_joining
 
     @property
     def summary(self) -> Summary:
         """What the directory holds."""
         return self._state.summary(self._held.identity.cluster_id)
-
-    @property
-    def node_id(self) -> str:
-        """The node id of the directory; empty if no replica has started in it yet."""
-        return self._held.identity.node_id
-
-    @property
-    def members(self) -> tuple[str, ...]:
-        """The last known members of the cluster."""
-        return self._held.identity.members
-
-    @property
-    def is_whole(self) -> bool:
-        """False if the replica had lost its disk and had not caught up again."""
-        me = self._held.identity
-        return (
-            me.standing is Standing.MEMBER and me.node_id not in me.member_list.joining
-        )
 
     def save(self, path: Path, settle: Settle) -> tuple[Path, Summary]:
         """Write the state to a file, as ``receive`` does. Raises ArchiveRefused."""

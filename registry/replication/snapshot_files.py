@@ -101,10 +101,8 @@ def receive(
         if path.exists() and not path.is_file():
             # As root this would replace /dev/null by a file.
             raise ArchiveRefused(f"{path} exists, and is not a regular file")
-    files = DirectoryFiles(path.parent)
-    temporary = path.with_name(f".{path.name}.{secrets.token_hex(4)}.part")
-    with refusing(path):
-        writer = SyncedWriter(files, temporary.name)
+        temporary = path.with_name(f".{path.name}.{secrets.token_hex(4)}.part")
+        writer = SyncedWriter(DirectoryFiles(path.parent), temporary.name)
     try:
         for piece in pieces:
             with refusing(path):

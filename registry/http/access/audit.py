@@ -5,6 +5,7 @@ would hide the other lines. The next line says how many are missing.
 """
 
 from collections import Counter
+from collections.abc import Mapping
 
 import structlog
 from aiohttp import web
@@ -45,15 +46,7 @@ class Audit:
         """Log a refused call of gRPC, or one of the services that it asks for."""
         if (more := self._count(code)) is not None:
             subject = {"of_name": service} if service else {}
-            _log.info(
-                "Audit",
-                who=client or "unknown",
-                remote=remote,
-                request=f"gRPC {method}",
-                result=code,
-                **subject,
-                **more,
-            )
+            _write_line(client, remote, f"gRPC {method}", code, {**subject, **more})
 
     def _count(self, code: str) -> dict[str, int | str] | None:
         """Return what the line of a refusal adds; None: it is left out."""
@@ -78,13 +71,13 @@ class Audit:
     ) -> None:
         if page := page_of(request):
             more["page"] = page
-        subject = parse.subject_of(request)
-        _log.info(
-            "Audit",
-            who=client or "unknown",
-            remote=request.remote or "socket",
-            request=f"{request.method} {path}",
-            result=result,
-            **{f"of_{key}": value for key, value in subject.items()},
-            **more,
-        )
+        subject = {f"of_{key}": text for key, text in parse.subject_of(request).items()}
+        remote, sent = request.remote or "socket", f"{request.method} {path}"
+        _write_line(client, remote, sent, result, {**subject, **more})
+
+
+def _write_line(
+    client: str, remote: str, request: str, result: str, more: Mapping[str, object]
+) -> None:
+    who = client or "unknown"
+    _log.info("Audit", who=who, remote=remote, request=request, result=result, **more)

@@ -5,7 +5,8 @@ which OpenSSL allows in the callback for the client's server name (SNI).
 """
 
 import ssl
-from collections.abc import Callable
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import cast
@@ -101,28 +102,20 @@ class Certificates:
         context.minimum_version = ssl.TLSVersion.TLSv1_2
         context.set_alpn_protocols(["http/1.1"])
         certificate = f"the certificate {files.cert_file}"
-        _read(lambda: require_pem(files.cert_file, CERTIFICATE), certificate)
-        _read(lambda: require_pem(files.key_file, KEY), f"the key {files.key_file}")
-        _read(
-            lambda: context.load_cert_chain(
-                files.cert_file, files.key_file, _refuse_passphrase
-            ),
-            f"{certificate} and its key {files.key_file}",
-        )
+        with _reading(certificate):
+            require_pem(files.cert_file, CERTIFICATE)
+        with _reading(f"the key {files.key_file}"):
+            require_pem(files.key_file, KEY)
+        with _reading(f"{certificate} and its key {files.key_file}"):
+            context.load_cert_chain(files.cert_file, files.key_file, _refuse_passphrase)
         if files.client_ca_file:
             # A resumed session is not verified again: an expired certificate, or one of
             # a removed authority, would stay valid.
             context.options |= ssl.OP_NO_TICKET
             context.num_tickets = 0
-            authority = f"the clients' authority {files.client_ca_file}"
-            _read(
-                lambda: require_pem(files.client_ca_file, CERTIFICATE, is_bundle=True),
-                authority,
-            )
-            _read(
-                lambda: context.load_verify_locations(cafile=files.client_ca_file),
-                authority,
-            )
+            with _reading(f"the clients' authority {files.client_ca_file}"):
+                require_pem(files.client_ca_file, CERTIFICATE, is_bundle=True)
+                context.load_verify_locations(cafile=files.client_ca_file)
             context.verify_mode = (
                 ssl.CERT_OPTIONAL if self._is_optional else ssl.CERT_REQUIRED
             )
@@ -142,9 +135,11 @@ def _refuse_passphrase() -> str:
     raise ValueError("is encrypted: use a key without a passphrase")
 
 
-def _read(step: Callable[[], None], what: str) -> None:
+@contextmanager
+def _reading(what: str) -> Iterator[None]:
+    """Turn errors into a ValueError that says which file was being read."""
     try:
-        step()
+        yield
     except ssl.SSLError as error:
         raise ValueError(f"{what}: {error.reason or error}") from error
     except OSError as error:

@@ -24,6 +24,7 @@ import re
 import secrets
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -160,12 +161,10 @@ def read(text: str) -> Tokens:
     if mistakes:
         raise ValueError(*_shown(mistakes, listed, text))
     has_backup = any(e.backup for e in (*by_digest.values(), *by_certificate.values()))
+    grant = partial(_grant, has_backup_entry=has_backup)
     return Tokens(
-        {key: _grant(e, has_backup_entry=has_backup) for key, e in by_digest.items()},
-        {
-            key: _grant(e, has_backup_entry=has_backup)
-            for key, e in by_certificate.items()
-        },
+        {key: grant(entry) for key, entry in by_digest.items()},
+        {key: grant(entry) for key, entry in by_certificate.items()},
         has_backup,
     )
 
@@ -270,11 +269,10 @@ def without(text: str, name: str) -> str:
     ]
     if len(kept) == len(parts):
         raise ValueError(f"there is no token with the name {name!r}")
+    rest = "".join(kept)
     # An empty file counts as damaged, and the former tokens would stay valid.
     return (
-        "".join(kept)
-        if "".join(kept).strip()
-        else "# There are no tokens: every request is refused.\n"
+        rest if rest.strip() else "# There are no tokens: every request is refused.\n"
     )
 
 

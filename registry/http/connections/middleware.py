@@ -12,12 +12,9 @@ from aiohttp import web
 from aiohttp.typedefs import Handler, Middleware
 
 from registry.errors import MalformedRequest, RegistryError
-from registry.http.problems import (
-    error_response,
-    from_http,
-    unexpected,
-)
+from registry.http.problems import from_http, unexpected
 from registry.http.warnings import add_warnings, warnings_of
+from registry.telemetry.counters import Counters
 
 NODE_HEADER = "X-Registry-Node"
 UNMATCHED = "unmatched"
@@ -32,13 +29,6 @@ class RequestObserver(Protocol):
         """``route`` is the path's template, or ``unmatched``."""
 
 
-class TimeObserver(RequestObserver, Protocol):
-    """Also measures how long answers took."""
-
-    def observe_latency(self, method: str, route: str, latency_s: float) -> None:
-        """``route`` as above."""
-
-
 OnRefused = Callable[[web.Request, RegistryError], None]
 ErrorResponse = Callable[[web.Request, RegistryError], web.Response]
 OnWarned = Callable[[web.Request, Sequence[str]], None]
@@ -46,21 +36,13 @@ OnWarned = Callable[[web.Request, Sequence[str]], None]
 Enter = Callable[[web.Request], Awaitable[None] | None]
 
 
-def _at_once(_request: web.Request) -> None:
-    return None
-
-
-def _ignore(_request: web.Request, _texts: Sequence[str]) -> None:
-    pass
-
-
 def outermost(
-    observer: TimeObserver,
+    counters: Counters,
     node_id: str,
     on_refused: OnRefused,
-    enter: Enter = _at_once,
-    on_warned: OnWarned = _ignore,
-    answer: ErrorResponse = error_response,
+    enter: Enter,
+    on_warned: OnWarned,
+    answer: ErrorResponse,
 ) -> Middleware:
     """Return the middleware of this replica; ``on_refused`` is called for every error.
 
@@ -97,9 +79,9 @@ def outermost(
             add_warnings(response, texts)
             on_warned(request, texts)
         method, route = request.method, route_template(request)
-        observer.observe_request(method, route, response.status)
+        counters.observe_request(method, route, response.status)
         if not _waits_for_changes(request, response):
-            observer.observe_latency(method, route, perf_counter() - began_s)
+            counters.observe_latency(method, route, perf_counter() - began_s)
         return response
 
     return run

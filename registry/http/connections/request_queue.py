@@ -10,13 +10,14 @@ from collections.abc import Awaitable, Mapping
 from enum import Enum
 from functools import partial
 from math import inf
-from typing import Protocol, cast
+from typing import cast
 
 from aiohttp import web
 
 from registry.http.connections.connection import READS, ApiProtocol, CancelWhenLost
 from registry.http.connections.turn_queue import Share, TurnQueue
 from registry.ports import Clock
+from registry.telemetry.counters import Counters
 
 
 class Priority(Enum):
@@ -57,22 +58,15 @@ async def wait_for_turn(queue: TurnQueue, connection: ApiProtocol) -> None:
         await waiter
 
 
-class ShedObserver(Protocol):
-    """Counts requests that were refused because of overload; must not block."""
-
-    def observe_shed(self, kind: str) -> None:
-        """``kind`` is the value of a priority."""
-
-
 class RequestQueues:
     """One queue for each priority."""
 
     def __init__(
-        self, shares: Mapping[Priority, Share], clock: Clock, observer: ShedObserver
+        self, shares: Mapping[Priority, Share], clock: Clock, counters: Counters
     ) -> None:
         self._of = {
             priority: TurnQueue(
-                share, clock, partial(observer.observe_shed, priority.value)
+                share, clock, partial(counters.observe_shed, priority.value)
             )
             for priority, share in shares.items()
         }

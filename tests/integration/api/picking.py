@@ -10,13 +10,12 @@ from multidict import CIMultiDict
 from registry.catalog.commands import SetBreaker, SetPolicy
 from registry.catalog.outcomes import Code
 from registry.catalog.policy import Policy
-from registry.http.connections.middleware import outermost
 from registry.http.problems import MAX_BODY_BYTES
 from registry.model import BreakerState, ServiceId, ServiceName
 from registry.ports import Clock
 from registry.protocols.native.endpoints.route import RouteApi
 from tests.support.api.harness import Answer
-from tests.support.api.surface import context_of
+from tests.support.api.surface import context_of, without_queues
 from tests.support.api.use_cases import UseCases
 from tests.support.catalog_driver import T0_MS
 from tests.support.fakes.clock import LoopClock
@@ -88,7 +87,7 @@ async def picking(
         )
     )
     app = web.Application(
-        middlewares=[outermost(cases.metrics, "a", lambda request, error: None)],
+        middlewares=[without_queues(cases.metrics)],
         client_max_size=MAX_BODY_BYTES,
     )
     app.add_routes(api.routes())

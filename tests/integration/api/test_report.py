@@ -10,12 +10,11 @@ from aiohttp import ClientSession, web
 from multidict import CIMultiDict
 
 from registry.errors import RegistryError
-from registry.http.connections.middleware import outermost
 from registry.http.problems import MAX_BODY_BYTES
 from registry.protocols.native.endpoints.report import ReportApi
 from registry.services.discovery import Discovery
 from tests.support.api.harness import LOOPBACK, Answer
-from tests.support.api.surface import context_of
+from tests.support.api.surface import context_of, without_queues
 from tests.support.api.use_cases import UseCases
 from tests.support.fakes.clock import LoopClock
 from tests.support.until import until
@@ -52,23 +51,14 @@ class Surface:
         return self.world.gatherer.counters()["registry_outcomes_waiting"]
 
 
-class Requests:
-    """Counts what the middleware tells."""
-
-    def observe_request(self, method: str, route: str, status: int) -> None:
-        """Not looked at."""
-
-    def observe_latency(self, method: str, route: str, latency_s: float) -> None:
-        """Not looked at."""
-
-
 @asynccontextmanager
 async def running(*, body_within_s: float = 10.0) -> AsyncIterator[Surface]:
     """Serve on a free port."""
     world = World(LoopClock())
+    cases = UseCases(clock=world.clock)
     api = ReportApi(
         context_of(
-            UseCases(clock=world.clock),
+            cases,
             reports=world.reports,
             discovery=Discovery(consensus=world.consensus, machine=world.machine),
             request_deadline_s=0.2,
@@ -80,7 +70,8 @@ async def running(*, body_within_s: float = 10.0) -> AsyncIterator[Surface]:
         surface.refused.append(error.code)
 
     app = web.Application(
-        middlewares=[outermost(Requests(), "a", note)], client_max_size=MAX_BODY_BYTES
+        middlewares=[without_queues(cases.metrics, note)],
+        client_max_size=MAX_BODY_BYTES,
     )
     app.add_routes(api.routes())
     runner = web.AppRunner(app)

@@ -4,17 +4,35 @@ from collections.abc import Sequence
 from typing import Any
 
 from aiohttp import web
+from aiohttp.typedefs import Middleware
 from msgspec.structs import replace
 
 from registry.config.settings import Config
 from registry.http.access.gate import Gate
 from registry.http.app import create_app
+from registry.http.connections.middleware import OnRefused, outermost
 from registry.http.mounts import Mounts
+from registry.http.problems import error_response
 from registry.http.server import ApiServer
 from registry.protocols.frontend import Context, Frontend
 from registry.protocols.host_addresses import HostAddresses
 from registry.protocols.native.frontend import NativeFrontend
+from registry.telemetry.counters import Counters
 from tests.support.api.use_cases import UseCases
+
+
+def without_queues(
+    counters: Counters, on_refused: OnRefused = lambda _request, _error: None
+) -> Middleware:
+    """Return the outermost middleware for an application of a few handlers."""
+    return outermost(
+        counters,
+        "a",
+        on_refused,
+        enter=lambda _request: None,
+        on_warned=lambda _request, _texts: None,
+        answer=error_response,
+    )
 
 
 def context_of(
