@@ -1,8 +1,8 @@
 """Warns before a certificate expires.
 
-Nothing else would show it. Connections between replicas outlive their certificates, so
-a cluster works for months with expired ones, until a replica restarts and cannot
-connect.
+Nothing else would reveal the expiry. Connections between replicas outlive their
+certificates, so a cluster works for months with expired certificates, until a replica
+restarts and cannot connect.
 """
 
 import asyncio
@@ -16,7 +16,7 @@ from cluster.links.lifetimes import Lifetime
 
 # The ports that certificates are for.
 HTTP, RAFT = "http", "raft"
-# So often that the warning is over when an operator looks again after the renewal.
+# Short, so that the warning is gone when an operator checks after a renewal.
 CHECK_EVERY_S = 2.0
 SOON_S = 14 * 86_400
 # A short-lived certificate ends soon when this share of its life is left. Tools renew
@@ -51,7 +51,7 @@ class CertificateExpiry:
         self._ending: dict[str, Lifetime] = {}
 
     def follow(self, purpose: str, in_force: Callable[[], Lifetime | None]) -> None:
-        """Watch one certificate; ``in_force`` returns None while there is none."""
+        """Watch one certificate; ``in_force`` returns None while none is loaded."""
         self._in_force[purpose] = in_force
 
     def look(self, now_s: float) -> None:
@@ -77,7 +77,7 @@ class CertificateExpiry:
             await asyncio.sleep(CHECK_EVERY_S)
 
     def troubles(self) -> dict[str, str]:
-        """Return what ends, or has ended, and when; by code."""
+        """Describe each certificate that expires soon or has expired, by code."""
         return {
             f"{purpose}_certificate_ends": _in_words(lifetime)
             for purpose, lifetime in self._ending.items()

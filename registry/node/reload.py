@@ -1,7 +1,7 @@
-"""SIGHUP: reads changed files again at once, and says what became of them.
+"""SIGHUP: reads changed files again at once, and logs the result.
 
-The files of tokens, certificates and keys are watched anyway, but whoever sends SIGHUP
-wants to know now if they are in force. Settings need a restart, and so do a few files.
+The files of tokens, certificates and keys are watched anyway, but an operator who sends
+SIGHUP wants to know now if they are in force. Settings and a few files need a restart.
 """
 
 import asyncio
@@ -27,7 +27,7 @@ READ_AGAIN = (
     "cluster.raft_tls_ca_file",
 )
 READ_ONCE = ("health_check.tls_ca_file", "hana.tls_ca_file", "hana.password_file")
-# Ten thousand tokens take seconds.
+# A reload that takes longer is logged as stuck. Ten thousand tokens take seconds.
 SLOW_S = 15.0
 NOT_SEEN = "changed variables, such as those in systemd's EnvironmentFile"
 
@@ -48,7 +48,7 @@ class Reload:
         """``load`` reads the settings as a start would, and raises ConfigMistakes.
 
         ``read_now`` reads changed files, in any thread. ``troubles`` says by code what
-        is wrong with files; it may read those that belong to the event loop.
+        is wrong with files; it runs on the event loop, so it may read the loop's state.
         """
         self._config = config
         self._load = load
@@ -71,15 +71,16 @@ class Reload:
                 _log.error("Files could not be checked after SIGHUP", exc_info=True)
 
     async def once(self) -> None:
-        """Read changed files, and log what became of them."""
+        """Read changed files, and log the result."""
         await asyncio.to_thread(self._read_now)
         troubles = dict(self._troubles())
-        # The other replicas are asked about it; the log says what they answer.
+        # New Raft files are still being tried with the other replicas, which is logged
+        # separately.
         unchecked = troubles.pop(RAFT_FILES_UNCHECKED, "")
         now = await asyncio.to_thread(self._look, READ_AGAIN)
         changed = [str(file) for file in now if now[file] != self._marks[file]]
         self._marks |= now
-        # What cannot be used was logged as an error when it was read.
+        # An unusable file was already logged as an error when it was read.
         write = _log.warning if troubles else _log.info
         write(
             "Files checked after SIGHUP",

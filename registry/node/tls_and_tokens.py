@@ -40,7 +40,7 @@ class WatchedFiles:
         self._files = files
         self._changed = changed
         self._taken = self._last = self._look()
-        # ``read_now`` can come while another thread looks.
+        # ``read_now`` can be called while another thread is in ``look``.
         self._lock = threading.Lock()
 
     def look(self) -> None:
@@ -70,8 +70,8 @@ class WatchedFiles:
     async def run(self, every_s: float = CHECK_EVERY_S) -> None:
         """Check again and again until cancelled.
 
-        In a thread, as ten thousand tokens take seconds to read, and a volume may hang.
-        A leader that blocks its event loop for so long would be replaced.
+        The checks run in a thread: ten thousand tokens take seconds to read, and a
+        volume may hang. A leader that blocked its event loop so long would be replaced.
         """
         while True:
             await asyncio.sleep(every_s)
@@ -167,7 +167,7 @@ class Protection:
             watched.look()
 
     def read_now(self) -> None:
-        """Read all changed files at once, also those that have just been written."""
+        """Read all changed files at once, even files that have just been written."""
         for watched in self._watched:
             watched.read_now()
 

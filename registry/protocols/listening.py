@@ -1,4 +1,4 @@
-"""For protocols with a port of their own: its address, and why it cannot be opened."""
+"""Resolves the address of a protocol's own port, and explains failures to listen."""
 
 import asyncio
 import errno
@@ -12,14 +12,14 @@ from registry.protocols.frontend import CannotListen
 
 LOOK_UP_S = 10.0
 _HINTS = {
-    errno.EACCES: "; ports below 1024 need root or CAP_NET_BIND_SERVICE: take {}",
+    errno.EACCES: "; ports below 1024 need root or CAP_NET_BIND_SERVICE: use {}",
     errno.EADDRINUSE: "; another program has this port",
-    errno.EADDRNOTAVAIL: "; this is no address of this machine",
+    errno.EADDRNOTAVAIL: "; this machine does not have that address",
 }
 
 
 async def look_up(where: Address) -> tuple[socket.AddressFamily, tuple[Any, ...]]:
-    """Return what to bind. A name stands for its first IPv4 address, if it has one."""
+    """Return the address to bind. A name's first IPv4 address is preferred."""
     async with asyncio.timeout(LOOK_UP_S):
         found = await asyncio.get_running_loop().getaddrinfo(
             where.host, where.port, type=socket.SOCK_STREAM

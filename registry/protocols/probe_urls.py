@@ -47,7 +47,7 @@ def requesting(check: NamedCheck, text: str, field: str, own: Address) -> NamedC
 def target_of(
     text: str, field: str, own: Address, rule: str
 ) -> tuple[SplitResult, Address]:
-    """Return a text as a URL, and where its probe connects."""
+    """Parse a URL, and return it with the address that its probe connects to."""
     try:
         url = urlsplit(text)
         port = _DEFAULT_PORTS.get(url.scheme) if url.port is None else url.port

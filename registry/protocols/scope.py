@@ -1,9 +1,10 @@
 """The ids of the catalog as one token sees them: as if no other service were there.
 
 Consul's and Eureka's clients find a registration by an id that we derive from theirs,
-the *wanted* id. A service of another token may have it already. Then the registration
-gets a *substitute*: a free id, with an annotation that names the wanted one. Look-ups
-of the wanted id find it by that annotation, also after the other service has left.
+the *wanted* id. A service of another token may have that id already. Then the
+registration gets a *substitute*: a free id, with an annotation that names the wanted
+id. Look-ups find the registration by that annotation, even after the other service has
+left.
 """
 
 import hashlib
@@ -35,7 +36,7 @@ class Scope:
         """Return the present, then the ended registrations that stand for an id.
 
         There are several if the scope covers services of several tokens, or if a
-        replica that was behind has chosen the id of one. Substitutes come last.
+        lagging replica chose an id. Substitutes come last.
         """
         catalog = self.catalog
         found = [
@@ -54,19 +55,20 @@ class Scope:
         return next(iter(self.holders(wanted)), None)
 
     def registrations(self, wanted: str) -> list[Registration]:
-        """Return the present ones of ``holders``."""
+        """Return the ``holders`` that are still registered."""
         return [r for r in self.holders(wanted) if self.exact(r.service_id)]
 
     def tombstones(self, wanted: str) -> list[Gone]:
-        """Return the ended ones of ``holders``."""
+        """Return the tombstones of the ``holders`` that have ended."""
         found = (self.catalog.gone(r.service_id) for r in self.holders(wanted))
         return [gone for gone in found if gone is not None]
 
     def id_for(self, wanted: ServiceId, *preferred: ServiceId) -> ServiceId:
-        """Return the id under which to register: that of its holder, or a free one.
+        """Return the id to register under: the last holder's id, or a free id.
 
-        Replicas choose the same substitute, so the log takes only one of two requests.
-        But any id that can be foreseen can be taken, so the last resort is random.
+        All replicas choose the same substitute, so the log accepts only one of two
+        concurrent requests. Another client can occupy a predictable id, so the last
+        resort is a random id.
         """
         if (holder := self.last_holder(wanted)) is not None:
             return holder.service_id
@@ -93,7 +95,7 @@ def wanted_id(registration: Registration) -> ServiceId:
 
 
 def annotations_for(wanted: str, service_id: str) -> tuple[tuple[str, str], ...]:
-    """Return what a registration needs to be found by the wanted id."""
+    """Return the annotations by which a look-up of the wanted id finds a substitute."""
     return () if service_id == wanted else ((STANDS_FOR, wanted),)
 
 

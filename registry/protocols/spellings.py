@@ -4,7 +4,7 @@ from registry.catalog.views import Catalog
 
 
 class Spellings:
-    """Only names with a capital letter are kept here. The catalog finds the others."""
+    """Keeps the names that have a capital letter. The catalog finds the other names."""
 
     def __init__(self, catalog: Catalog) -> None:
         self._catalog = catalog
@@ -17,7 +17,7 @@ class Spellings:
         return (lower, *others) if self._catalog.counts(lower)[0] else others
 
     def follow(self, name: str) -> None:
-        """This service may have come or gone."""
+        """Update the spellings after a service may have appeared or disappeared."""
         lower = name.lower()
         if name == lower:
             return

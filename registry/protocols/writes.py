@@ -27,7 +27,8 @@ from registry.protocols.registrations import registration
 from registry.protocols.scope import Scope
 from registry.services.discovery import CONSISTENT
 
-# One of several writers wins each round, and a service may add all its checks at once.
+# Only one of several concurrent writes wins each round, and a service may add all its
+# checks at once.
 MAX_TRIES = 20
 
 # These rules name no service: the writer finds it, and checks the right for it.
@@ -65,7 +66,7 @@ class Rights:
         return self.covers(EVERY)
 
     def confined(self, request: RegistrationRequest) -> RegistrationRequest:
-        """Return a registration whose probes can do no more than this client.
+        """Return a registration whose probes have no more rights than this client.
 
         Existing checks are confined, too: the client may have changed their host.
         """
@@ -135,7 +136,7 @@ def by_our_rule(
 
 
 def labels_in(metadata: Mapping[str, object]) -> dict[str, Any]:
-    """Return the labels that a client's metadata names, where their values fit ours."""
+    """Return the labels in a client's metadata. Invalid values are left out."""
     return {
         name: value
         for name in LABEL_NAMES

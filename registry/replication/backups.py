@@ -1,17 +1,17 @@
 """A directory of snapshots, as `registry snapshot save DIR` fills it.
 
-What is in the files decides which is the newest. Their names are times, and a clock may
-have been wrong.
+The content of the files decides which snapshot is the newest. Their names are times,
+and a clock may have been wrong.
 
-1. Of one cluster, the snapshot with the later term and index is newer, as in Raft.
-2. The id of a restored cluster says from which one its catalog came. So it follows that
-   one, and also those that had begun after it and were there when it was restored:
-   somebody has decided against them.
-3. In all other cases somebody must choose. A cluster that began with empty disks knows
-   only what was registered since; two clusters may also save into one directory.
+1. Within one cluster, the snapshot with the later term and index is newer, as in Raft.
+2. The id of a restored cluster records the cluster that its catalog came from. The
+   restored cluster is newer than that origin. It is also newer than the clusters that
+   began after the origin and existed at the restore: the operator decided against them.
+3. In all other cases the operator must choose. A cluster that began with empty disks
+   knows only what was registered since; two clusters may also save into one directory.
 
 Only the first and last frame of each file are read, as there may be hundreds of large
-ones. So a file that was cut off is found, and damage in its middle is not.
+files. That detects a truncated file, but not damage in the middle of a file.
 """
 
 import os
@@ -45,15 +45,15 @@ _NAME_TIME = "service-registry-%Y%m%dT%H%M%SZ.snap"
 _SAVED = re.compile(r"service-registry-\d{8}T\d{6}Z\.snap")
 _PART = re.compile(r"\.(.+)\.[0-9a-f]{8}\.part")
 _ASIDE = re.compile(r"\.[0-9a-f]{16}(-[0-9a-f]+)?$")
-# An unfinished file that has not changed for so long was left by a killed process.
+# An unfinished file that has not changed for this long was left by a killed process.
 PART_FOR_S = 600.0
-# Snapshots of other clusters that stay in any case.
+# This many snapshots of other clusters always stay.
 OTHERS = 10
-# There must be room for so many more snapshots, or only OTHERS of the others stay.
+# Without room for this many more snapshots, only OTHERS of the other clusters' stay.
 ROOM = 2
-# Names for a file that is saved now.
+# How many names are tried for a new file.
 MAX_TRIED = 60
-# Files that are read whole, to help somebody choose.
+# How many files are read whole, to help the operator choose.
 MAX_SHOWN = 5
 
 
@@ -66,12 +66,12 @@ class Saved:
 
     @property
     def cluster_id(self) -> str:
-        """The cluster that it is of."""
+        """The cluster that the snapshot was taken from."""
         return self.meta.cluster_id
 
     @property
     def position(self) -> tuple[int, int]:
-        """Its age within its cluster: later ones are newer."""
+        """The term and index. Within a cluster, a higher position is newer."""
         return self.meta.term, self.meta.index
 
     @property
@@ -89,11 +89,11 @@ class Saved:
 class Found:
     """The snapshots in a directory."""
 
-    # By cluster, newest first.
+    # The snapshots of each cluster, newest first.
     clusters: dict[str, list[Saved]] = field(default_factory=dict)
-    # Names, with the reason.
+    # Names of damaged files, with the reason.
     damaged: dict[str, str] = field(default_factory=dict)
-    # Good or not, this version or this user cannot tell.
+    # Files that this version or this user cannot read. They may be intact.
     unreadable: dict[str, str] = field(default_factory=dict)
 
 
@@ -109,16 +109,16 @@ class Pruned:
     damaged: dict[str, str]
     # Older snapshots of the cluster that have a later time in their names.
     misnamed: int
-    # The newest snapshot of the cluster that has more than the one just saved.
+    # The cluster's newest snapshot with a higher index than the file just saved.
     lost: str
-    # The newest one of a former cluster, if this is the first of a cluster that did not
-    # begin with such a catalog: all disks may have been lost.
+    # The newest snapshot of a former cluster. It is set at the first snapshot of a
+    # cluster that was not restored from any of them: all disks may have been lost.
     former: str
 
 
 @dataclass(frozen=True, slots=True)
 class Candidate:
-    """A file that somebody may choose, and what is in it; None: it is damaged."""
+    """A file that the operator may choose. A damaged file has no ``summary``."""
 
     saved: Saved
     summary: Summary | None
@@ -127,12 +127,12 @@ class Candidate:
 
 
 class Undecided(ArchiveRefused):
-    """Nobody but the operator can say which snapshot is the right one."""
+    """Only the operator can say which snapshot is right."""
 
     def __init__(self, why: str, candidates: Sequence[Candidate], more: int) -> None:
         super().__init__(why)
         self.candidates = candidates
-        # Other clusters, with smaller snapshots.
+        # The number of further clusters, whose snapshots are smaller.
         self.more = more
 
 
@@ -141,9 +141,9 @@ class Newest:
     """The newest snapshot of a directory."""
 
     saved: Saved
-    # The one before it, if it cannot be used.
+    # The previous snapshot, in case the newest cannot be used.
     former: Saved | None
-    # Older ones of its cluster that have a later time.
+    # The number of older snapshots of the cluster that have a later time.
     later: int
     # Names of damaged files, with the reason.
     damaged: dict[str, str]
@@ -155,9 +155,9 @@ def name_at(now: datetime) -> str:
 
 
 def take_name(directory: Path, now: datetime, temporary: Path) -> Path:
-    """Give a file a name that no other has, even if another job does the same now.
+    """Reserve an unused name for a file, even if another job saves at the same time.
 
-    It is that of ``now``, or of one of the next seconds. Raises ArchiveRefused.
+    The name holds ``now``, or one of the next seconds. Raises ArchiveRefused.
     """
     for second in range(MAX_TRIED):
         path = directory / name_at(now + timedelta(seconds=second))
@@ -169,21 +169,21 @@ def take_name(directory: Path, now: datetime, temporary: Path) -> Path:
             if path.exists():
                 continue
         return path
-    raise ArchiveRefused(f"{directory} has files for each of the next seconds")
+    raise ArchiveRefused(f"{directory} has no free name for the next {MAX_TRIED} s")
 
 
 def set_aside(path: Path, summary: Summary) -> Path | None:
-    """Keep the snapshot at ``path`` if the one that will replace it may have less.
+    """Keep the snapshot at ``path`` if the new snapshot may hold less.
 
-    Its cluster may have begun with empty disks, or may have lost writes. Returns the
-    second name that the old file gets beside it. There may be OTHERS of them. Raises
-    ArchiveRefused.
+    The new snapshot's cluster may have begun with empty disks, or may have lost writes.
+    Returns the old file's second name, in the same directory. At most OTHERS files are
+    set aside. Raises ArchiveRefused.
     """
     try:
         with closing(DirectoryFiles(path.parent).open_read(path.name)) as file:
             old = read_saved_ends(file)
     except (OSError, SnapshotDamaged, NewerFormat):
-        return None  # There is none, or nothing that this version could have saved.
+        return None  # There is no file, or none that this version could have saved.
     if old.cluster_id == summary.cluster_id and old.index <= summary.index:
         return None
     if came_from(summary.cluster_id, old.cluster_id):
@@ -194,8 +194,8 @@ def set_aside(path: Path, summary: Summary) -> Path | None:
         kept = [one for one in beside if _ASIDE.sub("", one) == path.name != one]
         if len(kept) >= OTHERS:
             raise ArchiveRefused(
-                f"{path} is of another cluster, and {OTHERS} such files lie beside it"
-                " already: delete those that you do not need"
+                f"{path} is from another cluster, and {OTHERS} such files were already"
+                " set aside: delete those that you do not need"
             )
         aside.unlink(missing_ok=True)
         try:
@@ -232,30 +232,30 @@ def find(directory: Path) -> Found:
 
 
 def remove_unfinished(directory: Path, name: str = "") -> None:
-    """Remove what killed processes have left: of one file, or of all by ``name_at``.
+    """Remove the unfinished files that killed processes have left.
 
-    A full disk would otherwise never have room again. If it is not possible, the next
-    write says why.
+    A full disk would otherwise never have room again. Without ``name``, this covers all
+    names from ``name_at``. Errors are ignored, because the next write reports them.
     """
     with suppress(OSError):
         for part in directory.iterdir():
             match = _PART.fullmatch(part.name)
             if match and (match[1] == name if name else _SAVED.fullmatch(match[1])):
                 with suppress(OSError):
-                    # A clock that was ahead may have left a time to come.
+                    # A clock that was ahead may have left a time in the future.
                     if abs(time.time() - part.stat().st_mtime) > PART_FOR_S:
                         part.unlink()
 
 
 def prune(just_saved: Path, keep: int) -> Pruned:
-    """Remove old snapshots beside the one that was just saved, which always stays.
+    """Remove old snapshots from the directory of ``just_saved``, which always stays.
 
-    Kept are the newest ``keep`` of its cluster, and as many of all other clusters
+    The newest ``keep`` snapshots of its cluster stay, and as many of all other clusters
     together: first the newest of each, then the second of each. So a new cluster does
-    not push out the snapshots of the former one. If there are more clusters than that,
-    those whose newest snapshot is the smallest go first. It is never less than OTHERS,
-    and not more if the disk has little room. Files that are damaged are not counted,
-    and stay. Raises ArchiveRefused.
+    not push out the former cluster's snapshots. If there are more clusters than that,
+    the clusters whose newest snapshot is the smallest go first. The number for other
+    clusters is at least OTHERS, and exactly OTHERS if the disk has little room. Damaged
+    files are not counted, and stay. Raises ArchiveRefused.
     """
     directory = just_saved.parent
     found = find(directory)
@@ -265,7 +265,7 @@ def prune(just_saved: Path, keep: int) -> Pruned:
         raise ArchiveRefused(f"{just_saved} is gone, or damaged already")
     others = [files for files in clusters if files is not own]
     (index,) = (one.meta.index for one in own if one.path == just_saved)
-    # If the disks went back in time, what was lost is a history of its own.
+    # If the disks went back in time, the lost snapshots count as another cluster.
     lost = [one for one in own if one.meta.index > index]
     own = [one for one in own if one.meta.index <= index]
     others += [lost] if lost else []
@@ -301,7 +301,7 @@ def prune(just_saved: Path, keep: int) -> Pruned:
 
 
 def _continues(own: list[Saved], others: list[list[Saved]]) -> bool:
-    """Tell whether a cluster has the catalog of an earlier one, if there is any."""
+    """Tell whether a cluster was restored from another, or is the only cluster."""
     cluster_id = own[0].cluster_id
     return not others or any(came_from(cluster_id, o[0].cluster_id) for o in others)
 
@@ -335,9 +335,9 @@ def newest_in(directory: Path) -> Newest:
     last = _last_cluster(list(found.clusters.values()))
     if last is None:
         raise _undecided(
-            f"{directory} holds snapshots of {len(found.clusters)} clusters, and they"
-            " do not tell which one is right. After a loss of all disks, a cluster that"
-            " began empty may have saved the little that it knows",
+            f"{directory} holds snapshots of {len(found.clusters)} clusters, and the"
+            " files do not show which cluster is right. After a loss of all disks, a"
+            " cluster that began empty may have saved an almost empty catalog",
             list(found.clusters.values()),
         )
     furthest = max(last, key=lambda one: one.meta.index)
@@ -345,7 +345,7 @@ def newest_in(directory: Path) -> Newest:
         rest = [one for one in last if one is not furthest]
         raise _undecided(
             f"cluster {last[0].cluster_id} has lost writes: the newest snapshot in"
-            f" {directory} ends at index {last[0].meta.index}, and a former one at"
+            f" {directory} ends at index {last[0].meta.index}, and an older one at"
             f" {furthest.meta.index}",
             [rest, [furthest]],
         )
@@ -370,15 +370,15 @@ def _is_after(files: list[Saved], other: list[Saved]) -> bool:
 
 
 def _rivals(files: list[Saved], others: list[list[Saved]]) -> list[list[Saved]]:
-    """Return the earlier clusters whose catalog nobody has given up for this one."""
+    """Return the earlier clusters that no restore has given up for this cluster."""
     while others:
         origin = next(
             (o for o in others if came_from(files[0].cluster_id, o[0].cluster_id)), None
         )
         if origin is None:
-            # Earlier versions did not write it down.
+            # Earlier versions did not record the origin.
             return others if len(others) > 1 else []
-        # What was saved after the origin was there when somebody went back to it.
+        # The operator saw the later snapshots, and still went back to the origin.
         others = [o for o in others if o is not origin and o[0].at_ms < origin[0].at_ms]
         files = origin
         if first_index(files[0].cluster_id) == 1:

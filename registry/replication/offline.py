@@ -28,7 +28,7 @@ from registry.replication.snapshot_files import (
 def came_from(cluster_id: str, former_id: str) -> bool:
     """Tell whether a restored cluster began with the catalog of another.
 
-    Those that earlier versions restored do not say it.
+    The ids of clusters that earlier versions restored do not record their origin.
     """
     is_restored = first_index(cluster_id) > 1
     return is_restored and int(cluster_id[8:12], 16) == origin_mark(former_id)
@@ -113,8 +113,8 @@ def restore(path: Path, directory: Path) -> Summary:
 def _begin(state: LoadedState, files: DirectoryFiles, former_id: str) -> Summary:
     """Begin a new cluster with the catalog of the cluster ``former_id``.
 
-    The new id says so (see ``came_from``), and begins with a checksum of the state:
-    `registry doctor` recognizes clusters that began with the same one.
+    The new id records that origin (see ``came_from``), and begins with a checksum of
+    the state, so that `registry doctor` recognizes clusters that began with one state.
     """
     checksum = 0
     for chunk in state.ledger.snapshot():

@@ -85,8 +85,8 @@ def load(path: Path) -> tuple[LoadedState, Summary]:
     return state, state.summary(meta.cluster_id, meta.saved_at_ms)
 
 
-# Returns the path that a verified file gets, from its temporary one and its content.
-# What is there then is replaced. Raises ArchiveRefused, or OSError.
+# Takes the temporary path and the summary of a verified file, and returns its final
+# path. A file at that path is replaced. Raises ArchiveRefused, or OSError.
 Settle = Callable[[Path, Summary], Path]
 
 
@@ -113,7 +113,7 @@ def receive(
             summary = inspect(temporary)
             path = settle(temporary, summary)
             writer.publish(path.name)
-            # If the two are links to one file, the rename has done nothing.
+            # If both names are links to one file, the rename has done nothing.
             temporary.unlink(missing_ok=True)
     except BaseException:
         writer.abort()
@@ -122,7 +122,7 @@ def receive(
 
 
 def _forget_cached(path: Path) -> None:
-    """Have a file that was synced read from the disk, not from memory."""
+    """Drop a synced file from the page cache, so that it is verified from the disk."""
     if sys.platform != "darwin":
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
         try:

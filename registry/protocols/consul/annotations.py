@@ -1,5 +1,5 @@
-"""What Consul's clients say of a registration and expect back, but the catalog does not
-know: the keys in ``Registration.annotations``.
+"""The keys in ``Registration.annotations`` for values that Consul's clients send and
+expect back, but that have no field in the catalog.
 
 The keys are stored in the log, so they never change. A key is left out if its value is
 the default.
@@ -15,11 +15,12 @@ ID = "consul.id"
 NODE = "consul.node"
 NODE_ADDRESS = "consul.node_address"
 NODE_META = "consul.node_meta"
-# Of the service; a JSON object: {"lan": {"Address": "10.0.0.1", "Port": 80}}.
+# The service's tagged addresses, as a JSON object:
+# {"lan": {"Address": "10.0.0.1", "Port": 80}}.
 TAGGED_ADDRESSES = "consul.tagged_addresses"
-# A decimal number.
+# Weights.Warning, as a decimal number.
 WARNING_WEIGHT = "consul.warning_weight"
-# "true".
+# "true" if the client has set EnableTagOverride.
 TAG_OVERRIDE = "consul.tag_override"
 # The address of the client that registered. It is never shown.
 ORIGIN = "consul.origin"

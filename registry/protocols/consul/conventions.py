@@ -24,7 +24,7 @@ PREFIX = "/v1/"
 TOKEN_HEADER = "X-Consul-Token"
 INDEX_HEADER = "X-Consul-Index"
 
-# By the first part of the path.
+# The features that this registry lacks, by the first part of their paths.
 _NOT_OFFERED = {
     "acl": "ACL system; its tokens are in a file",
     "config": "service mesh",
@@ -115,6 +115,6 @@ def _not_offered(path: str) -> str:
     if missing is None and path.endswith("/") and path != PREFIX:
         return "This path ends with a slash: leave it out, or add the name or id."
     return (
-        f"This registry has no {missing or 'such path'}. Of Consul's API it offers the"
-        " registration, health checks and discovery of services."
+        f"This registry has no {missing or 'such path'}. It offers only Consul's paths"
+        " for the registration, health checks and discovery of services."
     )

@@ -20,14 +20,14 @@ from registry.protocols.plain_errors import plain_error
 from registry.services.discovery import Discovery
 
 PREFIX = "/eureka/"
-# The cause of a 404, which has no body.
+# Holds the cause of a 404, because that answer has no body.
 CAUSE_HEADER = "X-Registry-Cause"
 
-# Spring's and Netflix's. Some clients double the slash at the end of their base URL.
+# The base paths of Spring and Netflix. Some clients double the slash at the end.
 _BASES = ("/eureka", "/eureka/", "/eureka/v2", "/eureka/v2/")
 _PART = re.compile(r"\{(\w+)\}")
 _NO_SUCH_PATH = (
-    "This registry has no such path. Of Eureka's API it offers apps, instances, vips"
+    "This registry has no such path. It offers Eureka's apps, instances, vips"
     " and svips, under /eureka/ and /eureka/v2/. The URL for eureka-js-client must"
     " end with /eureka/apps/."
 )
@@ -51,7 +51,7 @@ def authorization(request: web.Request) -> str | None:
 
 
 def refuse_if_cut_off(discovery: Discovery, longest_s: float) -> None:
-    """Raise NoLeader if none was heard for longer: the client tries its next server."""
+    """Raise NoLeader after a long silence, so that the client tries its next server."""
     silent_s = discovery.silent_ms() / 1000
     if silent_s > longest_s:
         raise NoLeader(
@@ -77,7 +77,7 @@ def error_response(_request: web.Request, error: RegistryError) -> web.Response:
         response.headers["WWW-Authenticate"] = 'Basic realm="service-registry"'
         return response
     if isinstance(error, RegistrationChanged | ServiceIdTaken):
-        # Others kept overtaking it. eureka-js-client tries again only after a 5xx.
+        # The write lost every race. eureka-js-client tries again only after a 5xx.
         status = web.HTTPServiceUnavailable.status_code
     if isinstance(error, NoLeader):
         # After a 503, Spring waits for a second and asks the same server again.

@@ -1,8 +1,8 @@
-"""How a registration of Eureka's clients stands in the catalog.
+"""How the catalog stores the registrations of Eureka's clients.
 
-What the catalog has no field for is one annotation, and a status override is a
-maintenance with a certain reason. Both are stored in the log, so their names and texts
-never change. Nor do the rules that derive our ids and names from Eureka's.
+One annotation holds all values that have no field in the catalog. A status override is
+a maintenance with a certain reason. Both are stored in the log, so their names and
+texts never change. Nor do the rules that derive our ids and names from Eureka's.
 """
 
 import hashlib
@@ -22,7 +22,7 @@ from registry.model import (
 )
 
 ANNOTATION = "eureka"
-# The status follows.
+# The reason of a maintenance that is an override; the status is appended.
 OVERRIDE_REASON = "Eureka's status override: "
 
 
@@ -47,7 +47,7 @@ class Original(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     instance_id: str
     host_name: str
     ip_address: str = ""
-    # The client's own word, whatever overrides it.
+    # The status that the client sent, even while an override hides it.
     status: EurekaStatus = EurekaStatus.UP
     port: int = 0
     is_port_enabled: bool = True
@@ -66,7 +66,7 @@ class Original(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     data_center_name: str = "MyOwn"
     data_center_metadata: dict[str, str] = {}
     renewal_interval_s: int = 30
-    # By the client's clock: when it last changed any of this. 0: it did not say.
+    # When the client last changed these values, by its own clock; 0 if it did not say.
     last_dirty_ms: int = 0
 
 
@@ -79,8 +79,8 @@ _DIGEST_CHARS_OF_NAME = 8
 def service_id_of(app: str, instance_id: str) -> ServiceId:
     """Return our id for an instance, such as ``shop~web-1:shop:8080``.
 
-    Different instances get different ids: only the readable form has a tilde, and the
-    first one ends the application. The other form ends with a digest.
+    Different instances get different ids: only the readable form has a tilde, and its
+    first tilde ends the application. The other form ends with a digest.
     """
     app = app.upper()
     readable = f"{app.lower()}~{instance_id}"
@@ -103,7 +103,7 @@ def service_name_of(word: str) -> ServiceName:
 
 
 def names_of(original: Original) -> tuple[ServiceName, ...]:
-    """Return all names under which callers find it. The first one is its service."""
+    """Return all names under which callers find an instance, its service's first."""
     words = (
         *original.vip_address.split(","),
         original.app,

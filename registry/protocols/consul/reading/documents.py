@@ -1,7 +1,7 @@
 """Consul's JSON objects for nodes, services and checks. Pure.
 
-``CreateIndex`` and ``ModifyIndex`` are 0 in them, as on Consul's agent paths. So two
-objects are equal if a client can see no other difference. ``stamped`` fills them in.
+``CreateIndex`` and ``ModifyIndex`` are 0, as on Consul's agent paths, so two objects
+are equal if they differ in nothing else. ``stamped`` fills in the indexes.
 """
 
 from functools import lru_cache
@@ -30,7 +30,7 @@ def stamped(text: bytes, created: int, modified: int) -> bytes:
 
 @lru_cache(4_096)
 def node_id(name: str) -> str:
-    """Return the id of a node. Traefik tells services with one id apart by it."""
+    """Return the id of a node. Traefik needs it to tell services with one id apart."""
     return str(uuid5(NAMESPACE_DNS, name))
 
 

@@ -4,5 +4,5 @@ endpoints -> services, checks (bodies, read with document) -> writer -> Registra
                                                                 |
                             ids (which registration is meant), changes (the result)
 
-Before a body is read, spelling looks for mistyped keys in it.
+Before a body is translated, spelling checks it for mistyped keys.
 """

@@ -1,7 +1,7 @@
 """What a registration becomes when a client registers again or changes a check. Pure.
 
-Each result expects the generation that it was made from, so the log refuses it if
-another request came in between.
+Each request names the generation that it was made from, so the log refuses the request
+if another write came in between (compare-and-set).
 """
 
 from collections.abc import Iterable, Sequence
@@ -54,8 +54,8 @@ def registered(
 ) -> RegistrationRequest:
     """Return the request that registers a service. Raises InvalidField.
 
-    ``last_holder`` had the id last. Unlike ``former``, it may have ended or be of
-    another service.
+    ``last_holder`` is the last registration that had the id. Unlike ``former``, it may
+    have ended or belong to another service.
     """
     request, service_id = service.request, chosen.service_id
     pairs = dict(request.annotations + annotations_for(chosen.wanted, service_id))
@@ -98,7 +98,7 @@ def with_checks(former: Former, checks: Sequence[NamedCheck]) -> RegistrationReq
 def merged(
     former: Iterable[NamedCheck], new: Iterable[NamedCheck]
 ) -> tuple[NamedCheck, ...]:
-    """Return both; a new check takes the place of the former one with its id."""
+    """Return all checks. A new check replaces a former check with the same id."""
     return tuple({check.id: check for check in (*former, *new)}.values())
 
 
@@ -107,8 +107,8 @@ def with_statuses(
 ) -> tuple[NamedCheck, ...]:
     """As ``merged``, for the checks of ``catalog/register``, which have only a status.
 
-    They replace no check with a TTL or a probe. A new status alone changes nothing
-    here: it is reported afterwards.
+    Such a check never replaces a check with a TTL or a probe. A new status alone
+    changes nothing here: the writer reports it afterwards.
     """
     by_id = {check.id: check for check in former}
     for check in new:
@@ -133,9 +133,10 @@ def _other_origins(holder: Registration, client: Client) -> str:
 def _kept_checks(
     before: Registration, request: RegistrationRequest
 ) -> list[NamedCheck]:
-    """Checks outlast registering again, but not probes of an address that was left.
+    """Return the checks that outlast registering again. A move drops the probes.
 
-    Those of a copy by `registry import` end with the copy: nobody would report them.
+    If a service replaces a copy that `registry import` made, all the copy's checks are
+    dropped, because no client would report them.
     """
     if COPY_MARK in before.metadata and COPY_MARK not in request.metadata:
         return []
@@ -144,7 +145,7 @@ def _kept_checks(
 
 
 def _not_renamed(kept: list[NamedCheck], service: Service) -> list[NamedCheck]:
-    """Leave out ``service:ID`` if it is ``service:ID:1`` now: nobody would pass it."""
+    """Drop ``service:ID`` if it became ``service:ID:1``: no client would report it."""
     new_ids = {check.id for check in service.request.checks}
     if not new_ids:
         return kept
@@ -158,7 +159,7 @@ def _not_renamed(kept: list[NamedCheck], service: Service) -> list[NamedCheck]:
 def _written_back(
     request: RegistrationRequest, before: Registration
 ) -> RegistrationRequest:
-    """Keep what a service lives by, when a tool changes it through the catalog."""
+    """Keep a service's origins, lease and probe when a catalog write changes it."""
     pairs = [pair for pair in request.annotations if pair[0] not in _OF_NODE]
     pairs += [pair for pair in before.annotations if pair[0] in _OF_CLIENTS]
     request = replace(request, annotations=tuple(pairs), ttl_seconds=before.ttl_seconds)
@@ -178,10 +179,10 @@ def _is_probed(request: RegistrationRequest) -> bool:
 
 
 def _first_status(request: RegistrationRequest, former: Former | None) -> Status:
-    """An instance that is healthy stays so with either status."""
+    """Return the initial status. A healthy instance stays healthy in any case."""
     if not _is_probed(request):
         return Status.HEALTHY
-    # ``Status`` is for a new check. It must not undo what a probe has found.
+    # A check's ``Status`` counts only at first. It must not undo a probe's result.
     if (
         former is not None
         and former.slot.status is not Status.HEALTHY
@@ -194,8 +195,10 @@ def _first_status(request: RegistrationRequest, former: Former | None) -> Status
 
 
 def _same_status(request: RegistrationRequest, former: Former) -> Status:
-    """Return the status that leaves the instance as it is, unless nothing could end
-    that status any more.
+    """Return the initial status that keeps the instance's current status.
+
+    An instance that loses its last probe becomes healthy, because nothing could end a
+    failure that the probe found.
     """
     before, slot = former.registration, former.slot
     lost_probes = before.probed is not None and not _is_probed(request)

@@ -13,8 +13,8 @@ from registry.protocols.consul.writing.document import Document
 from registry.protocols.probe_urls import Address, aimed, requesting, target_of
 from registry.protocols.registrations.checks import INTERVAL_S, MAX_TIMES, TIMEOUT_S
 
-# Consul's own. Its users rely on the last: they ask for removal after a few seconds,
-# which would end a service that is still starting.
+# These are Consul's values. Its users rely on MIN_REMOVE_AFTER_S: they ask for removal
+# after a few seconds, which would end a service that is still starting.
 DEFAULT_TIMEOUT_S = 10.0
 MIN_INTERVAL_S = 1.0
 MIN_REMOVE_AFTER_S = 60.0
@@ -30,7 +30,7 @@ STATES = {
     "warning": CheckState.WARNING,
     "critical": CheckState.FAILING,
 }
-# How the ids begin that Consul makes up for the checks of a service.
+# The prefix of the default ids that Consul gives to the checks of a service.
 ID_PREFIX = "service:"
 
 _NO_AGENT = "no agent runs beside the service"
@@ -48,7 +48,7 @@ _NOT_OFFERED = {
 }
 # A method or the name of a header (RFC 9110).
 _TOKEN = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
-# The probe frames its request itself, as Go does.
+# These headers are dropped: the probe frames its request itself, as Go does.
 _FRAMING = frozenset(("content-length", "transfer-encoding", "trailer"))
 
 
@@ -62,7 +62,7 @@ def of_service(
         made_up = ID_PREFIX + consul_id + (f":{number}" if len(sent) > 1 else "")
         check_id = definition.text("CheckID", limits.MAX_CHECK_ID_LENGTH) or made_up
         if check_id in checks:
-            raise definition.invalid("CheckID", "is that of another check, too")
+            raise definition.invalid("CheckID", "is already used by another check")
         checks[check_id] = translated(definition, check_id, address)
     return tuple(checks.values())
 
@@ -94,7 +94,7 @@ def finding(sent: Document, check_id: str) -> Finding:
 
 
 def status_only(definition: Document, check_id: str) -> NamedCheck:
-    """Return a check that keeps its status until it is given another one."""
+    """Return a check that keeps its status until a client sets a new status."""
     return NamedCheck(
         kind=REPORTED_KIND,
         id=check_id,
@@ -210,7 +210,7 @@ def _headers(definition: Document) -> tuple[tuple[str, str], ...]:
     headers = []
     for name, sent in definition.mapping("Header").items():
         if _TOKEN.fullmatch(name) is None:
-            raise definition.invalid("Header", "has a name that no header can have")
+            raise definition.invalid("Header", "has an invalid header name")
         values = [] if sent is None else sent if isinstance(sent, list) else [sent]
         for value in values:
             if not isinstance(value, str) or not value.isprintable():

@@ -121,7 +121,7 @@ class Document:
     def seconds(self, key: str, low_s: float, high_s: float) -> float:
         """Return a duration; 0 if it is absent or negative.
 
-        One below ``low_s`` is raised to it, as Consul does.
+        As in Consul, a shorter duration is raised to ``low_s``.
         """
         value = self.get(key)
         found_s = go_seconds(value or 0)
@@ -133,7 +133,7 @@ class Document:
         return max(low_s, found_s) if found_s > 0 else 0.0
 
     def mapping(self, key: str) -> Fields:
-        """Return an object whose keys are the client's own."""
+        """Return an object whose keys the client chooses."""
         return _object(self.get(key) or {}, self.name(key))
 
     def child(self, key: str) -> "Document":

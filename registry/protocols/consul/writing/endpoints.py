@@ -153,7 +153,7 @@ class Writes:
         return body
 
     def _writer(self, request: web.Request, node: str = "") -> Writer:
-        """Call it once the body has arrived: the deadline begins now."""
+        """Call this after the body has arrived, because the deadline begins now."""
         origin = "" if node else origin_of(request, self._context.config)
         client = Client(origin=origin, node=node)
         return Writer(self._context, client, Rights(request), partial(warn, request))

@@ -1,15 +1,15 @@
 """Which registration a client means by an id. Pure.
 
 In Consul an id is unique on one agent only, so a fleet may use the same id on every
-machine. Here ids are unique in the cluster. So each of Consul's ids has two of ours:
+machine. Here ids are unique in the cluster. So each Consul id maps to two ids:
 
     plain     the same text, if it is a valid id of ours; the first client gets it
     private   derived from the id and the client; used if the plain one is taken
 
-A client looks for its own registration first. One that has none may be an operator, or
-come through another proxy: it gets another client's registration if only one can be
-meant. A client whose registration was replaced by another's is no operator: when it
-stops, it must not take its successor along.
+A look-up tries the client's own registration first. A client without a registration may
+be an operator, or may come through another proxy. It gets another client's registration
+if there is only one candidate. That does not apply to a client whose registration was
+replaced: when that client stops, it must not deregister its successor.
 
 All of this happens within the `Scope` of the client's token.
 """
@@ -39,7 +39,7 @@ _NOT_ALLOWED = re.compile(r"^[^A-Za-z0-9_]|[^A-Za-z0-9._:-]")
 
 @dataclass(frozen=True, slots=True)
 class Client:
-    """What stands for Consul's agent: an address, or the node that a request names."""
+    """Stands for Consul's agent: the client's address, or the node that it names."""
 
     origin: str = ""
     node: str = ""
@@ -61,7 +61,7 @@ class Found:
     """The result of a look-up."""
 
     registration: Registration | None = None
-    # False if a replica that is behind could have missed a better one.
+    # False if a replica that is behind could have missed a better match.
     is_certain: bool = False
     # True if nothing was found because several registrations could be meant.
     is_ambiguous: bool = False
@@ -69,21 +69,21 @@ class Found:
 
 @dataclass(frozen=True, slots=True)
 class Chosen:
-    """The id for a registration. It is the wanted one, or a substitute for it."""
+    """The id for a registration: the wanted id, or a substitute (see `scope.py`)."""
 
     service_id: ServiceId
     wanted: ServiceId
 
 
 def plain_id(consul_id: str) -> ServiceId:
-    """Return our id for the first client that registers this one."""
+    """Return our id for the first client that registers this Consul id."""
     if SERVICE_ID.fullmatch(consul_id):
         return ServiceId(consul_id)
     return _derived(consul_id, "")
 
 
 def private_id(consul_id: str, client: Client) -> ServiceId:
-    """Return our id for a client that finds the plain one taken."""
+    """Return our id for a client that finds the plain id taken."""
     return _derived(consul_id, client.scope)
 
 
@@ -95,7 +95,7 @@ def _derived(consul_id: str, scope: str) -> ServiceId:
 
 
 def id_to_register(scope: Scope, service: Service, client: Client) -> Chosen:
-    """Return the id that a registration gets; it replaces what has this id."""
+    """Return the id for a registration, which replaces any holder of that id."""
     consul_id = service.consul_id
     known = next(iter(own_registrations(scope, consul_id, client)), None)
     if known is None and client.node:
@@ -105,11 +105,12 @@ def id_to_register(scope: Scope, service: Service, client: Client) -> Chosen:
     plain, private = plain_id(consul_id), private_id(consul_id, client)
     holder = scope.last_holder(plain)
     gone = None if holder is None else scope.catalog.gone(holder.service_id)
-    # A client that did not deregister may be back, and must find that it has ended.
+    # Keep the tombstone of another client that did not deregister: that client may come
+    # back, and must learn that its registration has ended.
     if gone and (gone.cause == DEREGISTERED or client.owns(gone.registration)):
         holder = None
     if holder is None or _gives_way(holder, service, client):
-        # Replicas of 0.2.0 know no substitutes, but find one that is the private id.
+        # Replicas of 0.2.0 know no substitutes, but they do look up the private id.
         return Chosen(scope.id_for(plain, private), plain)
     return Chosen(scope.id_for(private), private)
 
@@ -117,7 +118,7 @@ def id_to_register(scope: Scope, service: Service, client: Client) -> Chosen:
 def _at_its_address(
     catalog: Catalog, service: Service, client: Client
 ) -> Registration | None:
-    """Find what a tool means on a node, if a service has got a private id for it."""
+    """Find the node's registration by its address, as it may have a private id."""
     request = service.request
     for key in catalog.keys_of(request.name, request.host, request.port):
         for found in registrations_at(catalog, key):
@@ -127,7 +128,7 @@ def _at_its_address(
 
 
 def _gives_way(holder: Registration, service: Service, client: Client) -> bool:
-    """True if another client's registration is taken for an earlier one of this."""
+    """True if another client's registration counts as an earlier run of the service."""
     request = service.request
     if holder.name != request.name or client.node:
         return False
@@ -135,7 +136,7 @@ def _gives_way(holder: Registration, service: Service, client: Client) -> bool:
         return False
     is_same_host = canonical_host(holder.host) == canonical_host(request.host)
     is_of_our_api = not annotations.text(holder, annotations.ORIGIN)
-    # Without checks, nothing would ever end it if the service has moved.
+    # Without checks, nothing would ever end the holder after the service has moved.
     return is_same_host or is_of_our_api or not holder.checks
 
 
@@ -144,8 +145,8 @@ def own_registrations(
 ) -> list[Registration]:
     """Return what a client has registered under an id, newest first.
 
-    There are several only if a replica that was behind has chosen the id of one, or if
-    they were registered with narrower tokens.
+    There are several only if a lagging replica chose an id, or if the client registered
+    them with narrower tokens.
     """
     own = scope.registrations(private_id(consul_id, client))
     own += filter(client.owns, scope.registrations(plain_id(consul_id)))
@@ -162,7 +163,7 @@ def find_service(scope: Scope, consul_id: str, client: Client) -> Found:
     if has_ended(scope, consul_id, client):
         return Found()
     if plain is not None and annotations.consul_id(plain) != consul_id:
-        return Found(plain, is_certain=True)  # It was asked for by a derived id.
+        return Found(plain, is_certain=True)  # The client sent a derived id.
     return _of_others(list(_namesakes(scope, consul_id)), client)
 
 
@@ -186,7 +187,7 @@ def find_check(scope: Scope, check_id: str, client: Client) -> Found:
 
 
 def was_replaced(scope: Scope, consul_id: str, client: Client) -> bool:
-    """True if another client has taken an id, and this one has not registered since."""
+    """True if another client took the id, and this client has not registered since."""
     holder = scope.last_holder(plain_id(consul_id))
     if holder is None:
         return False
@@ -199,7 +200,7 @@ def was_replaced(scope: Scope, consul_id: str, client: Client) -> bool:
 
 
 def _services_named_in(check_id: str) -> Iterator[str]:
-    """Yield what ID may be in ``service:ID`` and ``service:ID:n``."""
+    """Yield the possible values of ID in ``service:ID`` and ``service:ID:n``."""
     if check_id.startswith(ID_PREFIX):
         rest = check_id.removeprefix(ID_PREFIX)
         yield rest
@@ -209,7 +210,7 @@ def _services_named_in(check_id: str) -> Iterator[str]:
 
 
 def has_ended(scope: Scope, consul_id: str, client: Client) -> bool:
-    """True if the client had this id. It must register again, not use another's."""
+    """True if the client's registration has ended, so that it must register again."""
     if scope.tombstones(private_id(consul_id, client)):
         return True
     ended = scope.tombstones(plain_id(consul_id))
@@ -217,7 +218,7 @@ def has_ended(scope: Scope, consul_id: str, client: Client) -> bool:
 
 
 def _namesakes(scope: Scope, consul_id: str) -> Iterator[Registration]:
-    """Yield all registrations with this id in the service that has the plain one."""
+    """Yield all registrations with this id in the service that holds the plain id."""
     catalog, first = scope.catalog, scope.last_holder(plain_id(consul_id))
     view = None if first is None else catalog.service(first.name)
     for instance in () if view is None else view.instances:
@@ -234,7 +235,7 @@ def registrations_at(catalog: Catalog, key: Key) -> list[Registration]:
 
 
 def _of_others(candidates: Sequence[Registration], client: Client) -> Found:
-    """Choose among other clients' registrations: the only one, or that at its host."""
+    """Choose the only candidate, or the only candidate at the client's host."""
     here = [c for c in candidates if canonical_host(c.host) == client.origin]
     return _only(here or candidates)
 

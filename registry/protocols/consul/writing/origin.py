@@ -1,8 +1,8 @@
-"""The address of a client, also behind a proxy that names it. It tells clients apart,
-and is the host of a service that is registered without one.
+"""Finds the address of a client, also behind a proxy that names it in a header.
 
-A client can claim any address in these headers. That only chooses among registrations
-that it may change anyway, or a host that it could send as ``Address``.
+The address tells clients apart, and is the default host of their services. A client can
+claim any address in these headers, but gains nothing: it only chooses among
+registrations that it may change anyway, or a host that it could send as ``Address``.
 """
 
 import ipaddress
@@ -16,14 +16,14 @@ from registry.catalog.limits import MAX_HOST_LENGTH
 from registry.config.settings import Config
 from registry.http.reading.hosts import is_host
 
-# Of a client of `admin.sock`.
+# The origin of a client that uses `admin.sock`.
 SOCKET = "socket"
 
 _FOR = re.compile(r'\bfor="?([^",;]+)', re.IGNORECASE)
 
 
 def origin_of(request: web.Request, config: Config) -> str:
-    """Return what tells a client from others: its address.
+    """Return the address that tells a client from other clients.
 
     Each machine may call a replica of its own, so loopback stands for that machine.
     """
@@ -75,7 +75,7 @@ def _is_for_others(host: str) -> bool:
 
 
 def _peer_of(request: web.Request) -> str:
-    """Return the address of the connection; empty for a socket in a folder."""
+    """Return the address of the connection; empty for a Unix socket."""
     return canonical_host(request.remote or "")
 
 

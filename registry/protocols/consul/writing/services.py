@@ -1,6 +1,6 @@
 """Translates the bodies that describe a service into registrations. Pure.
 
-The results have no id of ours yet: which one they get depends on the catalog.
+The results have no ``service_id`` yet, because that id depends on the catalog.
 """
 
 from dataclasses import dataclass
@@ -19,7 +19,7 @@ from registry.protocols.consul.writing.document import Document
 from registry.protocols.probe_urls import Address
 from registry.protocols.writes import by_our_rule, labels_in
 
-# So that the ids that are made up for its checks fit.
+# A service's id must leave room for the default ids of its checks.
 MAX_ID_LENGTH = limits.MAX_CHECK_ID_LENGTH - len(
     f"{checks.ID_PREFIX}:{limits.MAX_CHECKS}"
 )
@@ -33,7 +33,7 @@ _NO_MESH = "is not supported, as this registry has no service mesh"
 class Service:
     """What a client wants to register."""
 
-    # As the client knows it.
+    # The id by which the client knows the service.
     consul_id: str
     request: RegistrationRequest
 

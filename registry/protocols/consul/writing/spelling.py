@@ -2,10 +2,10 @@
 
 A mistyped ``Check`` would leave a service listed for good, and a mistyped ``ServiceID``
 would deregister a whole node. So a key that resembles a field is refused with
-InvalidField. Any other gets a warning only, as a newer Consul may know it.
+InvalidField. Other unknown keys only get a warning, as a newer Consul may know them.
 
 The lists follow Consul 1.21 and its clients. Clients send back what they have read, so
-the fields of answers are among the ignored ones.
+the fields of answers are accepted and ignored.
 """
 
 from registry.catalog import limits
@@ -20,7 +20,7 @@ _IGNORED_EVERYWHERE = """
 
 
 class _Fields:
-    """The fields of one kind of object, each list with spaces between the names."""
+    """The fields of one kind of object. Spaces separate the names in both arguments."""
 
     def __init__(self, *, read: str, ignored: str = "") -> None:
         self._known = f"{read} {ignored} {_IGNORED_EVERYWHERE}".split()
@@ -64,27 +64,27 @@ _REMOVAL = _Fields(read="CheckID Node ServiceID", ignored="Address")
 
 
 def judge_service(body: Document, warn: Warn) -> None:
-    """Look at the body of ``agent/service/register``."""
+    """Check the keys of ``agent/service/register``."""
     _refuse_file(body, "Service", ", or use `consul services register FILE`")
     _judge_service(body, warn)
     _judge_checks(body, warn)
 
 
 def judge_check(body: Document, warn: Warn) -> None:
-    """Look at the body of ``agent/check/register`` or ``agent/check/update``."""
+    """Check the keys of ``agent/check/register`` or ``agent/check/update``."""
     _refuse_file(body, "Check")
     _CHECK.judge(body, warn)
 
 
 def judge_entry(body: Document, warn: Warn) -> None:
-    """Look at the body of ``catalog/register``."""
+    """Check the keys of ``catalog/register``."""
     _ENTRY.judge(body, warn)
     _judge_service(body.child("Service"), warn)
     _judge_checks(body, warn)
 
 
 def judge_removal(body: Document, warn: Warn) -> None:
-    """Look at the body of ``catalog/deregister``."""
+    """Check the keys of ``catalog/deregister``."""
     _REMOVAL.judge(body, warn)
 
 

@@ -24,7 +24,7 @@ from registry.protocols.eureka.reading.lists import (
 from registry.protocols.eureka.stored import ANNOTATION, EurekaStatus, Original
 from registry.services.discovery import as_text
 
-# The lease of a registration that has none: the largest of Java's integers.
+# The lease shown for a registration without a TTL: the largest of Java's integers.
 ENDLESS_S = 2**31 - 1
 _EMPTY_MAP = {"@class": "java.util.Collections$EmptyMap"}
 
@@ -40,7 +40,7 @@ _ESCAPED_IN_NAME = re.compile(f"^[^{_LETTERS}]|[^{_LETTERS}0-9.-]")
 
 
 class Format(Protocol):
-    """The parts of a document. ``instance`` lacks its end, which has the action."""
+    """The parts of a document. ``instance_end`` closes ``instance`` with the action."""
 
     content_type: str
     separator: bytes
@@ -206,7 +206,7 @@ def _port(number: int, *, is_enabled: bool) -> dict[str, object]:
 
 
 def _data_center(said: Original) -> dict[str, object]:
-    """A Java client fails on the whole list if it lacks one class or name."""
+    """A Java client fails on the whole list if it does not know a class or a name."""
     if said.data_center_name == "Amazon":
         return {
             "@class": "com.netflix.appinfo.AmazonInfo",
@@ -267,7 +267,7 @@ def _escaped(found: re.Match[str]) -> str:
 def _name(key: str) -> str:
     """Return a key as XStream's ``XmlFriendlyNameCoder`` writes it and reads it back.
 
-    That leaves a colon as it is, which other parsers take for an unknown namespace.
+    Unlike XStream, we escape colons: other parsers would see an unknown namespace.
     """
     return _ESCAPED_IN_NAME.sub(_escaped_in_name, key)
 

@@ -14,12 +14,12 @@ from registry.errors import EncodedBody, MalformedRequest
 from registry.http.problems import MAX_BODY_BYTES, body_too_large
 from registry.http.reading.json_body import Fields, json_object
 
-# An instance with all the metadata that we take has about 150.
+# An instance with the largest metadata that we accept has about 150 elements.
 MAX_XML_ELEMENTS = 1_000
 MAX_XML_DEPTH = 8
 
 _GZIP = 16 + zlib.MAX_WBITS
-# After a byte order mark, also of UTF-16.
+# XML may begin with a byte order mark, also that of UTF-16.
 _XML = re.compile(rb"[\xef\xbb\xbf\xfe\xff\x00\s]*<")
 # How XStream, with which Java's clients write XML, escapes the names of elements.
 _ESCAPE = re.compile(r"__|_-|_\.(?!d[89a-f])[0-9a-f]{4}")
@@ -29,16 +29,16 @@ _ESCAPED = {"__": "_", "_-": "$"}
 def unpacked(body: bytes, encoding: str) -> bytes:
     """Undo a Content-Encoding. Raises EncodedBody, MalformedRequest or BodyTooLarge."""
     if encoding.strip().lower() not in ("gzip", "x-gzip"):
-        raise EncodedBody("send it with gzip, or without Content-Encoding")
+        raise EncodedBody("send the body with gzip, or without Content-Encoding")
     stream = zlib.decompressobj(_GZIP)
     try:
         plain = stream.decompress(body, MAX_BODY_BYTES + 1)
     except zlib.error as error:
-        raise MalformedRequest("the body is not gzip, as its header says") from error
+        raise MalformedRequest("the body is not valid gzip") from error
     if len(plain) > MAX_BODY_BYTES:
         raise body_too_large()
     if not stream.eof:
-        raise MalformedRequest("the gzip of the body breaks off")
+        raise MalformedRequest("the body's gzip data is truncated")
     return plain
 
 
@@ -48,7 +48,7 @@ def document_of(body: bytes) -> Fields:
 
 
 class _XmlReader:
-    """For one body. Without a DTD, no entity can grow or be fetched."""
+    """Reads one body. It refuses a DTD, so no entity can be expanded or fetched."""
 
     def __init__(self) -> None:
         # The fields and the pieces of text of each open element, below the document.

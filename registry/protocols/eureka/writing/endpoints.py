@@ -49,7 +49,7 @@ class Writes:
         subject["name"] = stored.names_of(sent.original)[0]
         wanted = request_of(sent)
         subject["host"] = wanted.host
-        # This warns of a host that only its own machine can reach.
+        # This check warns if other machines cannot reach the host.
         peer = request.remote or ""
         by_our_rule("host", wanted.host, "hostName", partial(warn, request), peer)
         await self._writer(request, sent.original.instance_id).register(sent, wanted)
@@ -82,18 +82,19 @@ class Writes:
         return web.Response()
 
     async def _add_metadata(self, request: web.Request) -> web.Response:
-        # Of a key that is there twice, the first value counts.
+        # If a key is there twice, its first value counts.
         pairs = {key: request.query[key] for key in request.query if key != "@class"}
         await self._writer(request).add_metadata(pairs)
         return web.Response()
 
     def _writer(self, request: web.Request, instance_id: str = "") -> Writer:
-        """Call it once the body has arrived: the deadline begins now."""
+        """Call this after the body has arrived, because the deadline begins now."""
         app = request.match_info["app"]
         instance_id = instance_id or request.match_info["instance_id"]
         subject = request.setdefault(parse.SUBJECT, {})
         subject["service_id"] = stored.service_id_of(app, instance_id)
-        # Spring gives up a heartbeat that outlasts its interval, and then stays here.
+        # Refuse at once: Spring abandons a heartbeat that outlasts its interval, and
+        # then keeps using this replica.
         context = self._context
         refuse_if_cut_off(context.discovery, context.config.request_deadline_seconds)
         return Writer(

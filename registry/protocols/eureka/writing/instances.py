@@ -16,17 +16,17 @@ from registry.protocols.eureka.stored import EurekaStatus, Original
 from registry.protocols.plain_errors import shown
 from registry.texts import scalars
 
-# Eureka's own.
+# These are Eureka's defaults.
 DEFAULT_LEASE_S = 90
 DEFAULT_RENEWAL_INTERVAL_S = 30
 DEFAULT_SECURE_PORT = 443
 
-# Of an id, and of the other texts that are no URLs.
+# The limit for ids, and for all other texts except URLs.
 MAX_TEXT_LENGTH = 512
 
 _MAX_JAVA_INT = 2**31 - 1
 _MAX_JAVA_LONG = 2**63 - 1
-# Java's callers fail at the whole list if one instance has another name.
+# Java's clients fail on the whole list if one instance names another data center.
 _DATA_CENTERS = {name.lower(): name for name in ("MyOwn", "Amazon", "Netflix")}
 
 
@@ -37,7 +37,7 @@ class SentInstance:
     original: Original
     metadata: Mapping[str, str]
     lease_s: float
-    # It counts only if the instance has none yet.
+    # This counts only if the instance has no override yet.
     override: EurekaStatus | None = None
 
 
@@ -118,7 +118,7 @@ def status_of(word: str, field: str) -> EurekaStatus:
 
 
 def timestamp_ms(value: object) -> int:
-    """Read ``lastDirtyTimestamp``; 0 if it is none. It never refuses a request."""
+    """Read ``lastDirtyTimestamp``. An invalid value counts as 0, and is not refused."""
     return _natural(value, _MAX_JAVA_LONG)
 
 

@@ -1,8 +1,8 @@
 """The registration that an instance of Eureka becomes. Pure; raises InvalidField.
 
-A client's own status other than UP is a reported check without a TTL, and fails from
-the start. So the command that registers the instance also keeps it off the lists,
-whatever a probe finds. Readers see it as starting until a failure is reported.
+A status other than UP becomes a reported check without a TTL, which fails from the
+start. So the command that registers the instance also keeps it off the lists, whatever
+a probe finds. Readers see the instance as starting until a failure is reported.
 """
 
 from collections.abc import Mapping
@@ -45,7 +45,7 @@ def request_of(sent: SentInstance) -> RegistrationRequest:
         annotations=_annotations(original),
         service_id=stored.service_id_of(original.app, original.instance_id),
         ttl_seconds=sent.lease_s,
-        # A healthy instance stays so. One that has failed must pass its probe again.
+        # A healthy instance stays healthy. A failed instance must pass its probe again.
         initial_status=Status.STARTING if probes else Status.HEALTHY,
     )
 
@@ -53,8 +53,8 @@ def request_of(sent: SentInstance) -> RegistrationRequest:
 def status_checks(status: EurekaStatus) -> tuple[NamedCheck, ...]:
     """Return the check for a client's own status; none for UP.
 
-    Its id is the cause that people read. It differs for each status, as a check would
-    keep its result when the client registers again.
+    The check's id is the cause that people read. Each status has its own id, because a
+    check keeps its result when the client registers again.
     """
     if status is EurekaStatus.UP:
         return ()
@@ -65,7 +65,7 @@ def _host(original: Original) -> str:
     for host in (original.host_name, original.ip_address):
         if is_host(host) and not is_wildcard(host):
             return host
-    rule = f"or ipAddr must say where callers reach the instance: one {HOST_RULE}"
+    rule = f"or ipAddr must say where callers reach the instance: that host {HOST_RULE}"
     raise invalid("hostName", rule)
 
 
@@ -85,7 +85,7 @@ def _probes(
     if not FLAG.check(metadata.get(PROBE_KEY) or False, f"metadata.{PROBE_KEY}", None):
         return ()
     field, url = "healthCheckUrl", original.health_check_url
-    # With TLS, Spring still sends a plain URL, of the same port.
+    # With TLS, Spring still sends an http:// URL, with the same port.
     if original.secure_health_check_url and (
         original.is_secure_port_enabled or not url
     ):

@@ -6,8 +6,8 @@ A look-up finds only what the client's token may register.
 
 A client stamps each change with its own clock (``lastDirtyTimestamp``). Eureka ignores
 an older stamp for good, which freezes an instance whose clock has jumped back. Here an
-older stamp counts as a late request only just after a registration. Otherwise it is
-taken, and a heartbeat with any other stamp makes the client register again.
+older stamp counts as a late request only just after a registration. Otherwise the stamp
+is accepted, and a heartbeat with any other stamp makes the client register again.
 """
 
 from collections.abc import Callable, Mapping
@@ -38,7 +38,7 @@ from registry.protocols.scope import annotations_for
 from registry.protocols.writes import BaseWriter, Rights, repeated
 from registry.services.discovery import as_text
 
-# For so long after a registration, a request with an older stamp counts as delayed.
+# For this long after a registration, a request with an older stamp counts as delayed.
 LATE_WITHIN_S = 30.0
 
 
@@ -54,11 +54,11 @@ class Writer(BaseWriter):
         # Chosen again whenever this replica has caught up, and for each attempt.
         self._service_id = self._our_id()
 
-    # The instance's own client
+    # Requests from the instance's own client
 
     async def register(self, sent: SentInstance, request: RegistrationRequest) -> None:
-        """Make or replace the registration. ``request`` is that of ``sent``."""
-        # Callers also look for it by its application and its other virtual addresses.
+        """Make or replace the registration. ``request`` was made from ``sent``."""
+        # Callers also find the instance by its application and other virtual addresses.
         self._rights.permit(*stored.names_of(sent.original))
         await repeated(lambda: self._try_to_register(sent, request))
 
@@ -76,7 +76,7 @@ class Writer(BaseWriter):
             return
         override = self._override(self._service_id) or sent.override
         if holder is not None and holder.name != request.name:
-            # The log gives no id to another name.
+            # The log refuses an id that another service holds.
             await self._end_if_there(holder)
         if override and not self._override(self._service_id):
             await self._begin_overridden(request, override)
@@ -89,20 +89,20 @@ class Writer(BaseWriter):
             raise RegistrationChanged("the newer registration has ended") from error
         self._warn(
             "this registration only renewed the lease, as its lastDirtyTimestamp is"
-            " older than that of the one just before it"
+            " older than that of the previous registration"
         )
 
     async def _begin_overridden(
         self, request: RegistrationRequest, override: EurekaStatus
     ) -> None:
-        """A maintenance needs a registration, which must not be listed until then."""
+        """Register without being listed, since a maintenance needs a registration."""
         probes = [check for check in request.checks if not check.is_reported]
         held = structs.replace(request, checks=(*status_checks(override), *probes))
         await self._write(held, EurekaStatus.STARTING, self._generation())
         try:
             await self._set_maintenance(self._service_id, request.name, override)
         except UnknownServiceId as error:
-            raise RegistrationChanged("another request has ended it") from error
+            raise RegistrationChanged("another request ended the instance") from error
 
     async def renew(self, last_dirty_ms: int, *, says_down: bool) -> None:
         """Renew the lease. Raises UnknownServiceId if the client must register."""
@@ -133,7 +133,7 @@ class Writer(BaseWriter):
         if says_down and original.status is EurekaStatus.UP:
             # py-eureka-client repeats in its heartbeats the override that it has set.
             return self._override(living.service_id) is not None
-        # A registration of several commands may have broken off.
+        # Registering takes several commands, and may have been interrupted.
         reported = tuple(check for check in living.checks if check.is_reported)
         return reported == status_checks(original.status) and not self._unreported(
             original.status
@@ -147,10 +147,10 @@ class Writer(BaseWriter):
         original = stored.original_of(living)
         return original is not None and dirty_ms < original.last_dirty_ms
 
-    # Anybody with the right
+    # Requests from any client with the right to register
 
     async def cancel(self) -> None:
-        """End the registration, also one of another API."""
+        """End the registration, even if another API has made it."""
         await self._catch_up()
         found = self._found(self._catalog.holder)
         try:
@@ -159,7 +159,7 @@ class Writer(BaseWriter):
             raise self._unknown() from error
 
     async def set_override(self, status: EurekaStatus) -> None:
-        """Override the status. UP ends an override, and replaces the client's word."""
+        """Override the status. UP ends an override and replaces the client's status."""
         await self._catch_up()
         if status is EurekaStatus.UP:
             await self._end_override(status)
@@ -168,7 +168,7 @@ class Writer(BaseWriter):
             await self._set_maintenance(found.service_id, found.name, status)
 
     async def remove_override(self, status: EurekaStatus | None) -> None:
-        """End an override, if there is one. ``status`` replaces the client's word."""
+        """End an override, if there is one. ``status`` replaces the client's status."""
         await self._catch_up()
         if self._override(self._found().service_id) is not None:
             await self._end_override(status)
@@ -182,7 +182,7 @@ class Writer(BaseWriter):
             await self._set_maintenance(found.service_id, found.name, None)
         drain = self._catalog.drain(key_of(found))
         if drain or self._catalog.maintenance(found.service_id):
-            self._warn("the instance stays drained: `registry undrain` ends that")
+            self._warn("the instance stays drained: `registry undrain` ends the drain")
 
     async def add_metadata(self, pairs: Mapping[str, str]) -> None:
         """Set some keys of the metadata, until the client registers again."""

@@ -203,10 +203,10 @@ REFUSED: list[tuple[dict[str, Any], str]] = [
     (probe(TCP="a"), "Check.TCP must be host:port"),
     (probe(TCP="a..b:1"), "Check.TCP has a host that must be"),
     (http(Header={"A": ["b\r\nC: d"]}), "Check.Header must hold"),
-    (http(Header={"A B": ["c"]}), "Check.Header has a name"),
+    (http(Header={"A B": ["c"]}), "Check.Header has an invalid header name"),
     (http(Method="GET /"), "Check.Method must be"),
     (http(Body="x" * limits.MAX_CHECKS_BYTES), "Checks of one service may have"),
-    ({"Checks": [{**TTL, "CheckID": "a"}] * 2}, "Checks[1].CheckID is that of another"),
+    ({"Checks": [{**TTL, "CheckID": "a"}] * 2}, "Checks[1].CheckID is already used"),
     ({"Checks": [TTL] * limits.MAX_CHECKS, "Check": TTL}, "Checks of one service"),
     (
         {"TaggedAddresses": {str(n): {"Port": 1} for n in range(500)}},

@@ -6,8 +6,8 @@
     comparison   selector ("==" | "!=" | ["not"] "contains" | ["not"] "matches") value
                  | selector "is" ["not"] "empty" | value ["not"] "in" selector
 
-As in Consul, a comparison with a field of ``Checks`` holds if it does for any check,
-and one with a missing key of a map holds only if it is negative.
+As in Consul, a comparison with a field of ``Checks`` holds if it holds for any check.
+If a map lacks the selected key, only negative comparisons hold.
 """
 
 import re
@@ -25,7 +25,7 @@ from registry.protocols.plain_errors import shown
 MAX_CHARS = 4_096
 MAX_COMPARISONS = 64
 MAX_DEPTH = 16
-# Of all patterns of a filter together.
+# The total length of all patterns in a filter.
 MAX_PATTERN_CHARS = 128
 
 Test = Callable[[Any], bool]
@@ -98,7 +98,7 @@ def _unquoted(literal: str) -> str:
 
 class _Parser:
     def __init__(self, tokens: list[_Token], fields: Fields) -> None:
-        # The next one is the last.
+        # A stack: the next token is at the end.
         self._tokens = [_END, _END, _END, *reversed(tokens)]
         self._fields = fields
         self._comparisons = 0

@@ -1,8 +1,9 @@
 """Regular expressions for ``matches``, without backtracking. Pure.
 
-Python's own can take exponential time, on the loop that Raft needs. Here a pattern is a
-function from the positions where a match may begin to those where it ends, as the bits
-of an integer. A step takes one pass over the text, so time is pattern times text. The
+Python's ``re`` can take exponential time, and would block the event loop that Raft
+needs. Here a pattern is a function from the positions where a match may begin to the
+positions where it ends, both as the bits of an integer. Each step takes one pass over
+the text, so the time grows with the pattern's length times the text's length. The
 price: groups can be optional, but not repeated.
 
 The formula for ``*`` is MatchStar, from Cameron et al., "Bitwise Data Parallelism in
@@ -14,7 +15,7 @@ from collections.abc import Callable
 
 MAX_DEPTH = 8
 
-# From a text and positions in it to positions.
+# Takes a text and the start positions, and returns the end positions.
 _Step = Callable[[str, int], int]
 
 # One character: a class, an escape, or itself.
