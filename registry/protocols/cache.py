@@ -1,38 +1,126 @@
-"""Keeps what was made of the catalog, while its sources stand."""
+"""The one cache for everything that the protocols render from the catalog.
+
+It accounts for sizes and evicts. Whether a value is still valid is its owner's
+business: each protocol has its own rule for that.
+"""
 
 from collections import OrderedDict
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable, Iterable, Iterator
+from contextlib import contextmanager
 from typing import Generic, TypeVar
 
-# What an entry takes beside its value, with a long name as its key.
-_ENTRY_BYTES = 1_024
-
+K = TypeVar("K", bound=Hashable)
 V = TypeVar("V")
 
 
-class Cache(Generic[V]):
-    """Bounded by bytes; the oldest entry goes first.
+class Cache(Generic[K, V]):
+    """Bounded by the sum of its entries' sizes, which are usually bytes.
 
-    A value is valid for its ``stamp``, such as the index of a service.
+    When an entry grows beyond the bound, the oldest entries are evicted. ``put``,
+    ``touch`` and the end of ``using`` make an entry the newest one; ``get`` does not.
+
+    Invariant: each key is either in ``_unused`` or in ``_users``.
     """
 
-    def __init__(self, max_bytes: int) -> None:
-        self._max_bytes = max_bytes
-        self._entries: OrderedDict[Hashable, tuple[object, V, int]] = OrderedDict()
-        self.size_bytes = 0
+    def __init__(
+        self,
+        max_size: int,
+        *,
+        overhead: int = 0,
+        keeps_newest: bool = False,
+        on_drop: Callable[[K, V], None] | None = None,
+    ) -> None:
+        """``overhead`` is added to the size of each entry.
 
-    def get(self, key: Hashable, stamp: object) -> V | None:
-        entry = self._entries.get(key)
-        return entry[1] if entry is not None and entry[0] == stamp else None
+        An entry that exceeds ``max_size`` by itself is dropped, unless the cache
+        ``keeps_newest``. ``on_drop`` gets each entry that is evicted, dropped or
+        replaced.
+        """
+        self._max_size = max_size
+        self._overhead = overhead
+        self._keeps_newest = keeps_newest
+        self._on_drop = on_drop
+        self._values: dict[K, V] = {}
+        self._sizes: dict[K, int] = {}
+        # The entries that may be evicted, oldest first, with the end of their last use.
+        self._unused: OrderedDict[K, float] = OrderedDict()
+        self._users: dict[K, int] = {}
+        self.size = 0
+        # The dictionary's own methods: a hit on the fast path costs no Python call.
+        self.get = self._values.get
+        self.values = self._values.values
 
-    def put(self, key: Hashable, stamp: object, value: V, size_bytes: int) -> None:
-        if (former := self._entries.pop(key, None)) is not None:
-            self.size_bytes -= former[2]
-        self._entries[key] = (stamp, value, size_bytes + _ENTRY_BYTES)
-        self.size_bytes += size_bytes + _ENTRY_BYTES
-        while self.size_bytes > self._max_bytes:
-            self.size_bytes -= self._entries.popitem(last=False)[1][2]
+    def __len__(self) -> int:
+        return len(self._values)
+
+    def put(self, key: K, value: V, size: int) -> None:
+        """Add an entry, or replace it."""
+        self.drop(key)
+        self._values[key], self._sizes[key], self._unused[key] = value, 0, 0.0
+        self.resize(key, size)
+
+    def resize(self, key: K, size: int) -> None:
+        """Set the size of an entry, if it is still there. This may evict the entry."""
+        if key not in self._sizes:
+            return
+        size += self._overhead
+        growth, self._sizes[key] = size - self._sizes[key], size
+        self.size += growth
+        if size > self._max_size and key in self._unused and not self._keeps_newest:
+            self.drop(key)
+        spared = 1 if self._keeps_newest else 0
+        while growth > 0 and self.size > self._max_size and len(self._unused) > spared:
+            self.drop(next(iter(self._unused)))
+
+    def touch(self, key: K) -> None:
+        """Make an unused entry the newest one."""
+        self._unused.move_to_end(key)
+
+    def drop(self, key: K) -> None:
+        """Remove an entry if it is there, even if it is in use."""
+        if key not in self._values:
+            return
+        value = self._values.pop(key)
+        self.size -= self._sizes.pop(key)
+        self._unused.pop(key, None)
+        self._users.pop(key, None)
+        if self._on_drop is not None:
+            self._on_drop(key, value)
 
     def clear(self) -> None:
-        self._entries.clear()
-        self.size_bytes = 0
+        """Remove all entries, without calling ``on_drop``."""
+        for table in (self._values, self._sizes, self._unused, self._users):
+            table.clear()
+        self.size = 0
+
+    @contextmanager
+    def using(self, key: K, now_s: Callable[[], float]) -> Iterator[V]:
+        """Protect an entry from eviction while the block lasts."""
+        value = self._values[key]
+        self._unused.pop(key, None)
+        self._users[key] = self._users.get(key, 0) + 1
+        try:
+            yield value
+        finally:
+            if self._values.get(key) is value:  # It may have been dropped meanwhile.
+                self._users[key] -= 1
+                if not self._users[key]:
+                    del self._users[key]
+                    self._unused[key] = now_s()
+
+    def is_in_use(self, key: K) -> bool:
+        """Return True if a block of ``using`` protects the entry."""
+        return key in self._users
+
+    def unused(self) -> Iterable[K]:
+        """Return the keys that may be evicted, oldest first."""
+        return self._unused.keys()
+
+    def drop_idle(self, before_s: float) -> bool:
+        """Drop the oldest entry if its last use ended before a time; True if it did."""
+        for key, used_s in self._unused.items():
+            if used_s >= before_s:
+                break
+            self.drop(key)
+            return True
+        return False

@@ -14,28 +14,33 @@ from registry.protocols.host_addresses import Addresses, HostAddresses, packed_a
 
 MAX_RECORDS_BYTES = 32 * 1024**2
 MAX_TAGS_BYTES = 8 * 1024**2
-# More do not fit into any message: 64 KiB hold about 4,090 A records.
+# What a cached value takes beside its own size, with a long name as its key.
+_ENTRY_BYTES = 1_024
+# More instances do not fit into any message: 64 KiB hold about 4,090 A records.
 MAX_INSTANCES = 4_096
 
 # The lengths of the addresses that a type of question asks for.
 _ADDRESS_BYTES = {A: (4,), AAAA: (16,), ANY: (4, 16)}
 TYPES = frozenset((*_ADDRESS_BYTES, SRV))
 
+# Services that differ only in letter case: DNS treats them as one.
+Names = tuple[str, ...]
+
 
 @dataclass(frozen=True, slots=True)
 class Listing:
-    """What there is to say of a service."""
+    """The records of one type that a service has."""
 
     # None: there is no record of this type.
     records: RecordSet | None
-    # False if some host names are not resolved: no records means nothing then.
+    # False if some host names are not resolved, so that records may be missing.
     is_complete: bool
-    # That of ``HostAddresses``; None if no instance has a host name.
+    # The version of ``HostAddresses``; None if no instance has a host name.
     hosts_version: int | None
 
 
 class Listings:
-    """``names`` are services that differ only in letter case: DNS has them as one."""
+    """Renders and caches the records and the tags of services."""
 
     def __init__(
         self, catalog: Catalog, hosts: HostAddresses, renderer: Renderer
@@ -43,46 +48,51 @@ class Listings:
         self._catalog = catalog
         self._hosts = hosts
         self._renderer = renderer
-        self._listings: Cache[Listing] = Cache(MAX_RECORDS_BYTES)
-        self._tags: Cache[frozenset[str]] = Cache(MAX_TAGS_BYTES)
+        # Each value is valid while its services have the indexes that stand beside it.
+        self._listings: Cache[tuple[Names, str, int], tuple[list[int], Listing]] = (
+            Cache(MAX_RECORDS_BYTES, overhead=_ENTRY_BYTES)
+        )
+        self._tags: Cache[Names, tuple[list[int], frozenset[str]]] = Cache(
+            MAX_TAGS_BYTES, overhead=_ENTRY_BYTES
+        )
 
     @property
     def size_bytes(self) -> int:
-        """About the memory of what is kept."""
-        return self._listings.size_bytes + self._tags.size_bytes
+        """An estimate of the memory that the caches take."""
+        return self._listings.size + self._tags.size
 
     def restored(self) -> None:
-        """Forget all that was made of the former catalog."""
+        """Drop everything that was rendered from the former catalog."""
         self._listings.clear()
         self._tags.clear()
 
-    def of(self, names: tuple[str, ...], tag: str, kind: int) -> Listing:
+    def of(self, names: Names, tag: str, kind: int) -> Listing:
         """Return the records of one of ``TYPES``; an empty ``tag`` means all."""
         key = (names, tag, kind)
         stamp = [*map(self._catalog.service_index, names)]
-        found = self._listings.get(key, stamp)
+        cached = self._listings.get(key)
+        found = cached[1] if cached and cached[0] == stamp else None
         if found is None or found.hosts_version not in (None, self._hosts.version):
             found = self._render(self._chosen(names, tag, kind), kind)
             size_bytes = 0 if found.records is None else found.records.size_bytes
-            self._listings.put(key, stamp, found, size_bytes)
+            self._listings.put(key, (stamp, found), size_bytes)
         return found
 
-    def tags(self, names: tuple[str, ...]) -> frozenset[str]:
+    def tags(self, names: Names) -> frozenset[str]:
         """Return the tags of all instances, listed or not, in lower case."""
         stamp = [*map(self._catalog.service_index, names)]
-        found = self._tags.get(names, stamp)
+        cached = self._tags.get(names)
+        found = cached[1] if cached and cached[0] == stamp else None
         if found is None:
             views = filter(None, map(self._catalog.service, names))
             distinct = {i.registration.tags for view in views for i in view.instances}
             found = frozenset().union(*map(_in_lower_case, distinct))
             size_bytes = getsizeof(found) + sum(map(getsizeof, found))
-            self._tags.put(names, stamp, found, size_bytes)
+            self._tags.put(names, (stamp, found), size_bytes)
         return found
 
-    def _chosen(
-        self, names: tuple[str, ...], tag: str, kind: int
-    ) -> list[Registration]:
-        """Return the instances to answer with; of too many, those from any one on."""
+    def _chosen(self, names: Names, tag: str, kind: int) -> list[Registration]:
+        """Return the instances to answer with. If there are too many, a random run."""
 
         def is_wanted(instance: Instance) -> bool:
             registration = instance.registration

@@ -8,13 +8,13 @@ service. gRPC would otherwise wait 15 s for it, and Envoy would not finish its s
 """
 
 import asyncio
-from collections import OrderedDict
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
 from hashlib import sha256
 from itertools import count
 
 from registry.http.access.grants import EVERY
+from registry.protocols.cache import Cache
 from registry.protocols.frontend import Context
 from registry.protocols.xds import clusters, routes
 from registry.protocols.xds.changes import Changes, OnChange
@@ -50,7 +50,6 @@ class _CachedResource:
     stamp: Hashable
     # When its build began, by the cache's counter.
     begun: int
-    size_bytes: int
 
 
 class ResourceCache:
@@ -60,7 +59,6 @@ class ResourceCache:
         self._catalog = context.catalog
         self._hosts = context.hosts
         self._defaults = context.config.load_balancing
-        self._max_bytes = max_bytes
         self.pacer = Pacer()
         # Each is told, at most once per turn of the loop, of the services whose
         # resources may have changed; None: all. ``EVERY`` is among them if ``names``
@@ -69,11 +67,12 @@ class ResourceCache:
         self._changes = Changes(context.catalog, context.hosts, self._tell)
         self.on_policy = self._changes.on_policy
         self._endpoints = Endpoints(context.catalog, context.hosts, self.pacer)
-        self._entries: OrderedDict[_Key, _CachedResource] = OrderedDict()
+        self._entries: Cache[_Key, _CachedResource] = Cache(
+            max_bytes, overhead=_ENTRY_BYTES, keeps_newest=True
+        )
         self._building: dict[_Key, asyncio.Event] = {}
         self._counter = count()
         self._clusters: tuple[int, Sequence[str]] = (-1, ())
-        self.size_bytes = 0
         context.listen(self._changes)
 
     async def run(self) -> None:
@@ -119,14 +118,14 @@ class ResourceCache:
         await self.pacer.pause()
         detail = {Kind.ENDPOINTS: caller.zone, Kind.CLUSTER: caller.rest_cluster}
         key = (kind, name, client, detail.get(kind, ""))
-        if key not in self._entries and not _can_exist(kind, name, client):
+        if self._entries.get(key) is None and not _can_exist(kind, name, client):
             return None
         asked = next(self._counter)
         while True:
             stamp, entry = self._stamp(kind, name), self._entries.get(key)
             # The second case ends the wait even if the service changes all the time.
             if entry is not None and (entry.stamp == stamp or entry.begun > asked):
-                self._entries.move_to_end(key)
+                self._entries.touch(key)
                 return entry.resource
             if key not in self._building:
                 return await self._renew(key, stamp, caller)
@@ -164,13 +163,8 @@ class ResourceCache:
             self._building.pop(key).set()
         if resource == former:
             resource = former
-        size_bytes = _ENTRY_BYTES + sum(map(len, resource.pieces if resource else ()))
-        if (replaced := self._entries.pop(key, None)) is not None:
-            self.size_bytes -= replaced.size_bytes
-        self._entries[key] = _CachedResource(resource, stamp, begun, size_bytes)
-        self.size_bytes += size_bytes
-        while self.size_bytes > self._max_bytes and len(self._entries) > 1:
-            self.size_bytes -= self._entries.popitem(last=False)[1].size_bytes
+        size = sum(map(len, resource.pieces if resource else ()))
+        self._entries.put(key, _CachedResource(resource, stamp, begun), size)
         return resource
 
     async def _build(

@@ -5,7 +5,7 @@ So a change that alters none of its resources wakes no request.
 """
 
 import asyncio
-from collections import OrderedDict, deque
+from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -13,6 +13,7 @@ from itertools import chain
 
 from registry.catalog.policy import Policy
 from registry.http.access.grants import EVERY, Grant, Right
+from registry.protocols.cache import Cache
 from registry.protocols.xds.resource_cache import ResourceCache
 from registry.protocols.xds.resources import (
     END,
@@ -111,7 +112,6 @@ class RestResponse:
         self.pieces: Sequence[bytes] = ()
         # Each is woken when the version is no longer the one that it has.
         self.waiting: dict[asyncio.Future[None], str] = {}
-        self.users = 0
 
     @property
     def size(self) -> int:
@@ -226,12 +226,12 @@ class Answers:
 
     def __init__(self, cache: ResourceCache) -> None:
         self._cache = cache
-        self._answers: dict[Question, RestResponse] = {}
+        # Only idle answers have a size there.
+        self._answers = Cache(
+            MAX_IDLE_RESOURCES, keeps_newest=True, on_drop=self._dropped
+        )
         # Under None: the answers to wildcards.
         self._by_service: dict[str | None, set[RestResponse]] = {}
-        # The answers that no request uses, with their size and time at the last use.
-        self._idle: OrderedDict[RestResponse, tuple[int, float]] = OrderedDict()
-        self._idle_size = 0
         self.order = Order(lambda: self._changed({EVERY}))
         cache.on_change.append(self._changed)
         cache.on_policy.append(self.order.policy_changed)
@@ -242,21 +242,21 @@ class Answers:
     @contextmanager
     def using(self, question: Question) -> Iterator[RestResponse]:
         """Keep the answer to a question while the block lasts."""
-        answer = self._answers.get(question)
-        if answer is None:
-            answer = self._answers[question] = RestResponse(
-                question, self._cache, self.order
-            )
+        answers, now_s = self._answers, asyncio.get_running_loop().time
+        if (answer := answers.get(question)) is None:
+            answer = RestResponse(question, self._cache, self.order)
+            answers.put(question, answer, 0)
             for service in _followed(answer):
                 self._by_service.setdefault(service, set()).add(answer)
-        self._idle_size -= self._idle.pop(answer, (0, 0.0))[0]
-        answer.users += 1
         try:
-            yield answer
+            with answers.using(question, now_s):
+                answers.resize(question, 0)
+                yield answer
         finally:
-            answer.users -= 1
-            if not answer.users:
-                self._release(answer)
+            if not answers.is_in_use(question):
+                answers.resize(question, answer.size)
+            while answers.drop_idle(now_s() - IDLE_S):
+                pass
 
     def wake_all(self) -> None:
         """Wake every request that waits."""
@@ -264,20 +264,11 @@ class Answers:
             for waiter in answer.waiting:
                 wake(waiter)
 
-    def _release(self, answer: RestResponse) -> None:
-        now_s = asyncio.get_running_loop().time()
-        self._idle[answer] = (answer.size, now_s)
-        self._idle_size += answer.size
-        while len(self._idle) > 1:
-            oldest, (size, used_s) = next(iter(self._idle.items()))
-            if self._idle_size <= MAX_IDLE_RESOURCES and now_s - used_s < IDLE_S:
-                break
-            self._idle_size -= size
-            del self._idle[oldest], self._answers[oldest.question]
-            for service in _followed(oldest):
-                self._by_service[service].discard(oldest)
-                if not self._by_service[service]:
-                    del self._by_service[service]
+    def _dropped(self, _question: Question, answer: RestResponse) -> None:
+        for service in _followed(answer):
+            self._by_service[service].discard(answer)
+            if not self._by_service[service]:
+                del self._by_service[service]
 
     def _changed(self, services: set[str] | None) -> None:
         followed = self._by_service if services is None else (None, *services)

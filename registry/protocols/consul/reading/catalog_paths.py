@@ -140,7 +140,7 @@ class CatalogPaths:
     async def _wait(
         self, request: web.Request, live: LiveQuery, index: int, wait_s: float
     ) -> None:
-        if live.has_passed(index) or not self._cache.has(live):
+        if live.has_passed(index) or live.is_dropped:
             return
         wait_s += wait_s * JITTER * self._random()
         if self._is_stopping:

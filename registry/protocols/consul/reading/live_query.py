@@ -83,6 +83,8 @@ class LiveQuery:
         # The index of which the watchers were told.
         self._woken_at = 0
         self.is_loaded = False
+        # True once the cache has given it up: it gets no more changes.
+        self.is_dropped = False
         # Each gets an answer that includes all changes before it was added.
         self.readers: dict[asyncio.Future[QueryResult], None] = {}
         # Each is woken when the index is beyond its own.

@@ -6,8 +6,8 @@ and rendered later, in slices between the turns of the loop.
 
 import asyncio
 from collections import OrderedDict
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import Iterable
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from time import perf_counter
 
@@ -16,6 +16,7 @@ from registry.catalog.machine import Listener
 from registry.catalog.views import Catalog
 from registry.errors import Overloaded
 from registry.ports import Clock
+from registry.protocols.cache import Cache
 from registry.protocols.consul.reading.entries import entry_at
 from registry.protocols.consul.reading.live_query import (
     MAX_PENDING,
@@ -93,8 +94,8 @@ class CoveredServices:
 class QueryCache(Listener):
     """Keeps the answers of the live queries up to date with the catalog.
 
-    Invariant: a query is in ``_unused`` or in ``_users``, and in ``_scopes`` under its
-    service's name in lower case. ``_bytes`` is the sum of their sizes.
+    Invariant: each query of ``_queries`` is in ``_scopes``, under its service's name in
+    lower case.
     """
 
     def __init__(
@@ -105,37 +106,22 @@ class QueryCache(Listener):
         self._bounds = bounds or Bounds()
         self._covered = CoveredServices(catalog)
         self._scopes: dict[str, dict[Query, LiveQuery]] = {}
-        # The queries that no request uses, with the time of the last use; oldest first.
-        self._unused: OrderedDict[LiveQuery, float] = OrderedDict()
-        # How many requests use each of the other queries.
-        self._users: dict[LiveQuery, int] = {}
-        self._bytes = 0
+        self._queries = Cache(self._bounds.size_bytes, on_drop=self._dropped)
         # The queries with work to do. They take turns.
         self._busy: OrderedDict[LiveQuery, None] = OrderedDict()
         self._is_scheduled = False
 
     def __len__(self) -> int:
-        return len(self._unused) + len(self._users)
+        return len(self._queries)
 
-    @contextmanager
-    def using(self, query: Query) -> Iterator[LiveQuery]:
+    def using(self, query: Query) -> AbstractContextManager[LiveQuery]:
         """Keep a query alive while the block lasts. Raises Overloaded."""
-        scope = query.service.lower()
-        live = self._scopes.get(scope, {}).get(query) or self._add(query, scope)
-        self._unused.pop(live, None)
-        self._users[live] = self._users.get(live, 0) + 1
-        try:
-            yield live
-        finally:
-            if live in self._users:
-                self._users[live] -= 1
-                if not self._users[live]:
-                    del self._users[live]
-                    self._unused[live] = self._clock.now_s()
+        live = self._queries.get(query) or self._add(query)
+        return self._queries.using(live.query, self._clock.now_s)
 
     async def answer(self, live: LiveQuery) -> QueryResult:
         """Return an answer with all that is applied by now. Raises Overloaded."""
-        if not self.has(live):
+        if live.is_dropped:
             raise _too_large()
         reader: asyncio.Future[QueryResult] = asyncio.get_running_loop().create_future()
         live.readers[reader] = None
@@ -152,10 +138,6 @@ class QueryCache(Listener):
             raise Overloaded(detail) from None
         finally:
             live.readers.pop(reader, None)
-
-    def has(self, live: LiveQuery) -> bool:
-        """Return False if a query was given up."""
-        return live in self._users or live in self._unused
 
     def changed(self, keys: list[Key]) -> None:
         self._covered.changed(key[0] for key in keys)
@@ -181,9 +163,9 @@ class QueryCache(Listener):
     def restored(self) -> None:
         """Load all queries again that are in use, and drop the others."""
         self._covered.forget()
-        for live in list(self._unused):
-            self._drop(live)
-        for live in self._users:
+        for query in list(self._queries.unused()):
+            self._queries.drop(query)
+        for live in self._queries.values():
             live.reload(self._covered.of(live.query))
             self._schedule(live)
 
@@ -191,12 +173,12 @@ class QueryCache(Listener):
         """Return the numbers that a scrape shows."""
         return {
             "registry_consul_queries": len(self),
-            "registry_consul_query_bytes": self._bytes,
+            "registry_consul_query_bytes": self._queries.size,
         }
 
     def watchers(self) -> list[asyncio.Future[None]]:
         """Return the futures of all requests that wait for a change."""
-        return [watcher for live in self._users for watcher in live.watchers]
+        return [each for live in self._queries.values() for each in live.watchers]
 
     async def run(self) -> None:
         """Drop the queries that are no longer asked."""
@@ -207,8 +189,7 @@ class QueryCache(Listener):
     async def sweep(self) -> None:
         """Drop the queries that were not used for ``UNUSED_S``."""
         before_s = self._clock.now_s() - UNUSED_S
-        while self._unused and next(iter(self._unused.values())) < before_s:
-            self._drop(next(iter(self._unused)))
+        while self._queries.drop_idle(before_s):
             await asyncio.sleep(0)
 
     def _tell(self, live: LiveQuery, index: int, changes: list[Change]) -> None:
@@ -221,36 +202,36 @@ class QueryCache(Listener):
             live.note(index, own)
         self._schedule(live)
 
-    def _add(self, query: Query, scope: str) -> LiveQuery:
-        bounds, others = self._bounds, self._scopes.get(scope, {})
-        if len(others) >= bounds.of_scope:
-            unused = (live for live in others.values() if live in self._unused)
+    def _add(self, query: Query) -> LiveQuery:
+        bounds, scope = self._bounds, query.service.lower()
+        if len(others := self._scopes.get(scope, {})) >= bounds.of_scope:
+            unused = (other for other in others if not self._queries.is_in_use(other))
             self._make_room(unused, f"{bounds.of_scope} different queries like this")
         if len(self) >= bounds.queries:
-            self._make_room(iter(self._unused), f"{bounds.queries} different queries")
-        names = self._covered.of(query)
-        live = LiveQuery(query, names, self._catalog, self._clock)
+            self._make_room(
+                self._queries.unused(), f"{bounds.queries} different queries"
+            )
+        live = LiveQuery(query, self._covered.of(query), self._catalog, self._clock)
         self._scopes.setdefault(scope, {})[query] = live
+        self._queries.put(query, live, 0)
         return live
 
-    def _make_room(self, unused: Iterator[LiveQuery], what: str) -> None:
-        live = next(unused, None)
-        if live is None:
+    def _make_room(self, unused: Iterable[Query], what: str) -> None:
+        query = next(iter(unused), None)
+        if query is None:
             raise Overloaded(f"this replica follows {what}; ask another one")
-        self._drop(live)
+        self._queries.drop(query)
 
-    def _drop(self, live: LiveQuery) -> None:
-        self._unused.pop(live, None)
-        self._users.pop(live, None)
+    def _dropped(self, query: Query, live: LiveQuery) -> None:
+        live.is_dropped = True
         self._busy.pop(live, None)
-        self._bytes -= live.size_bytes
-        scope = live.query.service.lower()
-        del self._scopes[scope][live.query]
+        scope = query.service.lower()
+        del self._scopes[scope][query]
         if not self._scopes[scope]:
             del self._scopes[scope]
 
     def _fail(self, live: LiveQuery, error: Exception) -> None:
-        self._drop(live)
+        self._queries.drop(live.query)
         for reader in live.readers:
             if not reader.done():
                 reader.set_exception(error)
@@ -259,7 +240,7 @@ class QueryCache(Listener):
                 watcher.set_result(None)
 
     def _schedule(self, live: LiveQuery) -> None:
-        if live.has_work and self.has(live):
+        if live.has_work and not live.is_dropped:
             self._busy[live] = None
             if not self._is_scheduled:
                 self._is_scheduled = True
@@ -279,30 +260,18 @@ class QueryCache(Listener):
 
     def _work_on(self, live: LiveQuery, until_s: float) -> bool:
         """Return False if this turn of the loop must end."""
-        before, has_time, error = live.size_bytes, True, None
+        before, has_time = live.size_bytes, True
         try:
             while has_time and live.has_work:
                 has_time = not live.step() and perf_counter() < until_s
         except Exception as defect:  # Its readers report it; other queries go on.
-            error = defect
-        grown = live.size_bytes - before
-        self._bytes += grown
-        if error is not None:
-            self._fail(live, error)
-        elif grown > 0:
-            self._trim(live)
+            self._fail(live, defect)
+            return has_time
+        self._queries.resize(live.query, live.size_bytes)
+        is_full = self._queries.size > self._bounds.size_bytes
+        if is_full and live.size_bytes > max(before, SMALL_BYTES):
+            self._fail(live, _too_large())
         return has_time
-
-    def _trim(self, grown: LiveQuery) -> None:
-        max_bytes = self._bounds.size_bytes
-        while self._bytes > max_bytes and self._unused:
-            self._drop(next(iter(self._unused)))
-        if (
-            self._bytes > max_bytes
-            and grown.size_bytes > SMALL_BYTES
-            and self.has(grown)
-        ):
-            self._fail(grown, _too_large())
 
 
 def _too_large() -> Overloaded:

@@ -17,6 +17,8 @@ from registry.protocols.eureka.reading.lists import Listing, MayRead, Steps
 from registry.protocols.eureka.reading.mirror import By, Mirror, State, Term
 
 MAX_KEPT_BYTES = 256 * 1024**2
+# What a cached answer takes beside its body, with a long name in its query.
+ENTRY_BYTES = 1_024
 # Different answers that are in the making or wait for it.
 MAX_RENDERINGS = 1_000
 # An answer that is made of more instances is large. It is still sent for ``REUSE_S``
@@ -66,7 +68,9 @@ class Answers:
     def __init__(self, mirror: Mirror, clock: Clock) -> None:
         self._mirror = mirror
         self._clock = clock
-        self._kept: Cache[RenderedList] = Cache(MAX_KEPT_BYTES)
+        self._kept: Cache[Query, RenderedList] = Cache(
+            MAX_KEPT_BYTES, overhead=ENTRY_BYTES
+        )
         self._renderings: dict[Query, asyncio.Task[RenderedList]] = {}
         self._turn = asyncio.Lock()
         self._large = asyncio.Semaphore(MAX_LARGE)
@@ -83,7 +87,7 @@ class Answers:
             is_recent = answer.is_large and answer.taken_s > asked_s - REUSE_S
             return is_recent or answer.stamp == stamp
 
-        answer = self._kept.get(query, None)
+        answer = self._kept.get(query)
         if answer is not None and serves(answer):
             return answer
         if query in self._renderings:
@@ -122,7 +126,7 @@ class Answers:
                 answer = await self._render(query)
         finally:
             del self._renderings[query]
-        self._kept.put(query, None, answer, sum(map(len, answer.pieces or ())))
+        self._kept.put(query, answer, sum(map(len, answer.pieces or ())))
         return answer
 
     async def _render(self, query: Query) -> RenderedList:

@@ -8,7 +8,6 @@ Cached answers are valid for as long as those to reads (`reads.py`).
 """
 
 import zlib
-from collections import OrderedDict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
@@ -20,11 +19,12 @@ from registry.http.connections.middleware import NODE_HEADER
 from registry.http.fast import encoding
 from registry.http.fast.cache_period import CachePeriod, CachePeriods
 from registry.model import Instance
+from registry.protocols.cache import Cache
 from registry.telemetry.counters import SampledLatencies
 
 # The target that was learned first is dropped first.
 MAX_TARGETS = 20_000
-# Of all targets and their answers in one period. Beyond it the ordinary handler picks.
+# For all targets and their answers together. The ordinary handler serves dropped ones.
 MAX_BYTES = 32 * 1024 * 1024
 
 
@@ -37,29 +37,30 @@ class PlainPool(Protocol):
 
     @property
     def instances(self) -> Sequence[Instance]:
-        """In their order; not empty."""
+        """The instances in the order of picks; never empty."""
 
 
 @dataclass(slots=True)
-class _Entry:
+class _CachedPicks:
     """One target, and its answers in one period."""
 
+    target: bytes
     name: str
     index: int = -1
     period: CachePeriod | None = None
     instances: Sequence[Instance] = ()
-    # For this index; each is empty until its instance is picked.
+    # The bodies at this index. Each is empty until its instance is picked.
     bodies: list[bytes] = field(default_factory=list)
-    # For this period; each is empty until its instance is picked.
+    # The answers in this period. Each is empty until its instance is picked.
     answers: list[bytes] = field(default_factory=list)
     turn: int = -1
-    # Since the last scrape.
+    # The number of picks since the last scrape.
     picked: int = 0
     size: int = 0
 
 
 class FastPicks:
-    """Invariant: ``_bytes`` is the size of all entries."""
+    """Answers the targets that it has learned."""
 
     def __init__(
         self,
@@ -74,7 +75,7 @@ class FastPicks:
     ) -> None:
         """``pool(name)`` returns None unless picks of the service are plain.
 
-        ``body(name, index, instance)`` and ``headers(index)`` return those of an
+        ``body(name, index, instance)`` and ``headers(index)`` return the parts of an
         ordinary answer.
         """
         self._service_index = service_index
@@ -83,27 +84,24 @@ class FastPicks:
         self._headers = headers
         self._periods = periods
         self._node_id = node_id
-        self._max_bytes = max_bytes
         # The first instance to pick: it must not be the same on all replicas.
         self._first = zlib.crc32(node_id.encode())
-        self._entries: OrderedDict[bytes, _Entry] = OrderedDict()
-        self._bytes = 0
+        self._entries = Cache(max_bytes, keeps_newest=True, on_drop=self._count)
         # Picks by targets that were dropped since the last scrape, by service.
         self._picked: dict[str, int] = {}
-        # Of one answer in some milliseconds.
+        # Sampled from one answer every few milliseconds.
         self.latencies = SampledLatencies()
 
     def learn(self, target: bytes, name: str) -> None:
         """Answer a target here from now on: it asks for a plain pick of a service."""
-        if target not in self._entries:
-            entry = self._entries[target] = _Entry(name)
-            self._resize(entry, len(target))
+        if not self.knows(target):
+            self._entries.put(target, _CachedPicks(target, name), len(target))
             if len(self._entries) > MAX_TARGETS:
-                self._forget(next(iter(self._entries)))
+                self._entries.drop(next(iter(self._entries.unused())))
 
     def knows(self, target: bytes) -> bool:
         """Return True if the target was learned; ``answer`` may still return None."""
-        return target in self._entries
+        return self._entries.get(target) is not None
 
     def answer(
         self, target: bytes, condition: bytes | None, now_s: float
@@ -116,7 +114,7 @@ class FastPicks:
         if entry is None:
             return None
         periods = self._periods
-        if now_s >= periods.check_at_s:  # Only these are timed.
+        if now_s >= periods.check_at_s:  # Only these answers are timed.
             periods.at(now_s)
             return self.latencies.timed(partial(self.answer, target, None, now_s))
         period = periods.present
@@ -124,7 +122,7 @@ class FastPicks:
             return None
         index = self._service_index(entry.name)
         is_current = entry.period is period and entry.index == index
-        if not is_current and not self._renew(target, entry, period, index):
+        if not is_current and not self._renew(entry, period, index):
             return None
         turn = entry.turn + 1
         if turn >= len(entry.answers):
@@ -135,32 +133,29 @@ class FastPicks:
 
     def take_counts(self) -> list[tuple[str, int]]:
         """Return each service with its picks since the last call."""
-        picked, self._picked = self._picked, {}
         for entry in self._entries.values():
-            if entry.picked:
-                picked[entry.name] = picked.get(entry.name, 0) + entry.picked
-                entry.picked = 0
+            self._count(entry.target, entry)
+        picked, self._picked = self._picked, {}
         return list(picked.items())
 
-    def _renew(
-        self, target: bytes, entry: _Entry, period: CachePeriod, index: int
-    ) -> bool:
+    def _renew(self, entry: _CachedPicks, period: CachePeriod, index: int) -> bool:
         pool = self._pool(entry.name)
         if pool is None or pool.index != index:
-            self._forget(target)
+            self._entries.drop(entry.target)
             return False
         if entry.index != index:
             entry.index, entry.instances = index, pool.instances
             entry.bodies = [b""] * len(pool.instances)
             if entry.turn < 0:
                 entry.turn = self._first % len(pool.instances)
-        self._entries.move_to_end(target)  # or the next line could drop it
+        self._entries.touch(entry.target)  # Otherwise its growth could evict it.
         entry.period = period
         entry.answers = [b""] * len(pool.instances)
-        self._resize(entry, len(target) + sum(map(len, entry.bodies)))
+        entry.size = len(entry.target) + sum(map(len, entry.bodies))
+        self._entries.resize(entry.target, entry.size)
         return True
 
-    def _render(self, entry: _Entry, turn: int, period: CachePeriod) -> bytes:
+    def _render(self, entry: _CachedPicks, turn: int, period: CachePeriod) -> bytes:
         body = entry.bodies[turn]
         if not body:
             body = self._body(entry.name, entry.index, entry.instances[turn])
@@ -171,17 +166,11 @@ class FastPicks:
         response.headers[NODE_HEADER] = self._node_id
         head = encoding.head(response, len(body))
         answer = entry.answers[turn] = encoding.whole(head, period.date, body)
-        self._resize(entry, entry.size + len(answer) + len(body))
+        entry.size += len(answer) + len(body)
+        self._entries.resize(entry.target, entry.size)
         return answer
 
-    def _resize(self, entry: _Entry, size: int) -> None:
-        self._bytes += size - entry.size
-        entry.size = size
-        while self._bytes > self._max_bytes and len(self._entries) > 1:
-            self._forget(next(iter(self._entries)))
-
-    def _forget(self, target: bytes) -> None:
-        entry = self._entries.pop(target)
-        self._bytes -= entry.size
+    def _count(self, _target: bytes, entry: _CachedPicks) -> None:
         if entry.picked:
             self._picked[entry.name] = self._picked.get(entry.name, 0) + entry.picked
+            entry.picked = 0

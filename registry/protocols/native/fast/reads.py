@@ -5,7 +5,7 @@ both build their answers from the same bodies. A cached answer is valid until th
 service's index changes or its period ends (`cache_period.py`).
 """
 
-from collections import OrderedDict, deque
+from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
@@ -17,12 +17,13 @@ from registry.http.answers import is_unchanged
 from registry.http.connections.middleware import NODE_HEADER
 from registry.http.fast import encoding
 from registry.http.fast.cache_period import CachePeriod, CachePeriods
+from registry.protocols.cache import Cache
 from registry.protocols.native.messages.service_lists import ServiceBodies
 from registry.services.discovery import Discovery, InstanceFilter
 from registry.telemetry.counters import SampledLatencies
 
 TARGETS_PER_SERVICE = 16
-# Of all cached answers. The target that was learned first is dropped first.
+# For all cached answers together. The target that was learned first is dropped first.
 MAX_BYTES = 64 * 1024 * 1024
 # What an entry costs in addition to its answer, about.
 ENTRY_BYTES = 1_000
@@ -33,7 +34,7 @@ Headers = Callable[[InstanceFilter, int], dict[str, str]]
 
 
 @dataclass(slots=True)
-class _Entry:
+class _CachedRead:
     """One target, and its answer in one period."""
 
     name: str
@@ -41,16 +42,15 @@ class _Entry:
     index: int = -1
     period: CachePeriod | None = None
     answer: bytes = b""
-    # Of the answer, for conditional requests.
+    # The answer's headers, for conditional requests.
     headers: CIMultiDict[str] = field(default_factory=CIMultiDict)
     head: bytes = b""
     # The cluster, the index and the length that ``head`` contains.
     head_of: tuple[str, int, int] = ("", -1, -1)
-    size: int = 0
 
 
 class FastReads:
-    """Invariant: ``_bytes`` is the size of all entries."""
+    """Invariant: ``_by_name`` holds the targets of ``_entries``, oldest first."""
 
     def __init__(
         self,
@@ -62,38 +62,35 @@ class FastReads:
         headers: Headers,
         max_bytes: int = MAX_BYTES,
     ) -> None:
-        """``headers(wanted, index)`` returns those of an ordinary answer."""
+        """``headers(wanted, index)`` returns the headers of an ordinary answer."""
         self._discovery = discovery
         self._service_index = discovery.service_index
         self._bodies = bodies
         self._periods = periods
         self._node_id = node_id
         self._headers = headers
-        self._max_bytes = max_bytes
-        self._entries: OrderedDict[bytes, _Entry] = OrderedDict()
+        self._entries = Cache(max_bytes, overhead=ENTRY_BYTES, on_drop=self._dropped)
         self._by_name: dict[str, deque[bytes]] = {}
-        self._bytes = 0
         # Answers with a list since the last scrape.
         self.listed = 0
-        # Answers without one (304) since the last scrape.
+        # Answers without a list (304) since the last scrape.
         self.unchanged = 0
-        # Of one answer in some milliseconds.
+        # Sampled from one answer every few milliseconds.
         self.latencies = SampledLatencies()
 
     def learn(self, target: bytes, name: str, wanted: InstanceFilter) -> None:
         """Answer a target here from now on. Each service keeps its newest targets."""
-        if target in self._entries or not self._discovery.is_known(name):
+        if self.knows(target) or not self._discovery.is_known(name):
             return
         targets = self._by_name.setdefault(name, deque())
         targets.append(target)
-        entry = self._entries[target] = _Entry(name, wanted)
         if len(targets) > TARGETS_PER_SERVICE:
-            self._forget(targets[0])
-        self._resize(entry, _size_of(target))
+            self._entries.drop(targets[0])
+        self._entries.put(target, _CachedRead(name, wanted), TARGET_COST * len(target))
 
     def knows(self, target: bytes) -> bool:
         """Return True if the target was learned; ``answer`` may still return None."""
-        return target in self._entries
+        return self._entries.get(target) is not None
 
     def answer(
         self, target: bytes, condition: bytes | None, now_s: float
@@ -106,7 +103,7 @@ class FastReads:
         if entry is None:
             return None
         periods = self._periods
-        if now_s >= periods.check_at_s:  # Only these are timed.
+        if now_s >= periods.check_at_s:  # Only these answers are timed.
             periods.at(now_s)
             answer = partial(self.answer, target, condition, now_s)
             return self.latencies.timed(answer)
@@ -123,7 +120,7 @@ class FastReads:
         return entry.answer
 
     def _conditional(
-        self, entry: _Entry, condition: bytes, period: CachePeriod
+        self, entry: _CachedRead, condition: bytes, period: CachePeriod
     ) -> bytes:
         asked = condition.decode("utf-8", "surrogateescape")
         if not is_unchanged(asked, entry.headers.get("ETag")):
@@ -136,7 +133,7 @@ class FastReads:
             web.Response(status=304, headers=headers), period.date
         )
 
-    def _renew(self, target: bytes, entry: _Entry, period: CachePeriod) -> bool:
+    def _renew(self, target: bytes, entry: _CachedRead, period: CachePeriod) -> bool:
         try:
             body = self._bodies.at_once(entry.name, entry.wanted)
         except Exception:
@@ -144,7 +141,7 @@ class FastReads:
             return False
         if body is None:  # gone, or too large to be rendered in one turn
             if not self._discovery.is_known(entry.name):
-                self._forget(target)
+                self._entries.drop(target)
             return False
         head_of = (self._periods.cluster_id, body.index, body.size)
         if entry.head_of != head_of:
@@ -157,24 +154,12 @@ class FastReads:
             entry.headers = response.headers
         entry.index, entry.period = body.index, period
         entry.answer = encoding.whole(entry.head, period.date, body.pieces[0])
-        self._resize(entry, _size_of(target) + len(entry.answer) + body.size)
+        size = TARGET_COST * len(target) + len(entry.answer) + body.size
+        self._entries.resize(target, size)
         return True
 
-    def _resize(self, entry: _Entry, size: int) -> None:
-        self._bytes += size - entry.size
-        entry.size = size
-        while self._bytes > self._max_bytes and self._entries:
-            self._forget(next(iter(self._entries)))
-
-    def _forget(self, target: bytes) -> None:
-        entry = self._entries.pop(target)
-        self._bytes -= entry.size
+    def _dropped(self, target: bytes, entry: _CachedRead) -> None:
         targets = self._by_name[entry.name]
         targets.remove(target)
         if not targets:
             del self._by_name[entry.name]
-
-
-def _size_of(target: bytes) -> int:
-    """Return the memory that an entry takes without its answer."""
-    return ENTRY_BYTES + TARGET_COST * len(target)

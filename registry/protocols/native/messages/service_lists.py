@@ -22,7 +22,6 @@ lock of their own: requests with filters never delay the list that all clients r
 
 import asyncio
 from array import array
-from collections import OrderedDict
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from itertools import accumulate
@@ -32,6 +31,7 @@ import orjson
 from registry.http.answers import JOINED_BYTES
 from registry.model import Instance, Status
 from registry.ports import Clock
+from registry.protocols.cache import Cache
 from registry.protocols.native.messages import render
 from registry.services.discovery import (
     EVERY,
@@ -41,7 +41,7 @@ from registry.services.discovery import (
     ServiceAnswer,
 )
 
-CACHE_BYTES = 128 * 1024 * 1024
+MAX_CACHED_BYTES = 128 * 1024 * 1024
 # Instances that are rendered in one turn of the loop: about a millisecond.
 SLICE = 250
 # What the JSON of an instance costs in addition to its text, about.
@@ -49,7 +49,7 @@ FRAGMENT_BYTES = 200
 # What a body costs in addition to its bytes, about, with an instance that it keeps
 # alive.
 KEPT_BYTES = 1_000
-# About, to know the place of an instance's text.
+# What it costs to know the place of an instance's text, about.
 PLACE_BYTES = 16
 
 _END = b"]}"
@@ -121,34 +121,26 @@ class Body:
 
 
 @dataclass(frozen=True, slots=True)
-class _Kept:
+class _CachedBody:
     """A cached body, with the JSON of its instances.
 
-    For a large body that is in ``fragments``. For a small one ``joined`` finds it in
-    the body. ``size`` is that of everything.
+    A large body has that JSON in ``fragments``. In a small body, ``joined`` finds it.
     """
 
     body: Body
-    size: int
     fragments: Fragments = field(default_factory=dict)
     joined: JoinedTexts | None = None
 
 
 class ServiceBodies:
-    """Builds and caches bodies.
-
-    Invariants: ``_bytes`` is the size of all cached bodies and at most ``max_bytes``;
-    the oldest are dropped first. At most one task builds each large body.
-    """
+    """Builds and caches bodies. At most one task builds each large body."""
 
     def __init__(
-        self, discovery: Discovery, clock: Clock, max_bytes: int = CACHE_BYTES
+        self, discovery: Discovery, clock: Clock, max_bytes: int = MAX_CACHED_BYTES
     ) -> None:
         self._discovery = discovery
         self._clock = clock
-        self._max_bytes = max_bytes
-        self._kept: OrderedDict[Key, _Kept] = OrderedDict()
-        self._bytes = 0
+        self._kept: Cache[Key, _CachedBody] = Cache(max_bytes, overhead=KEPT_BYTES)
         self._under_way: dict[Key, asyncio.Task[Body]] = {}
         self._turn = asyncio.Lock()
         self._turn_of_filters = asyncio.Lock()
@@ -200,14 +192,14 @@ class ServiceBodies:
     def _small(self, answer: ServiceAnswer, wanted: InstanceFilter) -> Body:
         """Render a few instances, and cache the body if it has no filter."""
         at_s, key = self._now_s(), (answer.name, wanted is EVERY)
-        if wanted is not HEALTHY:
+        if wanted is not HEALTHY or not answer.instances:
             rendered = render.service_body(answer, at_s, self._fields(wanted))
             body = _body(answer.index, at_s, [_exact(rendered)])
-            if wanted is EVERY:
-                self._keep(
-                    key,
-                    _Kept(body, KEPT_BYTES + body.size) if answer.instances else None,
-                )
+            if wanted is EVERY and answer.instances:
+                self._kept.put(key, _CachedBody(body), body.size)
+            elif wanted is EVERY or wanted is HEALTHY:
+                # Empty lists are not cached: clients can invent any number of names.
+                self._kept.drop(key)
             return body
         kept, instances = self._kept.get(key), answer.instances
         former = None if kept is None else kept.joined
@@ -227,9 +219,8 @@ class ServiceBodies:
         if len(body.pieces) > 1:  # few instances, but long ones
             text, start = listed, 0
         joined = JoinedTexts(instances, places, first, text, start, start + len(listed))
-        size = KEPT_BYTES + body.size + PLACE_BYTES * len(instances)
-        # Unknown names are not cached: clients can invent any number of them.
-        self._keep(key, _Kept(body, size, joined=joined) if instances else None)
+        size = body.size + PLACE_BYTES * len(instances)
+        self._kept.put(key, _CachedBody(body, joined=joined), size)
         return body
 
     def _now_s(self) -> int:
@@ -260,8 +251,8 @@ class ServiceBodies:
                 return entry[1]
 
             body = await self._joined(answer, at_s, fragment, self._turn)
-            size = KEPT_BYTES + 2 * body.size + FRAGMENT_BYTES * len(fragments)
-            self._keep(key, _Kept(body, size, fragments))
+            size = 2 * body.size + FRAGMENT_BYTES * len(fragments)
+            self._kept.put(key, _CachedBody(body, fragments), size)
             return body
         finally:
             del self._under_way[key]
@@ -298,18 +289,6 @@ class ServiceBodies:
         """End this turn of the loop if there are several slices."""
         if len(instances) > SLICE:
             await asyncio.sleep(0)
-
-    def _keep(self, key: Key, kept: _Kept | None) -> None:
-        former = self._kept.pop(key, None)
-        if former is not None:
-            self._bytes -= former.size
-        if kept is None or kept.size > self._max_bytes:
-            return
-        while self._bytes + kept.size > self._max_bytes:
-            _, oldest = self._kept.popitem(last=False)
-            self._bytes -= oldest.size
-        self._kept[key] = kept
-        self._bytes += kept.size
 
 
 def _serves(body: Body, index: int, at_s: int) -> bool:

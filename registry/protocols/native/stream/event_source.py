@@ -6,13 +6,13 @@ clients need the same ones.
 """
 
 import asyncio
-from collections import OrderedDict
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from registry.catalog.commands import Key
 from registry.catalog.views import is_listed
 from registry.model import Instance
+from registry.protocols.cache import Cache
 from registry.protocols.native.stream.event_text import (
     gone_event,
     instance_event,
@@ -22,7 +22,7 @@ from registry.services.discovery import EVERY, Discovery
 from registry.services.watch import Change
 from registry.services.why import Sees, cause_for, sees_all
 
-KEPT_BYTES = 64 * 1024 * 1024
+MAX_CACHED_BYTES = 64 * 1024 * 1024
 # What a cached service costs in addition to its text, about.
 ENTRY_BYTES = 500
 PIECE_BYTES = 32 * 1024
@@ -43,17 +43,21 @@ class _Seen(NamedTuple):
 
 
 class EventSource:
-    """Renders events. Invariant: ``_bytes`` is the size of all cached services."""
+    """Renders events."""
 
     def __init__(
-        self, discovery: Discovery, sees: Sees = sees_all, max_bytes: int = KEPT_BYTES
+        self,
+        discovery: Discovery,
+        sees: Sees = sees_all,
+        max_bytes: int = MAX_CACHED_BYTES,
     ) -> None:
         """``sees`` tells whether every client may know of a service."""
         self._sees = sees
         self._discovery = discovery
-        self._max_bytes = max_bytes
-        self._kept: OrderedDict[str, tuple[int, Sequence[bytes], int]] = OrderedDict()
-        self._bytes = 0
+        # By service: its index, and its events in pieces.
+        self._kept: Cache[str, tuple[int, Sequence[bytes]]] = Cache(
+            max_bytes, overhead=ENTRY_BYTES
+        )
         self._turn = asyncio.Lock()
         self._rendered = 0
 
@@ -87,14 +91,17 @@ class EventSource:
             index = self._discovery.service_index(name)
             kept = self._kept.get(name)
             if kept is not None and kept[0] == index:
-                self._kept.move_to_end(name)
+                self._kept.touch(name)
                 return kept[1]
             instances = self._discovery.candidates(name, EVERY).instances
             keyed = [(_key_of(instance), instance) for instance in instances]
             is_panic = self._discovery.is_panic(name)
             events = await self._render(_Seen(index, is_panic, keyed))
             pieces = list(_pieces(events))
-            self._keep(name, index, pieces)
+            if pieces:
+                self._kept.put(name, (index, pieces), sum(map(len, pieces)))
+            else:  # Clients can invent any number of names.
+                self._kept.drop(name)
             return pieces
 
     async def _render(self, seen: "_Seen") -> list[bytes]:
@@ -117,19 +124,6 @@ class EventSource:
             if self._rendered % SLICE == 0:  # Counted for all calls together.
                 await asyncio.sleep(0)
         return events
-
-    def _keep(self, name: str, index: int, pieces: Sequence[bytes]) -> None:
-        former = self._kept.pop(name, None)
-        if former is not None:
-            self._bytes -= former[2]
-        size = ENTRY_BYTES + sum(map(len, pieces))
-        if not pieces or size > self._max_bytes:
-            return
-        self._kept[name] = (index, pieces, size)
-        self._bytes += size
-        while self._bytes > self._max_bytes:
-            _, (_, _, oldest) = self._kept.popitem(last=False)
-            self._bytes -= oldest
 
 
 def _pieces(events: list[bytes]) -> Iterator[bytes]:

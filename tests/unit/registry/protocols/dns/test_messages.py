@@ -7,7 +7,6 @@ import dns.opcode
 import dns.rcode
 import pytest
 
-from registry.protocols.cache import Cache
 from registry.protocols.dns.listings import MAX_INSTANCES
 from tests.support.dns_bed import DnsBed, texts
 
@@ -192,13 +191,3 @@ def test_malformed_packets_and_answers_get_nothing() -> None:
 
     assert {responder.over_udp(packet, b"") for packet in packets} == {None}
     assert responder.malformed == len(packets)
-
-
-def test_the_cache_drops_its_oldest_entries() -> None:
-    cache: Cache[int] = Cache(max_bytes=250_000)
-
-    for key in (1, 2, 2, 2, 3):
-        cache.put(key, "stamp", key, 100_000)
-
-    assert [cache.get(key, "stamp") for key in (1, 2, 3)] == [None, 2, 3]
-    assert cache.get(3, "another") is None

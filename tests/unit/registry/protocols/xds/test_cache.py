@@ -117,7 +117,7 @@ async def test_envoy_gets_no_listeners_and_impossible_names_get_nothing() -> Non
         for kind in Kind:
             for name in ("", "*", "a b", "shop/x", "shop\n", "x" * 500):
                 assert await bed.cache.get(kind, name, Client.GRPC) is None
-        assert bed.cache.size_bytes == 0
+        assert bed.cache._entries.size == 0
 
 
 async def test_names_that_do_not_exist_cannot_fill_the_memory() -> None:
@@ -125,7 +125,7 @@ async def test_names_that_do_not_exist_cannot_fill_the_memory() -> None:
         for number in range(200):
             assert await bed.ports(f"unknown-{number}") == []
 
-        assert 0 < bed.cache.size_bytes <= 10_000
+        assert 0 < bed.cache._entries.size <= 10_000
 
 
 async def test_the_routes_for_all_services_have_each_host_once() -> None:

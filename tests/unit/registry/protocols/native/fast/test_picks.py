@@ -146,7 +146,7 @@ async def test_long_targets_count_as_memory() -> None:
         picker.picks.learn(target, "web")
         assert picker.ask(target)
 
-    assert 0 < sum(map(len, picker.picks._entries)) <= 100_000
+    assert 0 < sum(map(len, picker.picks._entries.unused())) <= 100_000
 
 
 async def test_the_number_of_targets_is_bounded() -> None:

@@ -120,7 +120,7 @@ async def test_a_service_that_has_gone_is_forgotten() -> None:
     )
 
     assert reader.ask() == b""
-    assert reader.reads._bytes == 0
+    assert reader.reads._entries.size == 0
 
 
 def _only_id(reader: Reader) -> ServiceId:
@@ -157,19 +157,19 @@ async def test_targets_of_unknown_services_are_not_learned() -> None:
     reader = Reader()
     reader.reads.learn(TARGET, "web", HEALTHY)
 
-    assert reader.reads._entries == {}
+    assert reader.reads._entries.size == 0
 
 
-@pytest.mark.parametrize("most", [0, 2_500, 4_000])
-async def test_the_cache_is_bounded(most: int) -> None:
-    reader = Reader(max_bytes=most)
+@pytest.mark.parametrize("max_bytes", [0, 2_500, 4_000])
+async def test_the_cache_is_bounded(max_bytes: int) -> None:
+    reader = Reader(max_bytes=max_bytes)
     for number in range(5):
         await reader.cases.register(f"web-{number}")
         target = b"/services/web-%d" % number
         reader.reads.learn(target, f"web-{number}", HEALTHY)
         reader.ask(target)
 
-    assert reader.reads._bytes <= most
+    assert reader.reads._entries.size <= max_bytes
     assert set(reader.reads._by_name) == {
         c.name for c in reader.reads._entries.values()
     }

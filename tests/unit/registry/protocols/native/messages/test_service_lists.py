@@ -41,7 +41,7 @@ async def _large(count: int = LARGE) -> UseCases:
 
 
 def _bodies(
-    cases: UseCases, max_bytes: int = service_lists.CACHE_BYTES
+    cases: UseCases, max_bytes: int = service_lists.MAX_CACHED_BYTES
 ) -> ServiceBodies:
     return ServiceBodies(cases.discovery, cases.clock, max_bytes)
 
@@ -173,12 +173,12 @@ async def test_the_text_of_a_small_list_is_stored_once() -> None:
     cases = await _large(SLICE + 1)
     built = _bodies(cases)
     large = await built.build("web", HEALTHY)
-    assert built._bytes > 2 * large.size
+    assert built._kept.size > 2 * large.size
     _deregister(cases, "id-7")
     small = await built.build("web", HEALTHY)
 
     assert len(_instances(small)) == SLICE
-    assert built._bytes == KEPT_BYTES + small.size + SLICE * PLACE_BYTES
+    assert built._kept.size == KEPT_BYTES + small.size + SLICE * PLACE_BYTES
 
 
 async def test_a_large_list_is_rendered_in_many_turns() -> None:
