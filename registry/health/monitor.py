@@ -45,10 +45,8 @@ from registry.ports import (
     Target,
 )
 from registry.replication.context import ReplicaContext
-from registry.replication.work_queue import WorkQueue, in_slices
+from registry.replication.work_queue import WorkQueue
 
-# Instances examined in one turn of the loop: about 4 ms.
-PER_TURN = 200
 # A delay is shortened by up to this share. It is never longer: an interval is a
 # promise.
 JITTER = 0.05
@@ -159,6 +157,7 @@ class Leadership:
         self._context = context
         self._catalog = context.catalog
         self._clock = context.clock
+        self._lane = context.pacer.lane("health monitor")
         self._monitor = monitor
         self._checked: dict[Key, CheckedInstance] = {}
         self._changed: WorkQueue[Key, None] = WorkQueue()
@@ -203,8 +202,8 @@ class Leadership:
             await self._enter_all()
             while True:
                 await self._changed.wait()
-                changed = self._changed.take()
-                await in_slices(changed, self._reconcile, per_turn=PER_TURN)
+                async for key in self._lane.paced(self._changed.take()):
+                    self._reconcile(key)
 
     async def _enter_all(self) -> None:
         """Spread all instances over one interval, the oldest proof of life first.
@@ -213,20 +212,15 @@ class Leadership:
         until their leases end, if each leads for less than an interval.
         """
         waiting: list[tuple[int, int, Key]] = []
-
-        def put(key: Key) -> None:
+        async for key in self._lane.paced(self._catalog.keys()):
             if (slot := self._catalog.slot(key)) is not None:
                 renewed_at = self._catalog.newest_lease(slot).renewed_at
                 waiting.append((renewed_at, len(waiting), key))
-
-        await in_slices(self._catalog.keys(), put, per_turn=PER_TURN)
         heapify(waiting)  # Sorting all of it would block the loop.
         count = len(waiting)
-        for rank in range(count):
+        async for rank in self._lane.paced(range(count)):
             key = heappop(waiting)[-1]
             self._enter_known(key, (rank + self._context.random()) / count)
-            if rank % PER_TURN == 0:
-                await asyncio.sleep(0)
 
     def _enter_known(self, key: Key, share: float) -> None:
         """Enter an instance that was registered before this leadership."""

@@ -26,9 +26,9 @@ from registry.ports import Clock, Prober, ProbeResult, Target
 
 TICKS_PER_S = 200
 MAX_AT_ONCE = 1_024
-# Probes started in one turn of the loop. Four times as many instances are moved to a
-# lane.
-PER_TURN = 16
+# Probes started in one turn of the loop. They do their work in later turns, where the
+# pacer cannot time it. Four times as many instances are moved to a lane.
+MAX_STARTS = 16
 # Empty buckets are removed once there are more than these, and two per instance.
 SPARE_BUCKETS = 1_000
 
@@ -168,7 +168,7 @@ class Scheduler:
         """Move due instances to their lanes; False if there are more."""
         # A tick divided and multiplied again may come out slightly lower.
         now_tick = self._clock.now_s() * TICKS_PER_S + 0.001
-        budget = 4 * PER_TURN
+        budget = 4 * MAX_STARTS
         while self._ticks and self._ticks[0] <= now_tick:
             tick = self._ticks[0]
             bucket = self._buckets[tick]
@@ -185,7 +185,7 @@ class Scheduler:
 
     def _start(self, group: asyncio.TaskGroup) -> bool:
         """Start probes while there is room; False if more can start next turn."""
-        budget = PER_TURN
+        budget = MAX_STARTS
         for is_ailing, lane in enumerate(self._lanes):
             while lane and self._has_room(is_ailing):
                 if not budget:

@@ -41,6 +41,7 @@ from registry.node.replica import EXIT_FATAL, FLUSH_S, Replication, end_process
 from registry.node.routing import Routing
 from registry.node.signals import Signals
 from registry.node.tls_and_tokens import Protection
+from registry.pacer import Pacer
 from registry.ports import ClusterView, Vitals
 from registry.protocols import PROTOCOLS
 from registry.protocols.frontend import CannotListen, Context
@@ -207,6 +208,7 @@ class RegistryNode:
             listen=machine.listen,
             proposals=Proposals(self.consensus, clock, self._metrics),
             clock=clock,
+            pacer=Pacer(),
             view=self.consensus.view,
             observer=self._metrics,
             random=Random().random,
@@ -354,7 +356,7 @@ class RegistryNode:
 
     def _make_context(self, shared: ReplicaContext) -> Context:
         machine, refusals = self.replication.machine, Refusals()
-        hosts = HostAddresses(shared.catalog)
+        hosts = HostAddresses(shared.catalog, shared.pacer)
         shared.listen(hosts)
         return Context(
             config=self._config,
@@ -365,6 +367,7 @@ class RegistryNode:
             gate=self.protection.gate,
             refusals=refusals,
             catalog=shared.catalog,
+            pacer=shared.pacer,
             watch=Watch(machine, self.consensus, shared.clock),
             hosts=hosts,
             listen=shared.listen,
@@ -375,6 +378,7 @@ class RegistryNode:
             breakers=self.routing.breakers,
             why=Why(
                 catalog=shared.catalog,
+                pacer=shared.pacer,
                 refusals=refusals,
                 view=self._view_with_troubles,
                 settings=self._check_settings,

@@ -1,11 +1,13 @@
-"""Goes through a restored catalog in slices, since Raft shares the event loop."""
+"""Goes through a restored catalog in the background."""
 
 import asyncio
 from collections.abc import Callable, Sequence
 from typing import Generic, TypeVar
 
-# Items in one turn of the loop: a few milliseconds.
-PER_TURN = 500
+from registry.pacer import SLICE, Lane
+
+# The items that are visited at once, so that a small catalog is never half known.
+FIRST_ITEMS = 500
 
 T = TypeVar("T")
 
@@ -13,8 +15,9 @@ T = TypeVar("T")
 class CatalogScan(Generic[T]):
     """Calls ``visit`` for each item. The item may have left the catalog by then."""
 
-    def __init__(self, visit: Callable[[T], None]) -> None:
+    def __init__(self, visit: Callable[[T], None], lane: Lane) -> None:
         self._visit = visit
+        self._lane = lane
         self._left: list[T] = []
         self._begun = asyncio.Event()
 
@@ -23,9 +26,9 @@ class CatalogScan(Generic[T]):
         return not self._left
 
     def begin(self, items: Sequence[T]) -> None:
-        """Replace the scan under way. That of a small catalog is done at once."""
+        """Replace the scan under way. The items are visited from the end."""
         self._left = list(items)
-        self._step()
+        self._step(FIRST_ITEMS)
         self._begun.set()
 
     async def run(self) -> None:
@@ -34,11 +37,11 @@ class CatalogScan(Generic[T]):
             await self._begun.wait()
             self._begun.clear()
             while self._left:
-                self._step()
-                await asyncio.sleep(0)
+                await self._lane.pause()
+                self._step(SLICE)
 
-    def _step(self) -> None:
-        items = self._left[-PER_TURN:]
-        del self._left[-PER_TURN:]
+    def _step(self, count: int) -> None:
+        items = self._left[-count:]
+        del self._left[-count:]
         for item in items:
             self._visit(item)

@@ -8,6 +8,7 @@ from registry.catalog.views import Catalog
 from registry.http.access.certificates import Certificates
 from registry.http.context import ServerContext
 from registry.http.mounts import Mount
+from registry.pacer import Pacer
 from registry.ports import ClusterView, Operated, Vitals
 from registry.protocols.host_addresses import HostAddresses
 from registry.replication.membership import Membership
@@ -27,6 +28,7 @@ class Context(ServerContext):
 
     # Call ``reach`` before you read it: this replica may be too far behind (I10).
     catalog: Catalog
+    pacer: Pacer
     watch: Watch
     hosts: HostAddresses
     # Adds something that follows the catalog.

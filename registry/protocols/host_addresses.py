@@ -26,9 +26,10 @@ from registry.catalog.views import Catalog
 from registry.health.networks import NetworkRules
 from registry.health.probes.causes import NAME_NOT_FOUND, NotReached
 from registry.health.probes.resolver import Resolver
+from registry.pacer import Pacer
 from registry.protocols.catalog_scan import CatalogScan
 
-# The pause between two rounds.
+# The pause between two rounds of look-ups.
 REFRESH_S = 1.0
 MAX_REFRESHED_PER_S = 200
 # Look-ups of new names at the same time. The rounds have as many places of their own,
@@ -37,7 +38,6 @@ MAX_AT_ONCE = 32
 # How long readers may wait for the first look-up of a name.
 FIRST_LOOK_UP_S = 2.0
 _POLL_S = 0.01
-_HOSTS_PER_TURN = 2_000
 
 log = structlog.get_logger()
 
@@ -78,7 +78,7 @@ class _Host:
     addresses: Addresses | None = None
     # Why the last look-up failed; empty if it did not.
     failure: str = ""
-    # The loop's time until which readers wait for the first look-up, if any does.
+    # The loop's time until which readers wait for the first look-up, once one does.
     awaited_until_s: float | None = None
 
     @property
@@ -92,6 +92,7 @@ class HostAddresses(Listener):
     def __init__(
         self,
         catalog: Catalog,
+        pacer: Pacer,
         make_resolver: Callable[[], NameResolver] = system_resolver,
         *,
         refresh_s: float = REFRESH_S,
@@ -103,9 +104,10 @@ class HostAddresses(Listener):
         # Names to look up before their next round.
         self._urgent: OrderedDict[str, None] = OrderedDict()
         self._has_urgent = asyncio.Event()
-        self._scan = CatalogScan(self._follow)
+        self._lane = pacer.lane("host addresses")
+        self._scan = CatalogScan(self._follow, self._lane)
         self._is_used = asyncio.Event()
-        # Each is told of the instances whose host has got other addresses.
+        # Each callback gets the instances whose host has got other addresses.
         self.on_change: list[Callable[[list[Key]], None]] = []
         # Rises whenever ``of`` may answer differently for a registered host.
         self.version = 0
@@ -122,7 +124,7 @@ class HostAddresses(Listener):
             self.restored()
 
     def counters(self) -> dict[str, float]:
-        """Return its metrics."""
+        """Return the metrics."""
         return {
             "registry_host_names": len(self._hosts),
             "registry_host_names_unresolved": self.failing,
@@ -147,24 +149,23 @@ class HostAddresses(Listener):
     async def first_look_ups(self, hosts: Sequence[str]) -> None:
         """Wait until each of these names has been looked up once, with any result.
 
-        They are looked up next. A name that takes longer than ``FIRST_LOOK_UP_S``
-        delays no later reader.
+        These names are looked up before all others. A name that takes longer than
+        ``FIRST_LOOK_UP_S`` delays no later reader.
         """
         now_s = asyncio.get_running_loop().time
         deadline_s = now_s() + FIRST_LOOK_UP_S
         while not self._scan.is_done and now_s() < deadline_s:
             await asyncio.sleep(_POLL_S)
         awaited: list[tuple[_Host, float]] = []
-        for number, name in enumerate(hosts, 1):
-            host = self._hosts.get(name)
-            if host is not None and host.is_new:
-                if host.awaited_until_s is None:
-                    host.awaited_until_s = deadline_s
-                if name in self._urgent:
-                    self._urgent.move_to_end(name, last=False)
-                awaited.append((host, host.awaited_until_s))
-            if number % _HOSTS_PER_TURN == 0:
-                await asyncio.sleep(0)
+        async for names in self._lane.slices(hosts):
+            for name in names:
+                host = self._hosts.get(name)
+                if host is not None and host.is_new:
+                    if host.awaited_until_s is None:
+                        host.awaited_until_s = deadline_s
+                    if name in self._urgent:
+                        self._urgent.move_to_end(name, last=False)
+                    awaited.append((host, host.awaited_until_s))
         for host, until_s in awaited:
             while host.is_new and host.instances and now_s() < until_s:
                 await asyncio.sleep(_POLL_S)

@@ -8,6 +8,7 @@ from registry.catalog.commands import AnyCommand
 from registry.catalog.machine import Listener
 from registry.catalog.outcomes import Outcome
 from registry.catalog.views import Catalog
+from registry.pacer import Pacer
 from registry.ports import Clock, ClusterView, DutyObserver, RoutingObserver
 from registry.replication.proposals import Proposals
 
@@ -27,6 +28,7 @@ class ReplicaContext:
     listen: Callable[[Listener], None]
     proposals: Proposals
     clock: Clock
+    pacer: Pacer
     view: Callable[[], ClusterView]
     observer: Observer
     # Uniform in [0, 1). For jitter and picks, not for secrets.

@@ -14,10 +14,7 @@ from registry.catalog.commands import Key, Respell
 from registry.catalog.merging import canonical
 from registry.errors import RegistryError
 from registry.replication.context import ReplicaContext
-from registry.replication.work_queue import in_slices
 
-# Keys to look at before other tasks get their turn: less than a millisecond.
-PER_TURN = 2_000
 # The keys in one command, which takes a few milliseconds to apply.
 KEYS_AT_ONCE = 100
 # The pause before the next look whether the upgrade is finalized, or after a failure.
@@ -57,11 +54,8 @@ class Respelling:
     async def _others(self) -> list[Key]:
         """Return the keys that are not canonical: drains first, as they must hold."""
         found: dict[Key, None] = {}
-
-        def look(key: Key) -> None:
-            if canonical(key) is not key:
-                found[key] = None
-
         drained = (key for key, _ in self._catalog.drains())
-        await in_slices(chain(drained, self._catalog.keys()), look, per_turn=PER_TURN)
+        lane = self._context.pacer.lane("respelling")
+        async for keys in lane.slices(chain(drained, self._catalog.keys())):
+            found |= {key: None for key in keys if canonical(key) is not key}
         return list(found)

@@ -142,13 +142,3 @@ async def wait_for_event(event: asyncio.Event, within_s: float) -> None:
         async with asyncio.timeout(left_s):
             await event.wait()
     event.clear()
-
-
-async def in_slices(
-    items: Iterable[V], do: Callable[[V], None], *, per_turn: int
-) -> None:
-    """Call ``do`` for each item, at most ``per_turn`` in one turn of the loop."""
-    for number, item in enumerate(items, 1):
-        do(item)
-        if number % per_turn == 0:
-            await asyncio.sleep(0)

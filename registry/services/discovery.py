@@ -8,7 +8,6 @@ I10 says what a replica may answer then. A read can ask for more:
     stale       accept the state on the disk of a replica that has not caught up
 """
 
-import asyncio
 from bisect import bisect_right
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -21,21 +20,17 @@ from registry.catalog.machine import CatalogMachine
 from registry.catalog.records import key_of
 from registry.errors import IndexNotReached
 from registry.model import Drain, Instance, MetadataValue, Status
+from registry.pacer import Lane
 from registry.ports import Consensus
 from registry.replication.readiness import answer_age_ms, not_caught_up
 
-# Keys to look at before other tasks get their turn: about a millisecond.
-PER_TURN = 2_000
 
-
-async def keys_of_host(host: str, keys: list[Key]) -> list[Key]:
+async def keys_of_host(host: str, keys: list[Key], lane: Lane) -> list[Key]:
     """Return the keys at a host, in any spelling."""
     wanted = canonical_host(host)
     found: list[Key] = []
-    for start in range(0, len(keys), PER_TURN):
-        part = keys[start : start + PER_TURN]
+    async for part in lane.slices(keys):
         found += [key for key in part if canonical_host(key[1]) == wanted]
-        await asyncio.sleep(0)
     return found
 
 

@@ -59,6 +59,7 @@ class Drains:
         self._proposals = context.proposals
         self._catalog = context.catalog
         self._clock = context.clock
+        self._lane = context.pacer.lane("drains")
 
     async def drain(
         self,
@@ -93,7 +94,7 @@ class Drains:
         self, host: str, request: DrainRequest, *, deadline_s: float
     ) -> Drained:
         """Drain every instance of a host. After an error, only some may be drained."""
-        keys = await keys_of_host(host, self._catalog.keys())
+        keys = await keys_of_host(host, self._catalog.keys(), self._lane)
         commands = [self._drain(part, request) for part in _parts(keys)]
         drained = await self._propose_all(commands, deadline_s)
         _log.info("Host drained", host=host, instances=drained.count)
@@ -102,8 +103,8 @@ class Drains:
     async def undrain_host(self, host: str, *, deadline_s: float) -> Drained:
         """End every drain and maintenance of a host, also drains of what is gone."""
         drained = [key for key, _ in self._catalog.drains()]
-        present = await keys_of_host(host, self._catalog.keys())
-        keys = await keys_of_host(host, drained)
+        present = await keys_of_host(host, self._catalog.keys(), self._lane)
+        keys = await keys_of_host(host, drained, self._lane)
         keys = list(dict.fromkeys((*keys, *filter(self._is_draining, present))))
         commands = [self._undrain(part) for part in _parts(keys)]
         undrained = await self._propose_all(commands, deadline_s)

@@ -2,29 +2,26 @@
 
 A catalog can hold 100,000 names, and difflib takes quadratic time to compare two long
 ones. So its upper bound, which takes linear time, first chooses a few candidates, only
-the beginning of a long name counts, and the event loop gets its turn in between.
+the beginning of a long name counts, and the search is paced.
 """
 
-import asyncio
 from collections.abc import Iterable
 from difflib import SequenceMatcher
 from heapq import heappush, heappushpop
+
+from registry.pacer import Lane
 
 # How many names are compared letter by letter.
 CANDIDATES = 200
 COMPARED_CHARS = 64
 # As difflib measures it, from 0 to 1.
 MIN_SIMILARITY = 0.6
-# Each takes about 10 us at most, ...
-NAMES_PER_TURN = 250
-# ... and to compare one letter by letter 2 ms.
-COMPARED_PER_TURN = 2
 
 _SEPARATORS = str.maketrans("", "", "-_. ")
 
 
 async def nearest_names(
-    query: str, names: Iterable[str], limit: int
+    query: str, names: Iterable[str], limit: int, lane: Lane
 ) -> tuple[str, ...]:
     """Return the names that are most similar, best first.
 
@@ -33,9 +30,7 @@ async def nearest_names(
     wanted = _folded(query)
     matcher = SequenceMatcher(b=wanted[:COMPARED_CHARS], autojunk=False)
     candidates: list[tuple[float, str]] = []
-    for number, name in enumerate(names, 1):
-        if number % NAMES_PER_TURN == 0:
-            await asyncio.sleep(0)
+    async for name in lane.paced(names):
         is_full = len(candidates) == CANDIDATES
         needed = candidates[0][0] if is_full else MIN_SIMILARITY
         folded = _folded(name)
@@ -46,9 +41,7 @@ async def nearest_names(
         if (bound := bonus + matcher.quick_ratio()) > needed:
             (heappushpop if is_full else heappush)(candidates, (bound, name))
     ranked = []
-    for number, name in enumerate({name for _, name in candidates} - {query}, 1):
-        if number % COMPARED_PER_TURN == 0:
-            await asyncio.sleep(0)
+    async for name in lane.paced({name for _, name in candidates} - {query}):
         folded = _folded(name)
         matcher.set_seq1(folded[:COMPARED_CHARS])
         similarity = _bonus(folded, wanted) + matcher.ratio()

@@ -20,8 +20,9 @@ from registry.model import ServiceName
 from registry.ports import Clock, Consensus
 
 MAX_REMEMBERED = 50_000
-# Watchers to wake before other tasks get their turn: about a millisecond.
-WOKEN_PER_TURN = 1_000
+# Watchers to wake in one turn of the loop. They do their work in the next turn, where
+# the pacer cannot time it.
+MAX_WOKEN = 1_000
 # How long a new watcher may wait while this replica stops. It must get its answer
 # before the end, but should not be back at once.
 LATE_WAIT_S = 1.0
@@ -166,7 +167,7 @@ class Watch(Listener):
             asyncio.get_running_loop().call_soon(self._wake_some)
 
     def _wake_some(self) -> None:
-        for _ in range(min(WOKEN_PER_TURN, len(self._due))):
+        for _ in range(min(MAX_WOKEN, len(self._due))):
             woken = self._due.popleft()
             if not woken.done():
                 woken.set_result(None)

@@ -27,6 +27,7 @@ from registry.model import (
     Status,
     Transition,
 )
+from registry.pacer import Pacer
 from registry.ports import ClusterView
 from registry.services.discovery import keys_of_host
 from registry.services.findings import Explanation, findings_of, is_well
@@ -75,6 +76,7 @@ class Why:
         self,
         *,
         catalog: Catalog,
+        pacer: Pacer,
         refusals: Refusals,
         view: Callable[[], ClusterView],
         settings: CheckSettings,
@@ -83,6 +85,7 @@ class Why:
         """``look_up_failure`` says why DNS and xDS have no address for a host."""
         self._look_up_failure = look_up_failure
         self.catalog = catalog
+        self._lane = pacer.lane("why")
         self._refusals = refusals
         self._view = view
         self._settings = settings
@@ -96,10 +99,12 @@ class Why:
         of_host: list[Key] | None = None
         nearest: tuple[str, ...] = ()
         if self._match(query, sees)[0] == "nothing":
-            of_host = await keys_of_host(query, self.catalog.keys())
+            of_host = await keys_of_host(query, self.catalog.keys(), self._lane)
             if self._match(query, sees, of_host)[0] == "nothing":
                 known = chain(self.catalog.names(), self.catalog.historic_names())
-                nearest = await nearest_names(query, filter(sees, known), MAX_NEAREST)
+                nearest = await nearest_names(
+                    query, filter(sees, known), MAX_NEAREST, self._lane
+                )
         # Again after the search, so that the whole answer is of one moment.
         matched, found, left = self._match(query, sees, of_host)
         claims = [each.registration for each in found or left]

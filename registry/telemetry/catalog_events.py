@@ -24,6 +24,7 @@ from registry.catalog.machine import CatalogMachine, Listener
 from registry.catalog.records import POSITION_BITS
 from registry.errors import RegistryError
 from registry.model import BreakerState, Status
+from registry.pacer import SLICE
 from registry.replication.context import ReplicaContext
 from registry.telemetry import logs
 
@@ -41,8 +42,6 @@ _WARNED = frozenset((Status.UNHEALTHY.value, f"breaker:{BreakerState.OPEN.value}
 
 SHIP_EACH_S = 1.0
 MAX_WAITING = 100_000
-# Lines written in one turn of the loop: half a millisecond.
-PER_TURN = 50
 # Lines written before the spool must have taken them. Its queue holds several times as
 # many.
 MAX_UNSAFE = 2_000
@@ -156,7 +155,7 @@ class CatalogEventLogger(Listener):
                 self._lost = 0
             cluster_id = self._context.view().cluster_id
             while waiting:
-                for _ in range(min(PER_TURN, len(waiting))):
+                for _ in range(min(SLICE, len(waiting))):
                     event = waiting.popleft()
                     self._write(event, self._event_id(event, cluster_id))
                     unsafe += 1
@@ -167,7 +166,8 @@ class CatalogEventLogger(Listener):
                 if unsafe >= MAX_UNSAFE and self._make_safe is not None:
                     await self._make_safe()  # Its queue would overflow.
                     unsafe = 0
-                await asyncio.sleep(0)
+                if waiting:
+                    await self._context.pacer.lane("catalog events").pause()
 
     def _event_id(self, event: CatalogEvent, cluster_id: str) -> str:
         if self._make_safe is None:

@@ -7,7 +7,7 @@ import pytest
 
 from cluster.config import Limits
 from cluster.raft import compaction, disk_room, node
-from registry import errors
+from registry import errors, pacer
 from registry.catalog import limits
 from registry.client.asking import transport
 from registry.commands.importing import eureka, kind
@@ -135,7 +135,7 @@ BOUNDS = {
     "queries that a replica": f"{QUERIES.queries:,}; {QUERIES.of_scope:,}",
     "memory for their answers": _size(QUERIES.size_bytes),
     "changes that wait for one": f"{live_query.MAX_PENDING:,}",
-    "rendering in one turn": f"{query_cache.SLICE_S * 1000:g} ms; "
+    "rendering in one turn": f"{pacer.TURN_S * 1000:g} ms; "
     f"{query_cache.ANSWER_WITHIN_S:g} s",
     "a filter": f"{expressions.MAX_CHARS:,}; {expressions.MAX_COMPARISONS}; "
     f"{expressions.MAX_DEPTH}; {expressions.MAX_PATTERN_CHARS}",

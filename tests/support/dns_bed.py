@@ -17,6 +17,7 @@ from registry.model import ServiceId, ServiceName
 from registry.protocols.dns.server import DnsServer
 from registry.protocols.host_addresses import HostAddresses
 from tests.support.catalog_driver import T0_MS, CatalogDriver
+from tests.support.fakes.clock import stepping_pacer
 
 OWN_ADDRESS = bytes((192, 0, 2, 53))
 
@@ -51,9 +52,14 @@ class DnsBed:
         self.resolver = ScriptedResolver()
         self.is_caught_up = True
         catalog = self.driver.catalog
-        self.hosts = HostAddresses(catalog, lambda: self.resolver, refresh_s=0.01)
+        pacer = stepping_pacer()
+        self.hosts = HostAddresses(
+            catalog, pacer, lambda: self.resolver, refresh_s=0.01
+        )
         config = Config(dns=DnsConfig(zone=zone, ttl_seconds=ttl_s))
-        self.server = DnsServer(config, catalog, self.hosts, lambda: self.is_caught_up)
+        self.server = DnsServer(
+            config, catalog, self.hosts, pacer, lambda: self.is_caught_up
+        )
         self.driver.machine.listeners += (self.server, self.hosts)
 
     @asynccontextmanager

@@ -27,7 +27,7 @@ ROOMS = (
     ("services", "telemetry"),
     ("health",),
     ("replication",),
-    ("fields",),
+    ("fields", "pacer"),
     ("catalog",),
     (
         "addresses",

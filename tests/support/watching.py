@@ -8,7 +8,7 @@ from registry.protocols.native.stream.event_text import Block
 from registry.services.discovery import HEALTHY, Discovery
 from registry.services.watch import Watch
 from tests.support.catalog_driver import CatalogDriver
-from tests.support.fakes.clock import LoopClock
+from tests.support.fakes.clock import LoopClock, stepping_pacer
 from tests.support.fakes.consensus import FakeConsensus
 from tests.support.oracles.event_picture import EventPicture
 
@@ -72,7 +72,7 @@ class Replica:
         self.watch = Watch(
             self.log.machine, self.consensus, LoopClock(), max_remembered
         )
-        self.feed = Feed(self.watch, self.discovery, LoopClock())
+        self.feed = Feed(self.watch, self.discovery, LoopClock(), stepping_pacer())
         self._tasks: list[asyncio.Task[None]] = []
 
     def follow(

@@ -13,7 +13,6 @@ end together see `mass_expiry.py`.
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable, Sequence
 from functools import partial
-from itertools import islice
 from typing import Any
 
 import structlog
@@ -42,10 +41,9 @@ from registry.health.supervise import supervise
 from registry.model import CheckState, Drain, ServiceId
 from registry.replication.context import ReplicaContext
 from registry.replication.readiness import EVICTIONS_HELD
-from registry.replication.work_queue import in_slices
 
-# Leases examined in one turn of the loop: two or three milliseconds.
-PER_TURN = 500
+# The leases that are examined together, at one moment: two or three milliseconds.
+MAX_DUE = 500
 # The leases in one Expire, and the drains to end between two looks at the leases.
 MAX_ITEMS = 200
 LONGEST_SLEEP_S = 0.05
@@ -74,6 +72,7 @@ class LeaseExpiry(Listener):
         self._catalog = context.catalog
         self._clock = context.clock
         self._observer = context.observer
+        self._lane = context.pacer.lane("lease expiry")
         self._lease_clock = lease_clock
         self._apply_times = apply_times
         self._settings = settings
@@ -88,7 +87,9 @@ class LeaseExpiry(Listener):
 
     def _reset(self) -> None:
         self._leases = ExpiryQueue(self._catalog, self._apply_times, self._settings)
-        self._mass_expiry = MassExpiry(self._leases, self._observer, self._now_s)
+        self._mass_expiry = MassExpiry(
+            self._leases, self._observer, self._now_s, self._lane
+        )
         self._drains: Deadlines[Key] = Deadlines()
         # The leases that were entered, by instance; the catalog's own tuples.
         self._ids: dict[Key, tuple[ServiceId, ...]] = {}
@@ -124,7 +125,8 @@ class LeaseExpiry(Listener):
         try:
             await self._enter_all(self._catalog.keys())
             drained = [key for key, _drain in self._catalog.drains()]
-            await in_slices(drained, self._enter_drain, per_turn=PER_TURN)
+            async for key in self._lane.paced(drained):
+                self._enter_drain(key)
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._forget_old())
                 group.create_task(self._mass_expiry.run())
@@ -133,16 +135,15 @@ class LeaseExpiry(Listener):
                     await self._enter_all(changed)
                     is_all = await self._end_due(group)
                     await asyncio.sleep(self._sleep_s() if is_all else 0)
+                    if not is_all:
+                        await self._lane.pause()
         finally:
             self._changed = None
             self._reset()
 
     async def _enter_all(self, keys: Iterable[Key]) -> None:
-        left = iter(keys)
-        while some := list(islice(left, PER_TURN)):
+        async for some in self._lane.slices(keys):
             self._enter_instances(some)
-            if len(some) == PER_TURN:
-                await asyncio.sleep(0)
 
     def _enter_instances(self, keys: list[Key]) -> None:
         slot_of, entered = self._catalog.slot, self._ids
@@ -185,7 +186,7 @@ class LeaseExpiry(Listener):
     async def _end_due(self, group: asyncio.TaskGroup) -> bool:
         """End what is due; False if there may be more."""
         now_s = self._now_s()
-        due = self._leases.take_due(now_s, PER_TURN)
+        due = self._leases.take_due(now_s, MAX_DUE)
         if await self._mass_expiry.begins_with(due):
             for service_id in due:
                 self._leases.enter(service_id, now_s)
@@ -196,7 +197,7 @@ class LeaseExpiry(Listener):
         drains = self._drains.pop_due(now_s, MAX_ITEMS)
         for key in drains:
             await self._start(group, partial(self._undrain, key))
-        return len(due) < PER_TURN and len(drains) < MAX_ITEMS
+        return len(due) < MAX_DUE and len(drains) < MAX_ITEMS
 
     async def _start(
         self, group: asyncio.TaskGroup, work: Callable[[], Coroutine[Any, Any, None]]

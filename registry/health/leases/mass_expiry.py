@@ -15,11 +15,10 @@ import structlog
 
 from registry.health.leases.expiry_queue import ExpiryQueue
 from registry.model import ServiceId
+from registry.pacer import Lane
 from registry.ports import DutyObserver
-from registry.replication.work_queue import in_slices
 
 CHECK_EACH_S = 1.0
-PER_TURN = 500
 
 log = structlog.get_logger()
 
@@ -28,11 +27,16 @@ class MassExpiry:
     """Begins and ends the hold. Belongs to one leadership."""
 
     def __init__(
-        self, leases: ExpiryQueue, observer: DutyObserver, now_s: Callable[[], float]
+        self,
+        leases: ExpiryQueue,
+        observer: DutyObserver,
+        now_s: Callable[[], float],
+        lane: Lane,
     ) -> None:
         self._leases = leases
         self._observer = observer
         self._now_s = now_s
+        self._lane = lane
 
     async def begins_with(self, due: list[ServiceId]) -> bool:
         """Begin a hold if these due leases are part of a mass expiry."""
@@ -66,5 +70,5 @@ class MassExpiry:
                 await self._each_at_risk(leases.extend)
 
     async def _each_at_risk(self, do: Callable[[ServiceId, float], None]) -> None:
-        at_risk = self._leases.at_risk()
-        await in_slices(at_risk, lambda i: do(i, self._now_s()), per_turn=PER_TURN)
+        async for service_id in self._lane.paced(self._leases.at_risk()):
+            do(service_id, self._now_s())

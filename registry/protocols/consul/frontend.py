@@ -15,7 +15,9 @@ from registry.protocols.frontend import Context, Frontend
 class ConsulFrontend(Frontend):
     def __init__(self, context: Context, bounds: Bounds | None = None) -> None:
         self._context = context
-        self._queries = QueryCache(context.catalog, context.clock, bounds)
+        self._queries = QueryCache(
+            context.catalog, context.clock, context.pacer, bounds
+        )
         context.listen(self._queries)
         context.metrics.register_source(self._queries.counters)
 

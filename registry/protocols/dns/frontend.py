@@ -48,7 +48,11 @@ def _server_for(context: Context) -> "DnsServer":
     from registry.protocols.dns.server import DnsServer
 
     server = DnsServer(
-        context.config, context.catalog, context.hosts, lambda: context.view().caught_up
+        context.config,
+        context.catalog,
+        context.hosts,
+        context.pacer,
+        lambda: context.view().caught_up,
     )
     context.listen(server)
     context.metrics.register_families(server.families)

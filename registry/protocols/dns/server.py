@@ -8,6 +8,7 @@ from registry.catalog.commands import Key
 from registry.catalog.machine import Listener
 from registry.catalog.views import Catalog
 from registry.config.settings import Address, Config
+from registry.pacer import Pacer
 from registry.protocols import listening
 from registry.protocols.dns.listings import Listings
 from registry.protocols.dns.records import Renderer
@@ -22,18 +23,19 @@ _BACKLOG = 512
 
 
 class DnsServer(Listener):
-    """Add it to the listeners while the catalog is still empty."""
+    """Must begin to listen to the catalog while that is still empty."""
 
     def __init__(
         self,
         config: Config,
         catalog: Catalog,
         hosts: HostAddresses,
+        pacer: Pacer,
         is_caught_up: Callable[[], bool],
     ) -> None:
         renderer = Renderer(config.dns.zone, config.dns.ttl_seconds)
         hosts.use()
-        self._services = services = ServiceNames(catalog)
+        self._services = services = ServiceNames(catalog, pacer)
         self._listings = Listings(catalog, hosts, renderer)
         zone = Zone(
             name=config.dns.zone,
@@ -82,11 +84,11 @@ class DnsServer(Listener):
             await tcp.close()
 
     def families(self) -> dict[str, dict[str, int]]:
-        """Return its metrics that have a label."""
+        """Return the metrics that have a label."""
         return {"registry_dns_questions_total": self.responder.answers_by_rcode()}
 
     def counters(self) -> dict[str, float]:
-        """Return its other metrics."""
+        """Return the other metrics."""
         tcp = self._tcp
         return {
             "registry_dns_truncated_total": self.responder.truncated,

@@ -3,6 +3,7 @@
 from bisect import bisect_left
 
 from registry.catalog.views import Catalog
+from registry.pacer import Pacer
 from registry.protocols.catalog_scan import CatalogScan
 from registry.protocols.spellings import Spellings
 
@@ -10,12 +11,12 @@ from registry.protocols.spellings import Spellings
 class ServiceNames:
     """Knows all services while ``scan.is_done``."""
 
-    def __init__(self, catalog: Catalog) -> None:
+    def __init__(self, catalog: Catalog, pacer: Pacer) -> None:
         self._catalog = catalog
         self._spellings = Spellings(catalog)
         # Names with dots: in lower case, written backwards, and sorted.
         self._dotted: list[str] = []
-        self.scan = CatalogScan(self.follow)
+        self.scan = CatalogScan(self.follow, pacer.lane("DNS names"))
 
     def spellings(self, name: str) -> tuple[str, ...]:
         """Return the services that have this name in lower case."""

@@ -16,7 +16,8 @@ from registry.protocols.host_addresses import packed_address
 
 # The time for a whole question to arrive, and for its answer to be taken.
 IDLE_S = 10.0
-# Of all connections together.
+# The time for answers in one turn of the loop, for all connections together. As for
+# UDP, this is not the pacer's budget.
 TURN_S = 0.001
 
 _READ_BYTES = 4_096
@@ -28,8 +29,8 @@ _ACCEPT_AGAIN_S = 0.05
 class TcpServer:
     """Answers at a listening socket, which it owns from now on.
 
-    Beyond ``max_connections`` the one that is idle for longest is closed, so clients
-    that only hold connections keep no others out.
+    Beyond ``max_connections`` the connection that has been idle for longest is closed,
+    so clients that only hold connections keep no others out.
     """
 
     def __init__(
@@ -45,7 +46,7 @@ class TcpServer:
         self._max_connections = max_connections
         self._idle_s = idle_s
         self._loop = asyncio.get_running_loop()
-        # The one that is idle for longest comes first.
+        # The connection that has been idle for longest comes first.
         self._open: OrderedDict[socket.socket, asyncio.Task[None]] = OrderedDict()
         self._turn = asyncio.Lock()
         self._spent_s = 0.0
@@ -115,7 +116,7 @@ class TcpServer:
     async def _next_packet(
         self, connection: socket.socket, received: bytearray
     ) -> bytes | None:
-        """Return None at the end; of a packet that is too long, nothing."""
+        """Return None at the end of the input, and no bytes if a packet is too long."""
         while True:
             if len(received) >= _LENGTH_BYTES:
                 length = int.from_bytes(received[:_LENGTH_BYTES])

@@ -13,11 +13,12 @@ from registry.protocols.dns.questions import MAX_QUESTION_BYTES
 from registry.protocols.dns.responder import Respond
 from registry.protocols.host_addresses import packed_address
 
+# Not the pacer's budget: answers are short, and must not wait behind long work.
 TURN_S = 0.001
 # For bursts, and for long turns of the loop. The system may allow less.
 RECEIVE_BUFFER_BYTES = 1024**2
 
-# Python has its name from 3.12 on.
+# Python names this option only from 3.12 on.
 _IP_PKTINFO: int = getattr(socket, "IP_PKTINFO", 26 if sys.platform == "darwin" else 8)
 _PKTINFO_BYTES = socket.CMSG_SPACE(20)
 _ANY_INTERFACE = bytes(4)
@@ -66,7 +67,7 @@ class UdpServer:
             self._socket.sendto(answer, client)
 
     def _answer_from_asked_address(self) -> None:
-        """For a wildcard. The kernel may choose another one, which clients ignore."""
+        """For a wildcard: clients ignore answers from other addresses."""
         packet, controls, _, client = self._socket.recvmsg(
             MAX_QUESTION_BYTES + 1, _PKTINFO_BYTES
         )
@@ -77,7 +78,7 @@ class UdpServer:
                 address = info[8:12]
                 source.append((level, kind, _ANY_INTERFACE + address + address))
             else:
-                # in6_pktinfo: address, interface. The way back may be another one.
+                # in6_pktinfo: address, interface. Answers may take another interface.
                 asked = info[:16]
                 address = asked.removeprefix(_MAPPED)
                 interface = info[16:] if asked[:2] == _LINK_LOCAL else _ANY_INTERFACE

@@ -15,6 +15,7 @@ from registry.catalog.records import PolicyRecord
 from registry.catalog.views import Catalog
 from registry.http.access.grants import EVERY
 from registry.model import ServiceName
+from registry.pacer import Pacer
 from registry.protocols.catalog_scan import CatalogScan
 from registry.protocols.host_addresses import HostAddresses
 from registry.protocols.spellings import Spellings
@@ -27,13 +28,17 @@ OnChange = Callable[[set[str] | None], None]
 class Changes(Listener):
     """Collects the changes of one turn of the loop. Idle until ``use`` is called."""
 
-    def __init__(self, catalog: Catalog, hosts: HostAddresses, tell: OnChange) -> None:
+    def __init__(
+        self, catalog: Catalog, hosts: HostAddresses, pacer: Pacer, tell: OnChange
+    ) -> None:
         self._catalog = catalog
         self._hosts = hosts
         self._tell = tell
         self._is_used = False
         self._spellings = Spellings(catalog)
-        self._scan = CatalogScan[str](lambda name: self._spellings.follow(name))
+        self._scan = CatalogScan[str](
+            lambda name: self._spellings.follow(name), pacer.lane("xDS names")
+        )
         self._policies: dict[str, PolicyRecord] = {}
         # For each service, the services that fail over to it.
         self._dependents: dict[str, set[str]] = {}
@@ -45,7 +50,7 @@ class Changes(Listener):
         self._is_due = False
         # Rises when a service comes or goes, or a policy changes.
         self.outline = 0
-        # Each gets a service, its former policy and its new one, before ``tell``.
+        # Each callback gets a service with its former and new policy, before ``tell``.
         self.on_policy: list[Callable[[str, Policy, Policy], None]] = []
         hosts.on_change.append(self._hosts_moved)
 
@@ -135,7 +140,7 @@ class Changes(Listener):
             self._names = names
             self.outline += 1
             concerned.add(EVERY)
-            # A target that meant one of these may now mean another service.
+            # A target that meant one of these services may now mean another one.
             for name in services:
                 bare = _PORT.sub("", name).lower()
                 concerned.update((bare, *self._spellings.of(bare)))

@@ -16,8 +16,8 @@ from registry.catalog.policy import Balancing, Subset, ZoneUse
 from registry.catalog.records import ServiceView, is_forced_open
 from registry.catalog.views import Catalog, is_listed
 from registry.model import Registration, Status
+from registry.pacer import Lane
 from registry.protocols.host_addresses import HostAddresses
-from registry.protocols.xds.pacer import Pacer
 from registry.protocols.xds.resources import Client, Document, Kind, Resource
 from registry.protocols.xds.subsets import service_in, subsets_of
 from registry.routing.picks.selection import is_in
@@ -47,10 +47,10 @@ def without_endpoints(cluster: str) -> Resource:
 class Endpoints:
     """Builds endpoints in two steps. Between them, a caller may wait for addresses."""
 
-    def __init__(self, catalog: Catalog, hosts: HostAddresses, pacer: Pacer) -> None:
+    def __init__(self, catalog: Catalog, hosts: HostAddresses, lane: Lane) -> None:
         self._catalog = catalog
         self._hosts = hosts
-        self._pacer = pacer
+        self._lane = lane
 
     async def groups(self, cluster: str, zone: str) -> list[Group]:
         """Return the instances for a caller in a zone, the preferred ones first."""
@@ -111,7 +111,7 @@ class Endpoints:
         listed: list[Registration] = []
         cut_off: list[Registration] = []
         expected: Counter[str] = Counter()
-        async for part in self._pacer.slices(view.instances):
+        async for part in self._lane.slices(view.instances):
             for instance in part:
                 each = instance.registration
                 if not each.port or (is_required and each.zone != zone):
@@ -142,18 +142,18 @@ class Endpoints:
         locality_of: Callable[[str, int], _Locality],
     ) -> list[Document]:
         targets: list[tuple[bytes, int, str, int]] = []
-        async for part in self._pacer.slices(group.registrations):
+        async for part in self._lane.slices(group.registrations):
             for each in part:
                 weight = (each.weight or 1) if group.is_weighted else 1
                 addresses = _of_one_family(self._hosts.of(each.host) or ())
                 targets += [(one, each.port, each.zone, weight) for one in addresses]
-        await self._pacer.pause()
+        await self._lane.pause()
         # The version must not depend on the order of registrations.
         targets.sort()
         max_weight = _MAX_WEIGHT_SUM // max(1, len(targets))
         by_locality: defaultdict[_Locality, list[Document]] = defaultdict(list)
         weights: Counter[_Locality] = Counter()
-        async for some in self._pacer.slices(targets):
+        async for some in self._lane.slices(targets):
             for address, port, zone, weight in some:
                 if (address, port) in taken:
                     continue

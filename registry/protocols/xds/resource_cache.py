@@ -19,7 +19,6 @@ from registry.protocols.frontend import Context
 from registry.protocols.xds import clusters, routes
 from registry.protocols.xds.changes import Changes, OnChange
 from registry.protocols.xds.endpoints import Endpoints
-from registry.protocols.xds.pacer import Pacer
 from registry.protocols.xds.resources import (
     ALL_ROUTES,
     ANY_CALLER,
@@ -38,7 +37,7 @@ from registry.protocols.xds.subsets import is_cluster_name, service_in, usable_r
 # again when they are needed.
 MAX_CACHED_BYTES = 64 * 1024**2
 _ENTRY_BYTES = 600
-_VIRTUAL_HOSTS_PER_SLICE = 20
+_PIECE_VIRTUAL_HOSTS = 20
 
 # The last part is the caller's zone for endpoints, and its cluster for clusters.
 _Key = tuple[Kind, str, Client, str]
@@ -48,7 +47,7 @@ _Key = tuple[Kind, str, Client, str]
 class _CachedResource:
     resource: Resource | None
     stamp: Hashable
-    # When its build began, by the cache's counter.
+    # When the build began, by the cache's counter.
     begun: int
 
 
@@ -59,14 +58,16 @@ class ResourceCache:
         self._catalog = context.catalog
         self._hosts = context.hosts
         self._defaults = context.config.load_balancing
-        self.pacer = Pacer()
-        # Each is told, at most once per turn of the loop, of the services whose
+        self.lane = context.pacer.lane("xDS")
+        # Each callback gets, at most once per turn of the loop, the services whose
         # resources may have changed; None: all. ``EVERY`` is among them if ``names``
         # or the routes for all services may have changed.
         self.on_change: list[OnChange] = []
-        self._changes = Changes(context.catalog, context.hosts, self._tell)
+        self._changes = Changes(
+            context.catalog, context.hosts, context.pacer, self._tell
+        )
         self.on_policy = self._changes.on_policy
-        self._endpoints = Endpoints(context.catalog, context.hosts, self.pacer)
+        self._endpoints = Endpoints(context.catalog, context.hosts, self.lane)
         self._entries: Cache[_Key, _CachedResource] = Cache(
             max_bytes, overhead=_ENTRY_BYTES, keeps_newest=True
         )
@@ -82,7 +83,7 @@ class ResourceCache:
     def service_of(self, kind: Kind, name: str) -> str:
         """Return the service that a client must be allowed to discover, or ``EVERY``.
 
-        For a listener it can change when services come and go.
+        A listener's service can change when services come and go.
         """
         if kind is Kind.LISTENER:
             return self._changes.service_at(name)
@@ -97,12 +98,10 @@ class ResourceCache:
         if self._clusters[0] == outline:
             return self._clusters[1]
         names: list[str] = self._services()
-        async for part in self.pacer.slices(self._catalog.policies()):
-            for service in part:
-                for _, some in usable_routes(
-                    service, self._catalog.policy_in_force(service)
-                ):
-                    names += some
+        async for service in self.lane.paced(self._catalog.policies()):
+            policy = self._catalog.policy_in_force(service)
+            for _, some in usable_routes(service, policy):
+                names += some
         self._clusters = (outline, tuple(names))
         return self._clusters[1]
 
@@ -115,7 +114,7 @@ class ResourceCache:
         yet. It may wait for the first look-up of a host name.
         """
         await self._changes.use()
-        await self.pacer.pause()
+        await self.lane.pause()
         detail = {Kind.ENDPOINTS: caller.zone, Kind.CLUSTER: caller.rest_cluster}
         key = (kind, name, client, detail.get(kind, ""))
         if self._entries.get(key) is None and not _can_exist(kind, name, client):
@@ -202,7 +201,7 @@ class ResourceCache:
         is_empty = not document["endpoints"]
         if is_first and is_empty and any(self._hosts.of(h) is None for h in hosts):
             return None  # The client keeps what it has from another replica.
-        await self.pacer.pause()
+        await self.lane.pause()
         return Resource.of(name, document)
 
     async def _build_all_routes(self, client: Client) -> Resource:
@@ -213,7 +212,7 @@ class ResourceCache:
         taken: set[str] = set()
         # Envoy ignores the case of a Host. In this order, a name in lower case wins.
         services = self._services()[::-1]
-        async for part in self.pacer.slices(services, _VIRTUAL_HOSTS_PER_SLICE):
+        async for part in self.lane.slices(services, _PIECE_VIRTUAL_HOSTS):
             some = []
             for service in part:
                 if (domain := service.lower()) not in taken:

@@ -1,4 +1,4 @@
-"""The answers of REST discovery. Clients that ask the same share one.
+"""The answers of REST discovery. Clients with the same question share an answer.
 
 An answer is brought up to date service by service, and once for all that wait for it.
 So a change that alters none of its resources wakes no request.
@@ -29,7 +29,7 @@ from registry.protocols.xds.subsets import usable_routes
 # Enough time for Envoy to get a cluster and then its endpoints.
 ROUTES_DELAY_S = 0.8
 FORMER_CLUSTERS_KEPT_S = 5.0
-# With more former policies, the clusters of the next one end at once.
+# With more former policies, the clusters of further ones end at once.
 MAX_FORMER_POLICIES = 100
 
 # The resources and names in all answers that no request uses. Beyond it, those that
@@ -110,7 +110,7 @@ class RestResponse:
         self._is_rendered = False
         self.version = ""
         self.pieces: Sequence[bytes] = ()
-        # Each is woken when the version is no longer the one that it has.
+        # Each request is woken when the version differs from the one that it knows.
         self.waiting: dict[asyncio.Future[None], str] = {}
 
     @property
@@ -177,10 +177,10 @@ class RestResponse:
         if not self._is_rendered:
             await self._render()
             self._is_rendered = True
-            async for part in self._cache.pacer.slices(list(self.waiting.items())):
-                for waiter, known in part:
-                    if known != self.version:
-                        wake(waiter)
+            paced = self._cache.lane.paced(list(self.waiting.items()))
+            async for waiter, known in paced:
+                if known != self.version:
+                    wake(waiter)
 
     async def _names_by_service(self) -> dict[str, list[str]]:
         question, cache = self.question, self._cache
@@ -190,20 +190,17 @@ class RestResponse:
             if question.kind is Kind.CLUSTER:
                 names += self._order.former_clusters()
         found: dict[str, list[str]] = {}
-        async for part in cache.pacer.slices(names):
-            for name in part:
-                service = cache.service_of(question.kind, name)
-                if name in question.names or self._grant.allows(
-                    Right.DISCOVER, service
-                ):
-                    found.setdefault(service, []).append(name)
+        async for name in cache.lane.paced(names):
+            service = cache.service_of(question.kind, name)
+            if name in question.names or self._grant.allows(Right.DISCOVER, service):
+                found.setdefault(service, []).append(name)
         return found
 
     async def _render(self) -> None:
         pieces: list[bytes] = []
         versions: list[bytes] = []
         names = sorted(self._resources)
-        async for part in self._cache.pacer.slices(names, _PIECE_RESOURCES):
+        async for part in self._cache.lane.slices(names, _PIECE_RESOURCES):
             resources = [self._resources[name] for name in part]
             versions.append("".join([each.version for each in resources]).encode())
             some = [piece for each in resources for piece in (b",", *each.pieces)]
@@ -226,7 +223,7 @@ class Answers:
 
     def __init__(self, cache: ResourceCache) -> None:
         self._cache = cache
-        # Only idle answers have a size there.
+        # The bound is for idle answers, so an answer in use counts as empty.
         self._answers = Cache(
             MAX_IDLE_RESOURCES, keeps_newest=True, on_drop=self._dropped
         )

@@ -9,7 +9,6 @@ Instances are looked up in this replica's catalog. So the caller must first wait
 it holds every write that was acknowledged before (``Discovery.reach``).
 """
 
-import asyncio
 from dataclasses import dataclass
 from enum import StrEnum
 from heapq import nsmallest
@@ -29,11 +28,10 @@ from registry.errors import (
     UnknownService,
 )
 from registry.model import Breaker, BreakerState, Instance, ServiceName
+from registry.pacer import SLICE
 from registry.ports import Applied
 from registry.replication.context import ReplicaContext
 
-# Records to look at before other tasks get their turn: a few milliseconds.
-PER_TURN = 2_000
 # How often an order is tried on a breaker that keeps changing.
 TRIES = 4
 
@@ -111,6 +109,7 @@ class BreakerControl:
         self._proposals = context.proposals
         self._catalog = context.catalog
         self._clock = context.clock
+        self._lane = context.pacer.lane("lists of breakers")
 
     async def listed(self, wanted: BreakerWanted) -> BreakersAnswer:
         """List the breakers in this replica's catalog."""
@@ -150,12 +149,12 @@ class BreakerControl:
 
     async def _page(self, wanted: BreakerWanted) -> list[Key]:
         """Return the keys of a page, and one more if another page follows."""
-        page, keys = list[Key](), self._catalog.breakers()
-        for start in range(0, len(keys), PER_TURN):
-            part = keys[start : start + PER_TURN]
+        page: list[Key] = []
+        # Each step sorts the page again, so it takes more keys than a page has.
+        size = wanted.limit + SLICE
+        async for part in self._lane.slices(self._catalog.breakers(), size):
             found = [key for key in part if self._is_wanted(key, wanted)]
             page = nsmallest(wanted.limit + 1, [*page, *found])
-            await asyncio.sleep(0)
         return page
 
     def _is_wanted(self, key: Key, wanted: BreakerWanted) -> bool:

@@ -17,6 +17,7 @@ import math
 from collections import OrderedDict, deque
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
+from itertools import islice
 
 import msgspec
 import structlog
@@ -30,9 +31,10 @@ from registry.errors import RegistryError
 from registry.health.leases.deadlines import Deadlines
 from registry.health.supervise import supervise
 from registry.model import BreakerState
+from registry.pacer import SLICE
 from registry.ports import ClusterView
 from registry.replication.context import ReplicaContext
-from registry.replication.work_queue import WorkQueue, in_slices, wait_for_event
+from registry.replication.work_queue import WorkQueue, wait_for_event
 from registry.routing.breakers.circuit_breaker import CircuitBreaker
 from registry.routing.breakers.transitions import Step
 
@@ -46,8 +48,6 @@ MAX_UNREAD = 4_096
 
 # Proposals in flight, at most one for each instance.
 IN_FLIGHT = 256
-# Instances to look at before other tasks get their turn: a few milliseconds.
-PER_TURN = 200
 # Closed breakers to keep counts for, at 1 to 7 kB. Beyond it, the counts of the
 # instance that was reported longest ago are dropped.
 MAX_CLOSED = 100_000
@@ -212,6 +212,7 @@ class _Leadership:
         self._context = context
         self._catalog = context.catalog
         self._clock = context.clock
+        self._lane = context.pacer.lane("outlier detection")
         self._detection = detection
         self._instances = JudgedInstances()
         self._changed: dict[Key, None] = {}
@@ -246,20 +247,21 @@ class _Leadership:
         """Start with the breakers that are not closed; then follow news and time."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._transitions.run(self._propose, in_flight=IN_FLIGHT))
-            await in_slices(self._catalog.breakers(), self._follow, per_turn=PER_TURN)
+            async for key in self._lane.paced(self._catalog.breakers()):
+                self._follow(key)
             while True:
                 self._wake.clear()
                 await self._read_news()
-                due = self._due.pop_due(self._clock.now_s(), PER_TURN)
+                due = self._due.pop_due(self._clock.now_s(), SLICE)
                 self._ready.update(dict.fromkeys(due))
-                for key in list(self._ready)[:PER_TURN]:
+                for key in list(islice(self._ready, SLICE)):
                     del self._ready[key]
                     self._look(key)
                 await self._wait()
 
     async def _wait(self) -> None:
         if self._ready:
-            await asyncio.sleep(0)
+            await self._lane.pause()
             return
         next_s = self._due.next_s()
         left_s = math.inf if next_s is None else next_s - self._clock.now_s()
@@ -270,15 +272,19 @@ class _Leadership:
         # and again after other tasks had their turn.
         await self._follow_changed()
         while self._heard:
-            items = self._heard.popleft().items
-            await in_slices(items, self._hear, per_turn=PER_TURN)
+            async for item in self._lane.paced(self._heard.popleft().items):
+                self._hear(item)
+            if self._heard:
+                await self._lane.pause()
             await self._follow_changed()
         passed, self._passed = self._passed, {}
-        await in_slices(passed, self._take_passed, per_turn=PER_TURN)
+        async for key in self._lane.paced(passed):
+            self._take_passed(key)
 
     async def _follow_changed(self) -> None:
         changed, self._changed = self._changed, {}
-        await in_slices(changed, self._follow, per_turn=PER_TURN)
+        async for key in self._lane.paced(changed):
+            self._follow(key)
 
     def _follow(self, key: Key) -> None:
         """Take over an instance's record and policy from the catalog."""

@@ -10,6 +10,7 @@ from registry.model import Instance, ServiceId, Status
 from registry.protocols.native.endpoints import prometheus
 from registry.protocols.native.endpoints.prometheus import target
 from tests.support.api.harness import Harness, running
+from tests.support.fakes.clock import tiny_budget
 
 FULL = {
     "name": "web",
@@ -148,13 +149,13 @@ async def test_one_list_is_built_at_once(
         return target(instance)
 
     monkeypatch.setattr(prometheus, "target", counted)
-    monkeypatch.setattr(prometheus, "MAX_TURN_S", -1.0)
     async with running() as harness:
         for port in range(1, 41):
             await harness.cases.register(port=port)
-        answers = await asyncio.gather(
-            *(harness.get("/sd/prometheus") for _ in range(10))
-        )
+        with tiny_budget():
+            answers = await asyncio.gather(
+                *(harness.get("/sd/prometheus") for _ in range(10))
+            )
 
     assert [answer.status for answer in answers] == [200] * 10
     assert most == 1

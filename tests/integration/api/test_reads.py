@@ -3,6 +3,7 @@
 import pytest
 
 from tests.support.api.harness import running
+from tests.support.fakes.clock import tiny_budget
 
 
 async def test_an_unknown_service_is_an_empty_list() -> None:
@@ -86,8 +87,9 @@ async def test_a_list_that_takes_too_long_is_an_error() -> None:
         await harness.cases.register("small")
         for port in range(1, 601):
             await harness.cases.register("large", port)
-        small = await harness.get("/services/small?tag=none")
-        large = await harness.get("/services/large?tag=none")
+        with tiny_budget():
+            small = await harness.get("/services/small?tag=none")
+            large = await harness.get("/services/large?tag=none")
 
     assert small.status == 200
     assert (large.status, large.code) == (503, "overloaded")

@@ -94,6 +94,7 @@ class UseCases:
             random=Random(1).random,
         )
         self.proposals = self.context.proposals
+        self.pacer = self.context.pacer
         self.drains = Drains(self.context)
         self.routing = Routing(
             self.context,
@@ -107,6 +108,7 @@ class UseCases:
         self.refusals = Refusals()
         self.why = Why(
             catalog=self.machine.catalog,
+            pacer=self.pacer,
             refusals=self.refusals,
             view=self.consensus.view,
             settings=CheckSettings(),

@@ -1,7 +1,12 @@
 """Clocks for tests: one that is moved by hand, and the event loop's own."""
 
 import asyncio
+import itertools
 import time
+from contextlib import AbstractContextManager
+from unittest.mock import patch
+
+from registry.pacer import Pacer
 
 # 2026-01-22T23:54:00Z, the seed's example.
 START_WALL_MS = 1_769_126_040_000
@@ -38,3 +43,16 @@ class LoopClock:
     def wall_ms(self) -> int:
         """Milliseconds since the epoch."""
         return time.time_ns() // 1_000_000
+
+
+def stepping_pacer(step_s: float = 0.00005) -> Pacer:
+    """Return a pacer for which each look at the clock takes ``step_s``.
+
+    It pauses at the same places in every run, also in virtual time.
+    """
+    return Pacer(itertools.count(1.0, step_s).__next__)
+
+
+def tiny_budget() -> AbstractContextManager[object]:
+    """Let a ``stepping_pacer`` allow only a step or two in each turn, and no grace."""
+    return patch.multiple("registry.pacer", TURN_S=0.00013, GRACE_S=0.0)

@@ -6,6 +6,7 @@ from registry.catalog.machine import CatalogMachine
 from registry.ports import Clock, Consensus
 from registry.replication.context import ReplicaContext
 from registry.replication.proposals import Proposals
+from tests.support.fakes.clock import stepping_pacer
 
 
 def replica_context(
@@ -20,6 +21,7 @@ def replica_context(
         "catalog": machine.catalog,
         "listen": machine.listen,
         "proposals": Proposals(consensus, clock, observer),
+        "pacer": stepping_pacer(),
         "view": consensus.view,
         "random": lambda: 0.0,
     }

@@ -1,16 +1,14 @@
 """`GET /v1/agent/…` about services and checks: all registrations of the cluster, by id.
 
 In Consul an id is unique only on its machine. Where two registrations have the same
-one, a client sees its own: first by the services that its token may register, then by
-its machine.
+id, a client sees its own registration: first by the services that its token may
+register, then by its machine.
 """
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import asynccontextmanager
 from hashlib import blake2b
-from itertools import islice
-from time import perf_counter
 
 import orjson
 from aiohttp import web
@@ -24,6 +22,7 @@ from registry.http.connections.request_queue import Priority
 from registry.http.guard import may
 from registry.http.mounts import Route
 from registry.model import Registration
+from registry.pacer import Lane
 from registry.protocols.consul import annotations
 from registry.protocols.consul.conventions import json_response
 from registry.protocols.consul.reading import documents, options
@@ -33,7 +32,7 @@ from registry.protocols.consul.reading.documents import Document
 from registry.protocols.consul.reading.entries import entry_of
 from registry.protocols.consul.reading.filtering import selectors
 from registry.protocols.consul.reading.live_query import PIECE
-from registry.protocols.consul.reading.query_cache import ANSWER_WITHIN_S, SLICE_S
+from registry.protocols.consul.reading.query_cache import ANSWER_WITHIN_S
 from registry.protocols.consul.writing.ids import (
     Client,
     Found,
@@ -47,7 +46,7 @@ from registry.protocols.plain_errors import shown
 from registry.protocols.scope import Scope
 
 # Answers about many registrations that are rendered at the same time.
-AT_ONCE = 2
+MAX_AT_ONCE = 2
 # For load balancers, which go by the status code.
 _CODES = {PASSING: 200, WARNING: 429, CRITICAL: 503}
 
@@ -59,7 +58,8 @@ class AgentPaths:
         self._context = context
         self._catalog = context.catalog
         self._datacenter = context.config.consul.datacenter
-        self._places = asyncio.Semaphore(AT_ONCE)
+        self._lane = context.pacer.lane("Consul agent")
+        self._places = asyncio.Semaphore(MAX_AT_ONCE)
 
     def routes(self) -> list[Route]:
         """Return the paths of these handlers."""
@@ -120,11 +120,11 @@ class AgentPaths:
                         texts[key], ranks[key] = _member(request, key, document), rank
                     elif is_own:
                         texts[key], ranks[key] = b"", rank
-            pieces = await _joined(filter(None, texts.values()), b"{", b"}")
-        return pieces_response(pieces, {})
+            pieces = await _joined(filter(None, texts.values()), self._lane)
+        return pieces_response([b"{", *pieces, b"}"], {})
 
     async def _service(self, request: web.Request) -> web.Response:
-        """With ``hash`` it waits until the registration has another one."""
+        """With ``hash`` it waits until the registration has another hash."""
         known, wait_s = request.query.get("hash"), options.blocking(request).wait_s
         registration = await self._in_path(request)
         if known == self._hashed(registration)["ContentHash"]:
@@ -172,7 +172,8 @@ class AgentPaths:
                 raise UnknownService(f"ServiceName {shown(name)} Not Found")
             if _wants_text(request):
                 return web.Response(text=status, status=_CODES[status])
-            response = pieces_response(await _joined(iter(texts), b"[", b"]"), {})
+            pieces = await _joined(texts, self._lane)
+        response = pieces_response([b"[", *pieces, b"]"], {})
         response.set_status(_CODES[status])
         return response
 
@@ -185,8 +186,8 @@ class AgentPaths:
         }
 
     async def _in_path(self, request: web.Request) -> Registration:
-        """Return the registration with the id in the path. A hidden one is unknown."""
-        await self._reach()
+        """Return the registration with the id in the path. Hidden ids are unknown."""
+        await self._context.reach()
         consul_id = request.match_info["id"]
         client = Client(origin_of(request, self._context.config))
         own = self._scope(request, Right.DISCOVER, Right.REGISTER)
@@ -208,17 +209,19 @@ class AgentPaths:
     async def _registrations(
         self, request: web.Request, names: Iterable[str]
     ) -> AsyncIterator[Registration]:
-        """Yield those that the client may see, each while it is there, in slices."""
-        until_s = perf_counter() + SLICE_S
-        for name in names:
-            is_seen = may(request, Right.DISCOVER, name)
-            for service_id in self._ids(name) if is_seen else ("",):
-                registration = self._catalog.registration(service_id)
-                if registration is not None and registration.name == name:
-                    yield registration
-                if perf_counter() >= until_s:
-                    await asyncio.sleep(0)
-                    until_s = perf_counter() + SLICE_S
+        """Yield the registrations that the client may see, each while it exists."""
+        ids = (
+            (name, service_id)
+            for name in names
+            # A hidden service is a step, too: there may be very many.
+            for service_id in (
+                self._ids(name) if may(request, Right.DISCOVER, name) else ("",)
+            )
+        )
+        async for name, service_id in self._lane.paced(ids):
+            registration = self._catalog.registration(service_id)
+            if registration is not None and registration.name == name:
+                yield registration
 
     def _ids(self, name: str) -> Iterator[str]:
         view = self._catalog.service(name)
@@ -229,17 +232,13 @@ class AgentPaths:
     @asynccontextmanager
     async def _place(self) -> AsyncIterator[None]:
         """Wait until a long answer may be rendered. Raises Overloaded."""
-        await self._reach()
+        await self._context.reach()
         try:
             async with asyncio.timeout(ANSWER_WITHIN_S), self._places:
                 yield
         except TimeoutError:
             detail = f"the answer was not ready within {ANSWER_WITHIN_S:g} s"
             raise Overloaded(detail) from None
-
-    async def _reach(self) -> None:
-        context = self._context
-        await context.reach()
 
 
 def _text(request: web.Request, document: Document) -> bytes:
@@ -252,14 +251,12 @@ def _member(request: web.Request, key: str, document: Document) -> bytes:
     return orjson.dumps(key) + b":" + _text(request, document)
 
 
-async def _joined(texts: Iterator[bytes], start: bytes, end: bytes) -> list[bytes]:
-    pieces = [start]
-    while piece := b",".join(islice(texts, PIECE)):
-        if len(pieces) > 1:
-            pieces.append(b",")
-            await asyncio.sleep(0)
-        pieces.append(piece)
-    return [*pieces, end]
+async def _joined(texts: Iterable[bytes], lane: Lane) -> list[bytes]:
+    """Return the texts in pieces, with commas between them."""
+    pieces: list[bytes] = []
+    async for part in lane.slices(texts, PIECE):
+        pieces += (b",", b",".join(part))
+    return pieces[1:]
 
 
 def _wants_text(request: web.Request) -> bool:

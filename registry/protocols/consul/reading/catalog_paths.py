@@ -33,7 +33,7 @@ JITTER = 1 / 16
 
 
 def _named(request: web.Request) -> Iterable[str]:
-    """Any text: for a name that no service can have, the answer is an empty list."""
+    """Accept any text: a name that no service can have gets an empty list."""
     return (request.match_info["service_name"],)
 
 
@@ -53,7 +53,7 @@ _STATES = {"any": "", PASSING: PASSING, WARNING: WARNING, CRITICAL: CRITICAL}
 
 
 class CatalogPaths:
-    """A token for some services sees only these in lists of several."""
+    """In lists of several services, a token sees only those that it may discover."""
 
     def __init__(
         self, context: Context, cache: QueryCache, random: Callable[[], float]
@@ -86,7 +86,7 @@ class CatalogPaths:
         with self._cache.using(query) as live:
             answer = await self._cache.answer(live)
             if answer.index <= known <= answer.ceiling:
-                del answer  # It may be large, and is not needed for minutes.
+                del answer  # The body may be large, and the wait may take minutes.
                 await self._wait(request, live, known, blocking.wait_s)
                 await self._reach(request)
                 answer = await self._cache.answer(live)

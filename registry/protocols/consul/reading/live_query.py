@@ -5,11 +5,11 @@ The index is a Raft index, so it means the same on every replica.
 1. An answer with index i says: the answer was the same at every index from i until now.
 2. A query gets each change with the instance as it was then, and compares. So it knows
    the last index at which its answer changed, even if a later change undid that.
-3. Of the time before its loading, a query knows only the last change of any service
-   that it covers: its ``ceiling``. It begins with that index, which may be too high.
-   That costs a client one needless answer, and never a change.
+3. About the time before it was loaded, a query knows only the last change of any
+   service that it covers: its ``ceiling``. It begins with that index, which may be too
+   high. A client then gets one needless answer, but never misses a change.
 4. The ceiling at a Raft index is the same on every replica, and no answer has a higher
-   index. A higher one that a client brings is therefore not from this cluster.
+   index. So a client that brings a higher index has it from another cluster.
 
 A client with index j may wait if ``index <= j <= ceiling``: by 1, its answer and ours
 are both the one at j.
@@ -38,12 +38,13 @@ FIRST_INDEX = 1
 MAX_PENDING = 50_000
 # Items in one piece of a body.
 PIECE = 250
-# The output of a passing check changes without notice, so it must be looked for. With
-# more instances than these, that is done only once in a while.
+# The output of a passing check changes without notice, so a query looks for new
+# outputs. With more instances than these, it looks only once in a while.
 FEW_INSTANCES = 100
 OUTPUTS_EACH_S = 60.0
-# Watchers that are woken in one turn of the loop.
-WOKEN_PER_TURN = 200
+# Requests to wake in one turn of the loop. They do their work in the next turn, where
+# the pacer cannot time it.
+MAX_WOKEN = 200
 
 Change = tuple[Key, ServiceEntry | None]
 # Work in small steps. True: end this turn of the loop.
@@ -80,14 +81,14 @@ class LiveQuery:
         self._pieces_of = -1
         # The catalog's index and the time at the last look for outputs.
         self._outputs_at = (0, 0.0)
-        # The index of which the watchers were told.
+        # The last index that the watchers were told about.
         self._woken_at = 0
         self.is_loaded = False
-        # True once the cache has given it up: it gets no more changes.
+        # True once the cache has dropped this query, which then gets no more changes.
         self.is_dropped = False
-        # Each gets an answer that includes all changes before it was added.
+        # Each reader gets an answer that includes all changes before it was added.
         self.readers: dict[asyncio.Future[QueryResult], None] = {}
-        # Each is woken when the index is beyond its own.
+        # Each watcher is woken when the query's index is beyond the watcher's.
         self.watchers: dict[asyncio.Future[None], int] = {}
 
     @property
@@ -152,7 +153,7 @@ class LiveQuery:
                 self.readers.pop(reader, None)
                 if not reader.done():
                     reader.set_result(answer)
-                yield number % WOKEN_PER_TURN == 0
+                yield number % MAX_WOKEN == 0
         yield from self._wake()
 
     def _load(self) -> Steps:
@@ -210,4 +211,4 @@ class LiveQuery:
         for number, watcher in enumerate(due, 1):
             if not watcher.done():
                 watcher.set_result(None)
-            yield number % WOKEN_PER_TURN == 0
+            yield number % MAX_WOKEN == 0

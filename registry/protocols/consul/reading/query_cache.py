@@ -1,20 +1,20 @@
 """Tells the live queries of changes, gives them time, and bounds their number and size.
 
 A change costs nothing while no query covers its service. Otherwise it is noted at once
-and rendered later, in slices between the turns of the loop.
+and rendered later, by a paced task.
 """
 
 import asyncio
 from collections import OrderedDict
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
-from time import perf_counter
 
 from registry.catalog.commands import Key
 from registry.catalog.machine import Listener
 from registry.catalog.views import Catalog
 from registry.errors import Overloaded
+from registry.pacer import Pacer
 from registry.ports import Clock
 from registry.protocols.cache import Cache
 from registry.protocols.consul.reading.entries import entry_at
@@ -30,9 +30,6 @@ from registry.protocols.spellings import Spellings
 # The services that one name may stand for.
 MAX_SPELLINGS = 100
 
-SLICE_S = 0.002
-# What a request does itself before it waits for the slices.
-AT_ONCE_S = 0.0005
 ANSWER_WITHIN_S = 30.0
 # Longer than the longest wait: a client may be at another replica for so long.
 UNUSED_S = 660.0
@@ -45,7 +42,7 @@ _ALL = ""
 
 @dataclass(frozen=True, slots=True)
 class Bounds:
-    """Queries that no request uses make room; if that is not enough, new ones fail."""
+    """Unused queries make room. If that is not enough, new queries fail."""
 
     queries: int = 20_000
     # The queries for one name, or for all services. They all get the same changes.
@@ -56,7 +53,7 @@ class Bounds:
 class CoveredServices:
     """Finds the services that a query covers: Consul ignores the case of a name.
 
-    It follows the names only after a query has asked for a name that no service has.
+    The names are followed only after a query has asked for a name that no service has.
     """
 
     def __init__(self, catalog: Catalog) -> None:
@@ -66,8 +63,8 @@ class CoveredServices:
     def of(self, query: Query) -> tuple[str, ...] | None:
         """Return the services that a query covers; None: all.
 
-        That is the one with exactly its name. Without one, it is those in another case
-        that the client may see.
+        A query covers the service with exactly its name. If there is none, it covers
+        the visible services whose names differ only in case.
         """
         name = query.service
         if not name:
@@ -99,17 +96,18 @@ class QueryCache(Listener):
     """
 
     def __init__(
-        self, catalog: Catalog, clock: Clock, bounds: Bounds | None = None
+        self, catalog: Catalog, clock: Clock, pacer: Pacer, bounds: Bounds | None = None
     ) -> None:
         self._catalog = catalog
         self._clock = clock
+        self._lane = pacer.lane("Consul queries")
         self._bounds = bounds or Bounds()
         self._covered = CoveredServices(catalog)
         self._scopes: dict[str, dict[Query, LiveQuery]] = {}
         self._queries = Cache(self._bounds.size_bytes, on_drop=self._dropped)
         # The queries with work to do. They take turns.
         self._busy: OrderedDict[LiveQuery, None] = OrderedDict()
-        self._is_scheduled = False
+        self._worker: asyncio.Task[None] | None = None
 
     def __len__(self) -> int:
         return len(self._queries)
@@ -126,7 +124,7 @@ class QueryCache(Listener):
         reader: asyncio.Future[QueryResult] = asyncio.get_running_loop().create_future()
         live.readers[reader] = None
         if len(live.readers) == 1:
-            self._work_on(live, perf_counter() + AT_ONCE_S)
+            self._work_on(live, self._lane.grace())
         self._schedule(live)
         if reader.done():
             return reader.result()
@@ -190,7 +188,7 @@ class QueryCache(Listener):
         """Drop the queries that were not used for ``UNUSED_S``."""
         before_s = self._clock.now_s() - UNUSED_S
         while self._queries.drop_idle(before_s):
-            await asyncio.sleep(0)
+            await self._lane.pause()
 
     def _tell(self, live: LiveQuery, index: int, changes: list[Change]) -> None:
         names = self._covered.of(live.query)
@@ -219,7 +217,7 @@ class QueryCache(Listener):
     def _make_room(self, unused: Iterable[Query], what: str) -> None:
         query = next(iter(unused), None)
         if query is None:
-            raise Overloaded(f"this replica follows {what}; ask another one")
+            raise Overloaded(f"this replica follows {what}; ask another replica")
         self._queries.drop(query)
 
     def _dropped(self, query: Query, live: LiveQuery) -> None:
@@ -242,40 +240,40 @@ class QueryCache(Listener):
     def _schedule(self, live: LiveQuery) -> None:
         if live.has_work and not live.is_dropped:
             self._busy[live] = None
-            if not self._is_scheduled:
-                self._is_scheduled = True
-                asyncio.get_running_loop().call_soon(self._work)
+            if self._worker is None or self._worker.done():
+                self._worker = asyncio.create_task(self._work())
 
-    def _work(self) -> None:
-        until_s = perf_counter() + SLICE_S
+    async def _work(self) -> None:
         while self._busy:
             live, _ = self._busy.popitem(last=False)
-            has_time = self._work_on(live, until_s)
+            has_woken_many = self._work_on(live, self._lane.has_time)
             self._schedule(live)
-            if not has_time:
-                break
-        self._is_scheduled = bool(self._busy)
-        if self._busy:
-            asyncio.get_running_loop().call_soon(self._work)
+            if has_woken_many:
+                await asyncio.sleep(0)
+            if self._busy:
+                await self._lane.pause()
 
-    def _work_on(self, live: LiveQuery, until_s: float) -> bool:
-        """Return False if this turn of the loop must end."""
-        before, has_time = live.size_bytes, True
+    def _work_on(self, live: LiveQuery, has_time: Callable[[], bool]) -> bool:
+        """Take at least one step. Return True if woken requests need the next turn."""
+        before, has_woken_many = live.size_bytes, False
         try:
-            while has_time and live.has_work:
-                has_time = not live.step() and perf_counter() < until_s
-        except Exception as defect:  # Its readers report it; other queries go on.
+            while live.has_work:
+                if (has_woken_many := live.step()) or not has_time():
+                    break
+        except (
+            Exception
+        ) as defect:  # The readers report the error; other queries go on.
             self._fail(live, defect)
-            return has_time
+            return False
         self._queries.resize(live.query, live.size_bytes)
         is_full = self._queries.size > self._bounds.size_bytes
         if is_full and live.size_bytes > max(before, SMALL_BYTES):
             self._fail(live, _too_large())
-        return has_time
+        return has_woken_many
 
 
 def _too_large() -> Overloaded:
     return Overloaded(
         "the answers that this replica follows take too much memory; ask for less, or"
-        " ask another one"
+        " ask another replica"
     )

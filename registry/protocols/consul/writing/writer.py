@@ -42,8 +42,6 @@ from registry.services.discovery import CONSISTENT
 
 # Registrations that one request for a whole node ends.
 MAX_OF_A_NODE = 1_000
-# Instances that a search for a node looks at in one turn of the loop.
-SEARCHED_AT_ONCE = 1_000
 
 _AMBIGUOUS = (
     " Several machines have registered it: send the request from the one that is meant."
@@ -213,18 +211,20 @@ class Writer:
         """Search the whole catalog, which has no index of nodes."""
         catalog = self._catalog
         found: list[Registration] = []
-        for count, key in enumerate(catalog.keys(), 1):
-            if self._scope.covers(key[0]):
-                found += filter(self._client.owns, ids.registrations_at(catalog, key))
+        lane = self._context.pacer.lane("Consul nodes")
+        async for keys in lane.slices(catalog.keys()):
+            for key in keys:
+                if self._scope.covers(key[0]):
+                    found += filter(
+                        self._client.owns, ids.registrations_at(catalog, key)
+                    )
             if len(found) > MAX_OF_A_NODE:
                 break
-            if count % SEARCHED_AT_ONCE == 0:
-                await asyncio.sleep(0)
-                if self._context.clock.now_s() > self._deadline_s:
-                    raise Overloaded(
-                        "the node's services were not found in time: name each by its"
-                        " ServiceID"
-                    )
+            if self._context.clock.now_s() > self._deadline_s:
+                raise Overloaded(
+                    "the node's services were not found in time: name each by its"
+                    " ServiceID"
+                )
         return found
 
     # Look-ups

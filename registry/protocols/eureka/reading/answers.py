@@ -1,14 +1,14 @@
-"""Renders lists between the turns of the loop, once for all clients, and keeps them."""
+"""Renders lists with pauses, once for all clients, and caches them."""
 
 import asyncio
 import zlib
 from collections.abc import Callable, Hashable, Iterator
 from dataclasses import dataclass
 from functools import cache
-from time import perf_counter
 
 from registry.errors import Overloaded
 from registry.http.access.grants import Grant, Right
+from registry.pacer import Pacer
 from registry.ports import Clock
 from registry.protocols.cache import Cache
 from registry.protocols.eureka.reading import documents
@@ -19,16 +19,15 @@ from registry.protocols.eureka.reading.mirror import By, Mirror, State, Term
 MAX_KEPT_BYTES = 256 * 1024**2
 # What a cached answer takes beside its body, with a long name in its query.
 ENTRY_BYTES = 1_024
-# Different answers that are in the making or wait for it.
+# Different answers that are being rendered, or wait to be rendered.
 MAX_RENDERINGS = 1_000
-# An answer that is made of more instances is large. It is still sent for ``REUSE_S``
-# after a change, and only ``MAX_LARGE`` of them are made at once.
+# An answer with more instances is large. A large answer is still sent for ``REUSE_S``
+# after a change, and only ``MAX_LARGE`` of them are rendered at once.
 LARGE = 2_000
 REUSE_S = 0.5
 MAX_LARGE = 2
 # Old changes leave a delta in steps of this time.
 DELTA_STEP_S = 10.0
-SLICE_S = 0.002
 PIECE_BYTES = 256 * 1024
 # Smaller bodies are compressed on the loop, which is quicker than waking a thread.
 THREAD_FROM_BYTES = 32 * 1024
@@ -63,16 +62,16 @@ class RenderedList:
 
 
 class Answers:
-    """One slice of one answer is rendered in a turn of the loop."""
+    """Renders each list in a task of its own, for which all its clients wait."""
 
-    def __init__(self, mirror: Mirror, clock: Clock) -> None:
+    def __init__(self, mirror: Mirror, clock: Clock, pacer: Pacer) -> None:
         self._mirror = mirror
         self._clock = clock
         self._kept: Cache[Query, RenderedList] = Cache(
             MAX_KEPT_BYTES, overhead=ENTRY_BYTES
         )
         self._renderings: dict[Query, asyncio.Task[RenderedList]] = {}
-        self._turn = asyncio.Lock()
+        self._lane = pacer.lane("Eureka lists")
         self._large = asyncio.Semaphore(MAX_LARGE)
 
     async def get(self, query: Query) -> RenderedList:
@@ -112,7 +111,7 @@ class Answers:
         if len(self._renderings) >= MAX_RENDERINGS:
             raise Overloaded(
                 f"this replica is rendering {MAX_RENDERINGS} different lists; ask"
-                " another one"
+                " another replica"
             )
         task = self._renderings[query] = asyncio.create_task(self._make(query))
         return task
@@ -138,13 +137,9 @@ class Answers:
         else:
             state = State(mirror.find(query.term), NO_VERSION)
         pieces: list[bytes] = []
-        steps = _steps(query, state, pieces)
-        is_done = False
-        while not is_done:
-            async with self._turn:
-                until_s = perf_counter() + SLICE_S
-                is_done = all(perf_counter() < until_s for _ in steps)
-                await asyncio.sleep(0)
+        await self._lane.pause()  # Many renderings may have waited for the mirror.
+        async for _ in self._lane.paced(_steps(query, state, pieces)):
+            pass
         if pieces and query.is_gzip:
             is_small = sum(map(len, pieces)) < THREAD_FROM_BYTES
             pieces = (

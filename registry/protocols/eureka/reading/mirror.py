@@ -1,13 +1,13 @@
 """The catalog as entries, with what was deleted lately.
 
 The mirror is idle until the first read. From then on it sees every state of every
-instance, also one that lasts for a single entry of the log: a client may have got that
-state from another replica.
+instance, even a state that lasts for a single entry of the log: a client may have got
+that state from another replica.
 """
 
 import asyncio
 from collections import OrderedDict, deque
-from collections.abc import Hashable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from math import inf
@@ -19,6 +19,7 @@ from registry.catalog.machine import Listener
 from registry.catalog.records import key_of
 from registry.catalog.views import Catalog
 from registry.model import Instance, Registration, ServiceName, Status, Transition
+from registry.pacer import Pacer
 from registry.ports import Clock
 from registry.protocols.eureka.reading.entries import (
     Mirrored,
@@ -33,10 +34,8 @@ DELTA_S = 180.0
 MAX_DELETED = 20_000
 # Changes that wait to be mirrored. With more, the mirror reads the catalog again.
 MAX_WAITING = 100_000
-# The same for the changes of one entry, which are all noted in one turn of the loop.
-MAX_OF_AN_ENTRY = 50_000
-# Instances in one turn of the loop: a few milliseconds.
-PER_TURN = 100
+# The same for the changes of one log entry, which are all noted in one turn.
+MAX_CHANGES_AT_ONCE = 50_000
 # How far back the catalog's history is searched for deleted instances. Its times come
 # from other clocks, so this is well beyond ``DELTA_S``.
 RECALLED_MS = 900_000
@@ -61,7 +60,7 @@ class State:
 
     entries: list[Mirrored]
     version: int
-    # Only for deltas: the deleted ones, the oldest first, and when the delta begins.
+    # Only for deltas: the deleted entries, oldest first, and when the delta begins.
     deleted: Sequence[Mirrored] = ()
     since_s: float = inf
     is_complete: bool = True
@@ -71,10 +70,15 @@ class Mirror(Listener):
     """Follows the catalog. Wait for ``settle`` before each read."""
 
     def __init__(
-        self, catalog: Catalog, clock: Clock, max_deleted: int = MAX_DELETED
+        self,
+        catalog: Catalog,
+        clock: Clock,
+        pacer: Pacer,
+        max_deleted: int = MAX_DELETED,
     ) -> None:
         self._catalog = catalog
         self._clock = clock
+        self._lane = pacer.lane("Eureka mirror")
         self._max_deleted = max_deleted
         self._is_used = False
         self._entries: dict[Key, Mirrored] = {}
@@ -114,7 +118,7 @@ class Mirror(Listener):
         return self._known_since_s <= self._clock.now_s() - DELTA_S
 
     def stamp(self, term: Term | None) -> Hashable:
-        """Return what differs whenever ``find`` does; None: whenever ``state`` does."""
+        """Return a value that changes with ``find(term)``, or with ``state()``."""
         if term is None:
             return self._revision
         found = self._found.get(term, {})
@@ -129,7 +133,7 @@ class Mirror(Listener):
         return list(self._found.get(term, {}).values())
 
     def state(self) -> State:
-        """Return a copy of the whole, which takes a millisecond for 50,000."""
+        """Copy the whole mirror, which takes a millisecond for 50,000 entries."""
         entries, deleted = list(self._entries.values()), list(self._deleted.values())
         since_s = self._clock.now_s() - DELTA_S
         return State(entries, self._version, deleted, since_s, self.is_complete)
@@ -138,7 +142,7 @@ class Mirror(Listener):
         if not self._is_used:
             return
         catalog = self._catalog
-        if len(keys) > MAX_OF_AN_ENTRY or len(self._waiting) > MAX_WAITING:
+        if len(keys) > MAX_CHANGES_AT_ONCE or len(self._waiting) > MAX_WAITING:
             self.restored()
             return
         distinct = dict.fromkeys(keys)
@@ -146,7 +150,7 @@ class Mirror(Listener):
         indexes = map(catalog.service_index, {key[0] for key in keys})
         self._version = max(self._version, *indexes)
         if self._is_settled.is_set():
-            self._work()
+            self._work(self._lane.grace())
 
     def restored(self) -> None:
         """Read the whole catalog again. What happened in between is unknown."""
@@ -156,17 +160,17 @@ class Mirror(Listener):
             self._revision += 1
             self._waiting.clear()
             self._scan = self._read_catalog()
-            self._work()
+            self._work(self._lane.grace())
 
     async def run(self) -> None:
         """Do the work that is too much for one turn of the loop, until cancelled."""
         while True:
             await self._has_work.wait()
-            await asyncio.sleep(0)
-            self._work()
+            await self._lane.pause()
+            self._work(self._lane.has_time)
 
-    def _work(self) -> None:
-        for _ in range(PER_TURN):
+    def _work(self, has_time: Callable[[], bool]) -> None:
+        while has_time():
             if self._waiting:
                 self._put(*self._waiting.popleft(), self._clock.now_s())
             elif self._scan is not None:
@@ -194,7 +198,7 @@ class Mirror(Listener):
             self._put(key, sighting, self._changed_s(sighting))
             self._version = max(self._version, catalog.service_index(key[0]))
             yield
-        # Only eureka-js-client needs these, as it never reads everything again.
+        # Only eureka-js-client needs former deletions: it never reads everything again.
         after_ms = self._clock.wall_ms() - RECALLED_MS
         for name in catalog.historic_names():
             for line in catalog.history(name):

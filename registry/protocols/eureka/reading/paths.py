@@ -1,4 +1,4 @@
-"""The paths that read. A token for some services sees only these."""
+"""The paths that read. A token sees only the services that it may discover."""
 
 import asyncio
 import re
@@ -38,12 +38,12 @@ class Reads:
 
     def __init__(self, context: Context) -> None:
         self._context = context
-        self._mirror = Mirror(context.catalog, context.clock)
-        self._answers = Answers(self._mirror, context.clock)
+        self._mirror = Mirror(context.catalog, context.clock, context.pacer)
+        self._answers = Answers(self._mirror, context.clock, context.pacer)
         context.listen(self._mirror)
 
     def routes(self) -> list[Route]:
-        """Return its paths, without the prefix."""
+        """Return the paths of these handlers, without the prefix."""
         handlers: dict[str, Handler] = {
             "/apps": self._all,
             "/apps/delta": self._delta,

@@ -4,8 +4,6 @@
 than those that make backups.
 """
 
-import asyncio
-
 import orjson
 from aiohttp import web
 
@@ -15,7 +13,6 @@ from registry.http.guard import grant_of, page_obstacle
 from registry.model import FROM_ELSEWHERE, Instance
 from registry.protocols.native.endpoints import Endpoints
 from registry.services import discovery
-from registry.services.discovery import PER_TURN
 
 MAX_EXPOSED = 10
 _ANYONE = (Right.REGISTER, Right.DISCOVER, Right.REPORT)
@@ -62,10 +59,10 @@ class AccessApi(Endpoints):
         return json_response(orjson.dumps({"readers": readers, "exposed": exposed}))
 
     async def _services_with_secrets(self) -> list[str]:
-        """Return the first few such services. Other tasks get their turns meanwhile."""
+        """Return the first few such services."""
         found: list[str] = []
-        seen = 0
-        for name in self._context.discovery.names():
+        lane = self._context.pacer.lane("exposed secrets")
+        async for name in lane.paced(self._context.discovery.names()):
             instances = self._context.discovery.candidates(
                 name, discovery.EVERY
             ).instances
@@ -73,10 +70,6 @@ class AccessApi(Endpoints):
                 found.append(name)
                 if len(found) == MAX_EXPOSED:
                     break
-            seen += len(instances)
-            if seen >= PER_TURN:
-                seen = 0
-                await asyncio.sleep(0)
         return found
 
 

@@ -9,6 +9,7 @@ error Prometheus keeps its targets, so an answer has the whole list or is an err
 import asyncio
 import re
 from collections.abc import Iterator
+from itertools import chain
 
 import orjson
 from aiohttp import web
@@ -27,10 +28,6 @@ from registry.services.discovery import PLAIN, InstanceFilter, as_text
 
 # Far more than one Prometheus can scrape.
 MAX_TARGETS = 50_000
-# A time, not a count: an instance with much metadata takes as long as a dozen others.
-MAX_TURN_S = 0.002
-# Instances whose filter is checked in one turn of the loop: less than a millisecond.
-MATCHED_AT_ONCE = 1_000
 # Targets in one piece of the answer. Each result of orjson occupies at least 4 KiB, so
 # single targets would take ten times the memory.
 PIECE = 100
@@ -46,6 +43,7 @@ class PrometheusApi(Endpoints):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._places = asyncio.Semaphore(MAX_AT_ONCE)
+        self._lane = context.pacer.lane("prometheus targets")
 
     def routes(self) -> list[web.RouteDef]:
         return [web.get("/sd/prometheus", self.targets)]
@@ -77,15 +75,12 @@ class PrometheusApi(Endpoints):
         )
         headers = read_headers(self._context.discovery.index, provenance)
         matching = await self._matching(names, wanted)
-        pieces, texts, began_s = [b"["], [], self._context.clock.now_s()
-        for number, instance in enumerate(matching, 1):
+        pieces, texts = [b"["], []
+        async for number, instance in self._lane.paced(enumerate(matching, 1)):
             texts.append(orjson.dumps(target(instance)))
             if len(texts) == PIECE and number < len(matching):
                 pieces.append(b",".join((*texts, b"")))
                 texts.clear()
-            if self._context.clock.now_s() - began_s > MAX_TURN_S:
-                await asyncio.sleep(0)
-                began_s = self._context.clock.now_s()
         pieces.append(b",".join(texts) + b"]")
         return pieces_response(pieces, headers)
 
@@ -96,21 +91,17 @@ class PrometheusApi(Endpoints):
 
         Raises InvalidField if there are too many.
         """
+        discovery = self._context.discovery
+        candidates = chain.from_iterable(
+            discovery.candidates(name, wanted).instances
+            for name in (discovery.names() if names is None else sorted(names))
+        )
         matching: list[Instance] = []
-        seen = 0
-        for name in self._context.discovery.names() if names is None else sorted(names):
-            for instance in self._context.discovery.candidates(name, wanted).instances:
-                seen += 1
-                if seen % MATCHED_AT_ONCE == 0:
-                    await asyncio.sleep(0)
-                if not wanted.matches(instance):
-                    continue
-                if len(matching) == MAX_TARGETS:
-                    detail = (
-                        f"over {MAX_TARGETS} targets; filter by service, tag or zone"
-                    )
-                    raise InvalidField(detail, field="service")
-                matching.append(instance)
+        async for part in self._lane.slices(candidates):
+            matching += filter(wanted.matches, part)
+            if len(matching) > MAX_TARGETS:
+                detail = f"over {MAX_TARGETS} targets; filter by service, tag or zone"
+                raise InvalidField(detail, field="service")
         return matching
 
 

@@ -5,10 +5,8 @@ judges those a moment later, by the reports of all replicas. Then ``GET /breaker
 ``GET /why`` show its verdicts.
 """
 
-import asyncio
-from collections.abc import Iterator
 from functools import partial
-from itertools import compress, islice
+from itertools import compress
 
 import orjson
 from aiohttp import web
@@ -28,8 +26,6 @@ from registry.routing.outcomes.reports import Report, ReportAnswer
 # Larger than for other requests, so that a thousand reports fit.
 MAX_BODY_BYTES = 256 * 1024
 _TOO_LARGE = f"reports may have at most {MAX_BODY_BYTES} bytes at once"
-# Reports that are handled in one turn of the event loop: about a millisecond.
-SLICE = 200
 
 
 class ReportApi(Endpoints):
@@ -50,12 +46,12 @@ class ReportApi(Endpoints):
         reports: list[Report] = []
         refused: set[str] = set()
         checked = report_rules.parsed(found, partial(warn, request))
-        while part := list(islice(checked, SLICE)):
+        lane = self._context.pacer.lane("reports")
+        async for part in lane.slices(checked):
             concerned = [self._context.reports.service_of(each) for each in part]
             permitted = {of: _is_permitted(request, of) for of in set(concerned)}
             refused |= {of for of in permitted if of and not permitted[of]}
             reports += compress(part, (permitted[of] for of in concerned))
-            await _yield_after(len(concerned))
         try:
             permit(request, Right.REPORT, *sorted(refused))
         except NotPermitted as error:
@@ -65,9 +61,8 @@ class ReportApi(Endpoints):
         await self._context.reach()
         reporter = reporter_of(request.remote)
         answer = ReportAnswer(ignored=len(found) - len(reports))
-        for part in _parts(reports):
+        async for part in lane.slices(reports):
             answer += self._context.reports.report(part, reporter=reporter)
-            await _yield_after(len(part))
         return reported_response(orjson.dumps(answer))
 
 
@@ -77,14 +72,3 @@ def _is_permitted(request: web.Request, service: str | None) -> bool:
         return may(request, Right.REPORT, EVERY)
     # An invalid name belongs to no service, so its report will be counted as unknown.
     return NAME.fullmatch(service) is None or may(request, Right.REPORT, service)
-
-
-def _parts(reports: list[Report]) -> Iterator[list[Report]]:
-    for start in range(0, len(reports), SLICE):
-        yield reports[start : start + SLICE]
-
-
-async def _yield_after(handled: int) -> None:
-    """End this turn of the event loop after a whole slice."""
-    if handled == SLICE:
-        await asyncio.sleep(0)

@@ -4,7 +4,6 @@ The same request gets another instance each time. So caches must not store the a
 and there is no HEAD.
 """
 
-import asyncio
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
@@ -31,8 +30,6 @@ from registry.services.discovery import EVERY, PLAIN, Consistency
 
 PICK_HEADER = "X-Registry-Pick"
 NO_STORE = {"Cache-Control": "no-store"}
-# How long a request with many picks may work in one turn of the event loop.
-MAX_TURN_S = 0.005
 
 
 class RouteApi(Endpoints):
@@ -82,13 +79,9 @@ class RouteApi(Endpoints):
         consistency = _consistency(request)
         provenance = await self._context.reach(consistency)
         is_fresh = consistency is not PLAIN
-        loop = asyncio.get_running_loop()
-        answers, began_s = [], loop.time()
-        for pick in picks:
-            if loop.time() - began_s > MAX_TURN_S:
-                await asyncio.sleep(0)  # A hundred picks of large services take long.
-                began_s = loop.time()
-            answers.append(self._answer(pick, is_fresh=is_fresh))
+        # A hundred picks of large services take long.
+        paced = self._context.pacer.lane("picks").paced(picks)
+        answers = [self._answer(pick, is_fresh=is_fresh) async for pick in paced]
         headers = NO_STORE | age_headers(provenance)
         return json_response(orjson.dumps({"picks": answers}), headers)
 

@@ -41,7 +41,9 @@ class ServicesApi(Endpoints):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self.bodies = service_lists.ServiceBodies(context.discovery, context.clock)
+        self.bodies = service_lists.ServiceBodies(
+            context.discovery, context.clock, context.pacer
+        )
         # Called with each target of a plain read, its service and its filter.
         self.learn: Callable[[bytes, str, InstanceFilter], None] = lambda *_: None
 

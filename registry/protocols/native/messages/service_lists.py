@@ -1,7 +1,7 @@
 """Builds the bodies of `GET /services/{name}` without blocking the event loop.
 
-A small service is rendered at once. A large one is rendered in slices, one in each turn
-of the loop, from one view. So the answer shows one moment, however long it takes.
+A small service is rendered at once. A large one is rendered piece by piece, with
+pauses, from one view. So the answer shows one moment, however long it takes.
 (Drains are an exception: they are looked up as each instance is rendered.)
 
 Bodies without a filter (HEALTHY and EVERY) are cached for one second and one index. The
@@ -16,13 +16,13 @@ instance is replaced, which every change does:
 - of small ones it is cut out of the former body (`JoinedTexts`). Only HEALTHY does so,
   since the instances in EVERY also show their drains.
 
-There is no end to other filters, so their bodies are not cached. Their slices have a
-lock of their own: requests with filters never delay the list that all clients read.
+Clients can invent any number of other filters, so these bodies are not cached. They
+have a lane of their own, and cannot hold up the list that all clients read.
 """
 
 import asyncio
 from array import array
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from itertools import accumulate
 
@@ -30,6 +30,7 @@ import orjson
 
 from registry.http.answers import JOINED_BYTES
 from registry.model import Instance, Status
+from registry.pacer import Lane, Pacer
 from registry.ports import Clock
 from registry.protocols.cache import Cache
 from registry.protocols.native.messages import render
@@ -42,8 +43,9 @@ from registry.services.discovery import (
 )
 
 MAX_CACHED_BYTES = 128 * 1024 * 1024
-# Instances that are rendered in one turn of the loop: about a millisecond.
-SLICE = 250
+# The instances in one piece of a body: about a millisecond. A service with no more is
+# rendered at once.
+PIECE = 250
 # What the JSON of an instance costs in addition to its text, about.
 FRAGMENT_BYTES = 200
 # What a body costs in addition to its bytes, about, with an instance that it keeps
@@ -136,14 +138,18 @@ class ServiceBodies:
     """Builds and caches bodies. At most one task builds each large body."""
 
     def __init__(
-        self, discovery: Discovery, clock: Clock, max_bytes: int = MAX_CACHED_BYTES
+        self,
+        discovery: Discovery,
+        clock: Clock,
+        pacer: Pacer,
+        max_bytes: int = MAX_CACHED_BYTES,
     ) -> None:
         self._discovery = discovery
         self._clock = clock
         self._kept: Cache[Key, _CachedBody] = Cache(max_bytes, overhead=KEPT_BYTES)
         self._under_way: dict[Key, asyncio.Task[Body]] = {}
-        self._turn = asyncio.Lock()
-        self._turn_of_filters = asyncio.Lock()
+        self._lane = pacer.lane("lists")
+        self._filter_lane = pacer.lane("filtered lists")
         # Instances that were rendered for large cached bodies.
         self.rendered = 0
 
@@ -164,7 +170,7 @@ class ServiceBodies:
         kept = self.kept(name, wanted)
         if kept is not None:
             return kept if len(kept.pieces) == 1 else None
-        if not 0 < len(self._discovery.candidates(name, EVERY).instances) <= SLICE:
+        if not 0 < len(self._discovery.candidates(name, EVERY).instances) <= PIECE:
             return None
         body = self._small(self._discovery.service(name, wanted), wanted)
         return body if len(body.pieces) == 1 else None
@@ -177,13 +183,13 @@ class ServiceBodies:
         key = (name, wanted is EVERY)
         index = self._discovery.service_index(name)
         while (task := self._under_way.get(key)) is not None:
-            # It may be older than this call; then the next one is not.
+            # This body may be older than the call. The next body cannot be.
             body = await asyncio.shield(task)
             if _serves(body, index, at_s):
                 return body
         at_s = self._now_s()
         answer = self._discovery.service(name, wanted)
-        if len(answer.instances) <= SLICE:
+        if len(answer.instances) <= PIECE:
             return self._small(answer, wanted)
         task = asyncio.create_task(self._build(key, answer, at_s, self._fields(wanted)))
         self._under_way[key] = task
@@ -250,7 +256,7 @@ class ServiceBodies:
                 fragments[identity] = entry
                 return entry[1]
 
-            body = await self._joined(answer, at_s, fragment, self._turn)
+            body = await self._joined(answer, at_s, fragment, self._lane)
             size = 2 * body.size + FRAGMENT_BYTES * len(fragments)
             self._kept.put(key, _CachedBody(body, fragments), size)
             return body
@@ -260,35 +266,26 @@ class ServiceBodies:
     async def _filtered(self, name: str, wanted: InstanceFilter, at_s: int) -> Body:
         answer = self._discovery.candidates(name, wanted)
         matching: list[Instance] = []
-        for part in _slices(answer.instances):
-            async with self._turn_of_filters:
-                matching += filter(wanted.matches, part)
-                await self._give_way(answer.instances)
+        async for part in self._filter_lane.slices(answer.instances):
+            matching += filter(wanted.matches, part)
         picked = ServiceAnswer(name, answer.index, tuple(matching))
         fields = self._fields(wanted)
-        turn = self._turn_of_filters
-        return await self._joined(picked, at_s, lambda i: orjson.dumps(fields(i)), turn)
+        lane = self._filter_lane
+        return await self._joined(picked, at_s, lambda i: orjson.dumps(fields(i)), lane)
 
     async def _joined(
         self,
         answer: ServiceAnswer,
         at_s: int,
         fragment: Callable[[Instance], bytes],
-        turn: asyncio.Lock,
+        lane: Lane,
     ) -> Body:
         pieces = [render.service_head(answer.name)]
-        for part in _slices(render.rotate(answer.instances, at_s)):
-            async with turn:
-                joined = b",".join(map(fragment, part))
-                pieces.append(joined if len(pieces) == 1 else b"," + joined)
-                await self._give_way(answer.instances)
+        async for part in lane.slices(render.rotate(answer.instances, at_s), PIECE):
+            joined = b",".join(map(fragment, part))
+            pieces.append(joined if len(pieces) == 1 else b"," + joined)
         pieces.append(_END)
         return _body(answer.index, at_s, pieces)
-
-    async def _give_way(self, instances: Sequence[Instance]) -> None:
-        """End this turn of the loop if there are several slices."""
-        if len(instances) > SLICE:
-            await asyncio.sleep(0)
 
 
 def _serves(body: Body, index: int, at_s: int) -> bool:
@@ -305,8 +302,3 @@ def _body(index: int, at_s: int, pieces: Sequence[bytes]) -> Body:
     if size <= JOINED_BYTES:
         pieces = [b"".join(pieces)]
     return Body(index, at_s, tuple(pieces), size)
-
-
-def _slices(instances: Sequence[Instance]) -> Iterable[Sequence[Instance]]:
-    for start in range(0, len(instances), SLICE):
-        yield instances[start : start + SLICE]

@@ -10,6 +10,7 @@ import asyncio
 
 import structlog
 
+from registry.pacer import Pacer
 from registry.ports import Clock
 from registry.protocols.native.stream.client_stream import FAILED, Stream
 from registry.protocols.native.stream.event_source import Events, EventSource
@@ -26,10 +27,8 @@ from registry.services.watch import Watch
 KEEP_ALIVE_S = 15.0
 # How often to check whether the leader is silent.
 CHECK_EVERY_S = 1.0
-# Streams learn of a leader that is silent for longer. An election is over before.
+# Streams learn of a leader that is silent for longer. An election ends sooner.
 SILENT_MS = 3_000
-# Streams that are written in one turn of the event loop: some milliseconds.
-SLICE = 200
 
 _log = structlog.stdlib.get_logger()
 
@@ -42,27 +41,33 @@ class Broadcast:
     """
 
     def __init__(
-        self, watch: Watch, discovery: Discovery, clock: Clock, source: EventSource
+        self,
+        watch: Watch,
+        discovery: Discovery,
+        clock: Clock,
+        pacer: Pacer,
+        source: EventSource,
     ) -> None:
         self._watch = watch
         self._discovery = discovery
         self._clock = clock
+        self._lane = pacer.lane("broadcast")
         self._source = source
-        # Each with a future that is done when it must leave.
+        # Each stream with a future that is done when the stream must leave.
         self._present: dict[Stream, asyncio.Future[None]] = {}
         # The streams that want a service; under None, those that want all.
         self._by_name: dict[str | None, dict[Stream, None]] = {}
         self._running: asyncio.Task[None] | None = None
         self._is_stopping = False
-        # Whether a stream may have a message that the leader is silent.
-        self._has_old = False
+        # True if some stream may have been told that the leader is silent.
+        self._has_told_silence = False
         self.at = 0
 
     async def join(self, stream: Stream) -> None:
         """Include a stream that has everything up to ``at``, until it must catch up."""
         if not self._present:
             self.at = stream.at
-        self._has_old |= stream.knows_silence
+        self._has_told_silence |= stream.knows_silence
         left = self._present[stream] = asyncio.get_running_loop().create_future()
         for name in stream.names or (None,):
             self._by_name.setdefault(name, {})[stream] = None
@@ -123,9 +128,7 @@ class Broadcast:
             changes = [change for change in changes if change[1][0] in wanted]
         events = await self._source.changed(changes)
         blocks: dict[object, Block | None] = {}
-        for number, stream in enumerate(self._wanting(events), start=1):
-            if number % SLICE == 0:
-                await asyncio.sleep(0)
+        async for stream in self._lane.paced(self._wanting(events)):
             if stream not in self._present or stream.at >= self.at:
                 continue  # It has left, or caught up by itself.
             after = max(stream.at, began)
@@ -167,9 +170,7 @@ class Broadcast:
         if not self._watch.has_changed(None, self.at):
             self.at = self._discovery.index
         sign, at = keep_alive(self._id()), self.at
-        for number, stream in enumerate(list(self._present), start=1):
-            if number % SLICE == 0:
-                await asyncio.sleep(0)
+        async for stream in self._lane.paced(list(self._present)):
             if stream in self._present and stream.at <= at and not stream.wire.is_full:
                 stream.write(sign)
 
@@ -177,7 +178,7 @@ class Broadcast:
         """Tell streams that the leader is silent, or not any more (I10)."""
         silent_ms = self._discovery.silent_ms()
         is_silent = silent_ms >= SILENT_MS
-        if not (is_silent or self._has_old):
+        if not (is_silent or self._has_told_silence):
             return  # nearly always, and after each change of any service
         message = age_event(silent_ms if is_silent else 0)
         uninformed = [
@@ -185,13 +186,11 @@ class Broadcast:
             for stream in self._present
             if stream.knows_silence != is_silent or (is_silent and again)
         ]
-        for number, stream in enumerate(uninformed, start=1):
-            if number % SLICE == 0:
-                await asyncio.sleep(0)
+        async for stream in self._lane.paced(uninformed):
             if stream in self._present and not stream.wire.is_full:
                 stream.write(message)
                 stream.knows_silence = is_silent
-        self._has_old = any(stream.knows_silence for stream in self._present)
+        self._has_told_silence = any(stream.knows_silence for stream in self._present)
 
     def _id(self) -> str:
         return event_id(self._discovery.cluster_id(), self.at)

@@ -16,10 +16,11 @@ meanwhile.
 import asyncio
 
 from registry.errors import IndexUnknownHistory
+from registry.pacer import Pacer
 from registry.ports import Clock
 from registry.protocols.native.stream.broadcast import Broadcast
 from registry.protocols.native.stream.client_stream import SLOW, STOPPING, Stream
-from registry.protocols.native.stream.event_source import SLICE, EventSource
+from registry.protocols.native.stream.event_source import PIECE_BYTES, EventSource
 from registry.protocols.native.stream.event_text import (
     ID_PREFIX,
     Block,
@@ -39,23 +40,30 @@ TOO_OLD = "too_old"
 OTHER_HISTORY = "other_history"
 # How long a client may take to read a full connection.
 SLOW_S = 10.0
-# Of a whole list, in one turn of the event loop.
-SENT_AT_ONCE_BYTES = 32 * 1024
+# A stream that has missed no more changes than these never gets a whole list instead.
+FEW_CHANGES = 250
 
 
 class Feed:
     """All streams of one replica."""
 
     def __init__(
-        self, watch: Watch, discovery: Discovery, clock: Clock, sees: Sees = sees_all
+        self,
+        watch: Watch,
+        discovery: Discovery,
+        clock: Clock,
+        pacer: Pacer,
+        sees: Sees = sees_all,
     ) -> None:
         self._watch = watch
         self._discovery = discovery
-        self._source = EventSource(discovery, sees)
-        self._broadcast = Broadcast(watch, discovery, clock, self._source)
+        self._source = EventSource(discovery, pacer, sees)
+        self._broadcast = Broadcast(watch, discovery, clock, pacer, self._source)
         self._streams: dict[Stream, None] = {}
         self._is_stopping = False
-        self._turn = asyncio.Lock()
+        self._lane = pacer.lane("whole lists for streams")
+        self._missed_lane = pacer.lane("missed changes")
+        self._one_at_a_time = asyncio.Lock()
         self._events = 0
         # How often a stream has got everything.
         self.resets = 0
@@ -116,7 +124,7 @@ class Feed:
             stream.end(STOPPING)
 
     async def _catch_up(self, stream: Stream, reset: str) -> None:
-        """Send a stream what the other streams have got already."""
+        """Send a stream what the other streams already have."""
         while True:
             to, missed = self._discovery.index, None
             if not reset:
@@ -138,21 +146,23 @@ class Feed:
         None instead of events: the changes are forgotten, or they are as many as there
         are instances. Then a whole list is better, which is rendered once for all
         streams. One stream at a time, because thousands return together after a network
-        failure.
+        failure, and each needs memory for its events.
         """
-        async with self._turn:
+        async with self._one_at_a_time:
             to = self._discovery.index
             changes = self._watch.since(stream.at, stream.names)
-            if changes is None or self._is_most(changes, stream.names):
+            if changes is None or self._is_whole_list_shorter(changes, stream.names):
                 return to, None
             # In the same turn, so that this is the state at ``to``.
             found = await self._source.changed(changes)
             if changes:  # Finding and rendering them may have taken milliseconds.
-                await asyncio.sleep(0)
+                await self._missed_lane.pause()
             return to, [event for some in found.values() for _, event in some]
 
-    def _is_most(self, changes: list[Change], names: frozenset[str] | None) -> bool:
-        if len(changes) <= SLICE:
+    def _is_whole_list_shorter(
+        self, changes: list[Change], names: frozenset[str] | None
+    ) -> bool:
+        if len(changes) <= FEW_CHANGES:
             return False
         return len({key for _, key in changes}) >= self._discovery.size(names)
 
@@ -164,11 +174,10 @@ class Feed:
         waiting, size = [reset_event(reason)], 0
         for name in sorted(names):
             for piece in await self._source.whole(name):
-                if size >= SENT_AT_ONCE_BYTES:
+                if size >= PIECE_BYTES:
                     stream.write(Block(joined([*waiting, b""])))
                     waiting, size = [], 0
-                    async with self._turn:
-                        await asyncio.sleep(0)
+                    await self._lane.pause()
                     await self._drained(stream)
                 waiting.append(piece)
                 size += len(piece)

@@ -39,10 +39,7 @@ class Stream:
     __slots__ = ("_span", "at", "events", "knows_silence", "names", "reason", "wire")
 
     def __init__(self, wire: Wire, names: frozenset[str] | None, at: int) -> None:
-        """``names``:
-
-        None stands for all services. ``at`` is 0 before the first event.
-        """
+        """``names`` is None for all services. ``at`` is 0 before the first event."""
         self.wire = wire
         self.names = names
         self.at = at
@@ -50,7 +47,7 @@ class Stream:
         self.events = 0
         # Whether the client knows that the leader is silent.
         self.knows_silence = False
-        # Why it has ended.
+        # Why the stream has ended.
         self.reason = ""
         self._span: asyncio.Timeout | None = None
 

@@ -74,6 +74,7 @@ class EventsApi(Endpoints):
             context.watch,
             context.discovery,
             context.clock,
+            context.pacer,
             lambda _name: context.gate.is_open,
         )
         context.metrics.register_source(self.counters)

@@ -7,11 +7,10 @@ clients need the same ones.
 
 import asyncio
 from collections.abc import Iterator, Sequence
-from typing import NamedTuple
 
-from registry.catalog.commands import Key
 from registry.catalog.views import is_listed
 from registry.model import Instance
+from registry.pacer import Pacer
 from registry.protocols.cache import Cache
 from registry.protocols.native.stream.event_text import (
     gone_event,
@@ -26,20 +25,9 @@ MAX_CACHED_BYTES = 64 * 1024 * 1024
 # What a cached service costs in addition to its text, about.
 ENTRY_BYTES = 500
 PIECE_BYTES = 32 * 1024
-# Instances that are rendered in one turn of the event loop: some milliseconds.
-SLICE = 250
 
 # By service: the index of each instance's last change, and its event.
 Events = dict[str, list[tuple[int, bytes]]]
-
-
-class _Seen(NamedTuple):
-    """Instances of a service at one moment."""
-
-    # The index of the last change that they show.
-    at: int
-    is_panic: bool
-    instances: Sequence[tuple[Key, Instance | None]]
 
 
 class EventSource:
@@ -48,6 +36,7 @@ class EventSource:
     def __init__(
         self,
         discovery: Discovery,
+        pacer: Pacer,
         sees: Sees = sees_all,
         max_bytes: int = MAX_CACHED_BYTES,
     ) -> None:
@@ -58,45 +47,44 @@ class EventSource:
         self._kept: Cache[str, tuple[int, Sequence[bytes]]] = Cache(
             max_bytes, overhead=ENTRY_BYTES
         )
-        self._turn = asyncio.Lock()
-        self._rendered = 0
+        self._lane = pacer.lane("events")
+        # Streams that wait for this lock often find their service cached.
+        self._rendering = asyncio.Lock()
 
     async def changed(self, changes: list[Change]) -> Events:
         """Return one event for each changed instance.
 
-        All show the moment of the call. Later changes have a higher index.
+        ``changes`` has the oldest first. All events show the moment of the call.
         """
         discovery = self._discovery
-        newest: dict[str, dict[Key, int]] = {}
-        for index, key in changes:
-            newest.setdefault(key[0], {})[key] = index
-        seen = {
-            name: _Seen(
-                at=max(keys.values()),
-                is_panic=discovery.is_panic(name),
-                instances=[(key, discovery.instance(key)) for key in keys],
-            )
-            for name, keys in newest.items()
-        }
-        if len(changes) > SLICE:  # Finding so many has taken milliseconds.
-            await asyncio.sleep(0)
-        return {
-            name: list(zip(keys.values(), await self._render(seen[name]), strict=True))
-            for name, keys in newest.items()
-        }
+        newest = {key: index for index, key in changes}
+        service_index = {key[0]: index for index, key in changes}
+        is_panic = {name: discovery.is_panic(name) for name in service_index}
+        instances = [(key, discovery.instance(key)) for key in newest]
+        events: Events = {name: [] for name in service_index}
+        async for key, instance in self._lane.paced(instances):
+            name = key[0]
+            if instance is None:
+                cause = cause_for(discovery.departure(key), self._sees)
+                event = gone_event(key, index=service_index[name], cause=cause)
+            else:
+                event = self._event(instance, service_index[name], is_panic[name])
+            events[name].append((newest[key], event))
+        return events
 
     async def whole(self, name: str) -> Sequence[bytes]:
         """Return events for all instances of a service, joined in pieces."""
-        async with self._turn:  # others that wait for it find it cached
+        async with self._rendering:
             index = self._discovery.service_index(name)
             kept = self._kept.get(name)
             if kept is not None and kept[0] == index:
                 self._kept.touch(name)
                 return kept[1]
             instances = self._discovery.candidates(name, EVERY).instances
-            keyed = [(_key_of(instance), instance) for instance in instances]
             is_panic = self._discovery.is_panic(name)
-            events = await self._render(_Seen(index, is_panic, keyed))
+            await self._lane.pause()  # Thousands of streams may need a service each.
+            paced = self._lane.paced(instances)
+            events = [self._event(each, index, is_panic) async for each in paced]
             pieces = list(_pieces(events))
             if pieces:
                 self._kept.put(name, (index, pieces), sum(map(len, pieces)))
@@ -104,26 +92,13 @@ class EventSource:
                 self._kept.drop(name)
             return pieces
 
-    async def _render(self, seen: "_Seen") -> list[bytes]:
-        """Render instances of one moment; long lists in slices."""
-        discovery, index = self._discovery, seen.at
-        events: list[bytes] = []
-        for key, instance in seen.instances:
-            if instance is None:
-                cause = cause_for(discovery.departure(key), self._sees)
-                events.append(gone_event(key, index=index, cause=cause))
-            else:
-                event = instance_event(
-                    instance,
-                    index=index,
-                    is_listed=is_listed(instance, is_panic=seen.is_panic),
-                    drain=discovery.drain(instance),
-                )
-                events.append(event)
-            self._rendered += 1
-            if self._rendered % SLICE == 0:  # Counted for all calls together.
-                await asyncio.sleep(0)
-        return events
+    def _event(self, instance: Instance, index: int, is_panic: bool) -> bytes:
+        return instance_event(
+            instance,
+            index=index,
+            is_listed=is_listed(instance, is_panic=is_panic),
+            drain=self._discovery.drain(instance),
+        )
 
 
 def _pieces(events: list[bytes]) -> Iterator[bytes]:
@@ -138,8 +113,3 @@ def _pieces(events: list[bytes]) -> Iterator[bytes]:
         size += len(event)
     if waiting:
         yield joined(waiting)
-
-
-def _key_of(instance: Instance) -> Key:
-    registration = instance.registration
-    return (registration.name, registration.host, registration.port)

@@ -21,8 +21,8 @@ from envoy.service.discovery.v3.discovery_pb2 import (
 )
 from google.protobuf.json_format import ParseDict
 
+from registry.pacer import Lane
 from registry.protocols.xds.grpc.subscription import Response
-from registry.protocols.xds.pacer import Pacer
 from registry.protocols.xds.resources import Kind, Resource, encoded
 
 _MESSAGES = {
@@ -43,7 +43,7 @@ for _extension in (
 ):
     importlib.import_module(f"envoy.extensions.{_extension}")
 
-# The bytes of each item of a long list, by its JSON. The next version has most of them.
+# The bytes of each item of a long list, by its JSON. The next version reuses most.
 Pieces = dict[bytes, bytes]
 
 
@@ -71,8 +71,8 @@ class Encoded:
 class Encoder:
     """Keeps a version of a resource for as long as a stream has it."""
 
-    def __init__(self, pacer: Pacer) -> None:
-        self._pacer = pacer
+    def __init__(self, lane: Lane) -> None:
+        self._lane = lane
         self._known: WeakValueDictionary[tuple[Kind, str, str], Encoded] = (
             WeakValueDictionary()
         )
@@ -86,7 +86,7 @@ class Encoder:
         key = (kind, resource.name, resource.version)
         while key in self._building:
             await self._building[key].wait()
-            await self._pacer.pause()
+            await self._lane.pause()
         if (known := self._known.get(key)) is None:
             self._building[key] = asyncio.Event()
             try:
@@ -105,7 +105,7 @@ class Encoder:
             # Item by item: ParseDict takes 0.1 ms for an endpoint.
             ParseDict(_without(document, field), message)
             for item in document.get(field, ()):
-                await self._pacer.pause()
+                await self._lane.pause()
                 text = encoded(item)
                 pieces[text] = former.get(text) or _bytes(
                     ParseDict({field: [item]}, type(message)())

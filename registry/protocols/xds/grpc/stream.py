@@ -101,8 +101,8 @@ class Shared:
         self.rejections = rejections
         self.bounds = bounds
         self.audit = Audit(context.clock)
-        self.pacer = cache.pacer
-        self.encoder = Encoder(self.pacer)
+        self.lane = cache.lane
+        self.encoder = Encoder(self.lane)
         self.responses: Counter[Kind] = Counter()
         self.names = 0
         self.unknown_types: set[str] = set()
@@ -242,7 +242,7 @@ class Stream:
         try:
             while True:
                 await self._wake.wait()
-                await self._shared.pacer.pause()
+                await self._shared.lane.pause()
                 self._wake.clear()
                 if reading.done():
                     message = reading.result()
@@ -364,7 +364,7 @@ class Stream:
             for kind, subscription in self._conversation.subscriptions.items():
                 await self._look_up(kind, subscription)
             self._count_names()
-            await shared.pacer.pause()
+            await shared.lane.pause()
             if (found := self._conversation.respond()) is None:
                 return
             kind, response = found
@@ -382,7 +382,7 @@ class Stream:
             subscription.needs_listing = False
             subscription.set_listed(await shared.listed(kind, self._client))
         for name in subscription.take_stale():
-            await shared.pacer.pause()
+            await shared.lane.pause()
             service = shared.cache.service_of(kind, name)
             self._services[kind].pop(name, None)
             if not subscription.wants(name):

@@ -12,7 +12,7 @@ from registry.errors import (
 )
 from registry.protocols.xds.grpc.stream import Call, Shared, Stream, Wire
 
-# The pause between two rounds through all streams. Its changes go out together.
+# The pause between two rounds through all streams. Changes meanwhile go out together.
 PAUSE_S = 0.02
 _STOPPING = "this replica is shutting down; ask another one"
 
@@ -35,13 +35,15 @@ class Streams:
     async def serve(self, call: Call, wire: Wire) -> None:
         """Serve one stream until its client ends it. Raises RegistryError."""
         shared = self._shared
-        await shared.pacer.pause()
+        await shared.lane.pause()
         if self._is_stopping:
             raise Stopping(_STOPPING)
         if not shared.context.view().caught_up:
             raise NotCaughtUp("this replica has not caught up; ask another one")
         if len(self._open) >= (limit := shared.bounds.streams):
-            raise TooManyWatchers(f"this replica has {limit} streams; ask another one")
+            raise TooManyWatchers(
+                f"this replica has {limit} streams; ask another replica"
+            )
         stream = Stream(shared, call, wire)
         self._open[stream] = task = asyncio.create_task(stream.run())
         try:
@@ -85,7 +87,7 @@ class Streams:
             self._has_changes.clear()
             changes, self._changes = self._changes, set()
             for stream in list(self._open):
-                await self._shared.pacer.pause()
+                await self._shared.lane.pause()
                 if changes is None:
                     stream.touch_all()
                 else:
@@ -97,7 +99,7 @@ class Streams:
         while True:
             await asyncio.sleep(shared.bounds.check_every_s)
             for stream in list(self._open):
-                await shared.pacer.pause()
+                await shared.lane.pause()
                 try:
                     stream.check(shared.context.clock.now_s())
                 except RegistryError as error:

@@ -31,7 +31,7 @@ from registry.protocols.consul.reading.query_cache import UNUSED_S, QueryCache
 from registry.services.discovery import Discovery, InstanceFilter
 from tests.support.catalog_driver import CatalogDriver
 from tests.support.examples import examples
-from tests.support.fakes.clock import FakeClock
+from tests.support.fakes.clock import FakeClock, stepping_pacer
 from tests.support.fakes.consensus import FakeConsensus
 
 STEPS = 120
@@ -72,7 +72,7 @@ class History:
         self.discovery = Discovery(consensus=consensus, machine=machine)
 
     def cache(self, *, listens: bool = True) -> QueryCache:
-        cache = QueryCache(self.catalog, self.clock)
+        cache = QueryCache(self.catalog, self.clock, stepping_pacer())
         if listens:
             self.driver.machine.listen(cache)
         return cache

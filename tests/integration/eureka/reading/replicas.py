@@ -11,12 +11,13 @@ import orjson
 
 from registry.catalog.commands import Register, needing
 from registry.model import ServiceId, ServiceName
+from registry.pacer import Pacer
 from registry.protocols.eureka.reading import lists
 from registry.protocols.eureka.reading.answers import Answers, Query
 from registry.protocols.eureka.reading.documents import JSON
 from registry.protocols.eureka.reading.mirror import MAX_DELETED, Mirror
 from tests.support.catalog_driver import CatalogDriver
-from tests.support.fakes.clock import FakeClock
+from tests.support.fakes.clock import FakeClock, stepping_pacer
 
 WHOLE = Query(lists.whole, False, None, None, JSON, False)
 DELTA = replace(WHOLE, select=lists.delta, is_delta=True)
@@ -24,9 +25,9 @@ JS_DELTA = replace(DELTA, select=lists.replacing_delta)
 
 
 class Replica:
-    def __init__(self, mirror: Mirror, clock: FakeClock) -> None:
+    def __init__(self, mirror: Mirror, clock: FakeClock, pacer: Pacer) -> None:
         self.mirror = mirror
-        self.answers = Answers(mirror, clock)
+        self.answers = Answers(mirror, clock, pacer)
 
     async def read(self, query: Query) -> Any:
         pieces = (await self.answers.get(query)).pieces
@@ -43,10 +44,11 @@ class Cluster:
         self.tasks: list[asyncio.Task[None]] = []
 
     def replica(self, max_deleted: int = MAX_DELETED) -> Replica:
-        mirror = Mirror(self.catalog, self.clock, max_deleted)
+        pacer = stepping_pacer()
+        mirror = Mirror(self.catalog, self.clock, pacer, max_deleted)
         self.machine.listen(mirror)
         self.tasks.append(asyncio.create_task(mirror.run()))
-        return Replica(mirror, self.clock)
+        return Replica(mirror, self.clock, pacer)
 
     def register(self, own: str, name: str, host: str, **more: Any) -> None:
         command = Register(

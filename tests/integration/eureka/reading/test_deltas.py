@@ -100,7 +100,7 @@ async def test_mirror_that_falls_behind_reads_the_catalog_again(
     async with cluster() as world:
         world.register("old", "web", "old")
         replica = await following(world)
-        monkeypatch.setattr(mirror, "PER_TURN", 1)
+        monkeypatch.setattr("registry.pacer.GRACE_S", 0.0)
         monkeypatch.setattr(mirror, "MAX_WAITING", 2)
         for own in "abcdef":
             world.register(own, "web", own)

@@ -9,7 +9,6 @@ import pytest
 
 from registry.catalog.records import key_of
 from registry.model import BreakerState, Status
-from registry.protocols.eureka.reading import mirror
 from registry.protocols.eureka.reading.answers import Query
 from registry.protocols.eureka.stored import Original, as_annotation, identity_of
 from tests.integration.eureka.reading.clients import (
@@ -113,7 +112,9 @@ async def test_clients_that_switch_replicas_always_have_the_full_list(
     random = Random(seed)
     readable = ("web", "d*") if seed % 2 else None
     # So that changes wait, and meet a scan.
-    monkeypatch.setattr(mirror, "PER_TURN", random.choice((2, 200)))
+    budget_s = random.choice((0.00013, 0.01))
+    monkeypatch.setattr("registry.pacer.GRACE_S", budget_s)
+    monkeypatch.setattr("registry.pacer.TURN_S", budget_s)
     delta = replace(DELTA, readable=readable)
     js_delta = replace(JS_DELTA, readable=readable)
     java, python, js = JavaClient(), PythonClient(), JsClient()

@@ -53,6 +53,7 @@ async def serving(
     def parts(cases: UseCases) -> dict[str, Any]:
         hosts = HostAddresses(
             cases.machine.catalog,
+            cases.pacer,
             lambda: resolver or ScriptedResolver(),
             refresh_s=0.01,
         )

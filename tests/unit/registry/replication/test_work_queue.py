@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from registry.replication.work_queue import WorkQueue, in_slices
+from registry.replication.work_queue import WorkQueue
 from tests.support.simulation.virtual import virtually
 
 
@@ -131,13 +131,3 @@ async def test_an_exception_ends_the_run_and_the_next_run_continues() -> None:
         await asyncio.sleep(0.1)
 
     assert [values for _, values in handler.begun] == [["again"]]
-
-
-@virtually
-async def test_other_tasks_run_between_slices() -> None:
-    seen: list[object] = []
-    asyncio.get_running_loop().call_soon(seen.append, "other")
-
-    await in_slices(range(5), seen.append, per_turn=2)
-
-    assert seen == [0, 1, "other", 2, 3, 4]

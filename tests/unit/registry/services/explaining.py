@@ -5,7 +5,7 @@ from registry.services.findings import Explanation
 from registry.services.refusals import Refusal, Refusals
 from registry.services.why import Why
 from tests.support.catalog_driver import T0_MS, CatalogDriver
-from tests.support.fakes.clock import FakeClock
+from tests.support.fakes.clock import FakeClock, stepping_pacer
 from tests.support.fakes.consensus import FakeConsensus
 
 
@@ -18,6 +18,7 @@ class Asked:
         self.consensus = FakeConsensus(self.driver.machine, FakeClock())
         self.why = Why(
             catalog=self.driver.catalog,
+            pacer=stepping_pacer(),
             refusals=self.refusals,
             view=self.consensus.view,
             settings=CheckSettings(),

@@ -9,7 +9,6 @@ from registry.catalog.limits import MAX_HISTORY_OF_SERVICE
 from registry.catalog.policy import Policy
 from registry.model import BreakerState, Check, ServiceName, Status
 from registry.replication.upgrade import FINALIZE
-from registry.services.nearest import NAMES_PER_TURN
 from registry.services.why import MAX_INSTANCES, MAX_NAMES
 from tests.support.catalog_driver import T0_MS, CatalogDriver
 from tests.unit.registry.services.explaining import Asked
@@ -215,7 +214,7 @@ async def test_a_replica_says_that_it_has_not_caught_up() -> None:
 
 async def test_the_search_for_similar_names_does_not_block_the_loop() -> None:
     asked = Asked()
-    for n in range(4 * NAMES_PER_TURN):
+    for n in range(1_000):
         asked.driver.register(f"i{n}", f"web-{n}", f"h{n}")
     turns = 0
 

@@ -3,12 +3,13 @@
 import asyncio
 import random
 
+from registry.pacer import Pacer
 from registry.services.nearest import CANDIDATES, nearest_names
 
 
 async def nearest(query: str, *names: str) -> tuple[str, ...]:
     """Return the best five of the names."""
-    return await nearest_names(query, names, 5)
+    return await nearest_names(query, names, 5, Pacer().lane("why"))
 
 
 async def test_case_and_separators_do_not_matter() -> None:

@@ -8,7 +8,7 @@ from registry.catalog.machine import CatalogMachine
 from registry.errors import IndexUnknownHistory, NoLeader
 from registry.model import Status
 from registry.services.drains import DrainRequest
-from registry.services.watch import WOKEN_PER_TURN, Watch
+from registry.services.watch import MAX_WOKEN, Watch
 from tests.support.api.use_cases import UseCases
 from tests.support.fakes.clock import LoopClock
 from tests.support.simulation.virtual import virtually
@@ -93,7 +93,7 @@ async def test_the_end_of_a_drain_without_instances_wakes_no_watcher() -> None:
 @virtually
 async def test_thousands_of_watchers_are_woken_in_slices() -> None:
     cases = Watched()
-    many = [cases.waiting("web", 0) for _ in range(2 * WOKEN_PER_TURN + 1)]
+    many = [cases.waiting("web", 0) for _ in range(2 * MAX_WOKEN + 1)]
     await asyncio.sleep(0)
 
     await cases.register("web")

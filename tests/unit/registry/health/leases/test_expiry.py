@@ -18,7 +18,9 @@ from registry.errors import NoLeader
 from registry.health.leases.expiry import MAX_IN_FLIGHT, TIME_IS_OVER, LeaseExpiry
 from registry.health.plan import CheckSettings
 from registry.model import Check, ServiceId, Status
+from registry.pacer import SLICE
 from registry.replication.readiness import EVICTIONS_HELD
+from tests.support.fakes.clock import tiny_budget
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.health.leases.world import HOST, KEY_80, World
 
@@ -308,15 +310,18 @@ async def test_lease_deregistered_while_its_expiry_waits_is_forgotten() -> None:
 @virtually
 async def test_lease_deregistered_while_a_leader_takes_over_is_forgotten() -> None:
     world = World()
-    with patch("registry.health.leases.expiry.PER_TURN", 1):
-        for port in range(80, 84):
+    count = 6 * SLICE
+    with tiny_budget():
+        for port in range(1, count + 1):
             await world.register(port, ttl_s=30.0)
         run = asyncio.create_task(world.expiry.run())
-        await asyncio.sleep(0)  # One is entered, three are not.
-        for port in (80, 83):
+        while not world.expiry.counters()["registry_leases"]:
+            await asyncio.sleep(0)
+        assert world.expiry.counters()["registry_leases"] < count
+        for port in (1, count):
             await world.deregister(port)
         await asyncio.sleep(0.1)
-        assert world.expiry.counters()["registry_leases"] == 2.0
+        assert world.expiry.counters()["registry_leases"] == count - 2
         run.cancel()
         await asyncio.gather(run, return_exceptions=True)
 

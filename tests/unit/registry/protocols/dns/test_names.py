@@ -5,7 +5,7 @@ import dns.rdatatype
 import pytest
 
 from registry.model import BreakerState, Status
-from registry.protocols.catalog_scan import PER_TURN
+from registry.protocols.catalog_scan import FIRST_ITEMS
 from tests.support.dns_bed import DnsBed, id_of
 from tests.support.until import until
 
@@ -165,7 +165,7 @@ async def test_i10_no_service_is_missing_while_a_snapshot_is_gone_through() -> N
     bed, other = DnsBed(), DnsBed()
     bed.add(ONE)
     other.add(TWO)  # At the same index.
-    for number in range(PER_TURN + 1):
+    for number in range(FIRST_ITEMS + 1):
         other.add(ONE, name=f"Shop-{number}")
     assert bed.found(WEB) == [ONE]
 

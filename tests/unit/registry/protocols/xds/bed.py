@@ -22,12 +22,11 @@ class Bed:
     def __init__(self, config: Config | None, max_bytes: int) -> None:
         self.driver = CatalogDriver()
         self.resolver = ScriptedResolver()
+        cases = UseCases(machine=self.driver.machine)
         self.hosts = HostAddresses(
-            self.driver.catalog, lambda: self.resolver, refresh_s=0.01
+            self.driver.catalog, cases.pacer, lambda: self.resolver, refresh_s=0.01
         )
-        uses = protocol_context(
-            UseCases(machine=self.driver.machine), config, hosts=self.hosts
-        )
+        uses = protocol_context(cases, config, hosts=self.hosts)
         self.cache = ResourceCache(uses, max_bytes)
         self.told: list[set[str] | None] = []
         self.cache.on_change.append(self.told.append)

@@ -14,8 +14,8 @@ from registry.errors import (
     UnknownService,
 )
 from registry.model import Breaker, BreakerState, ServiceId, ServiceName
+from registry.pacer import SLICE
 from registry.routing.breakers.control import (
-    PER_TURN,
     TRIES,
     Action,
     BreakerControl,
@@ -24,6 +24,7 @@ from registry.routing.breakers.control import (
     Ordered,
 )
 from tests.support.api.use_cases import UseCases
+from tests.support.fakes.clock import tiny_budget
 
 WEB = ServiceName("web")
 ADDRESS = "10.0.0.1:80"
@@ -297,7 +298,7 @@ async def test_each_breaker_is_on_one_page(world: World) -> None:
 
 
 async def test_a_long_list_does_not_block_the_loop(world: World) -> None:
-    for port in range(PER_TURN + 1, 0, -1):
+    for port in range(10 * SLICE, 0, -1):
         world.open_by_judge(port)
     turns = 0
 
@@ -308,7 +309,8 @@ async def test_a_long_list_does_not_block_the_loop(world: World) -> None:
             await asyncio.sleep(0)
 
     task = asyncio.create_task(others())
-    ports = await listed(world, BreakerWanted(limit=2))
+    with tiny_budget():
+        ports = await listed(world, BreakerWanted(limit=2))
     task.cancel()
 
     assert ports == [1, 2]

@@ -11,7 +11,7 @@ from registry.protocols.native.fast.reads import (
     TARGETS_PER_SERVICE,
     FastReads,
 )
-from registry.protocols.native.messages.service_lists import SLICE, Body, ServiceBodies
+from registry.protocols.native.messages.service_lists import PIECE, Body, ServiceBodies
 from registry.services.discovery import EVERY, HEALTHY, InstanceFilter
 from tests.support.api.use_cases import UseCases
 
@@ -25,7 +25,7 @@ class Reader:
         self.cases = UseCases()
         self.reads = FastReads(
             self.cases.discovery,
-            ServiceBodies(self.cases.discovery, self.cases.clock),
+            ServiceBodies(self.cases.discovery, self.cases.clock, self.cases.pacer),
             CachePeriods(self.cases.discovery, self.cases.clock),
             node_id="a",
             headers=lambda wanted, index: {
@@ -131,8 +131,8 @@ def _only_id(reader: Reader) -> ServiceId:
 
 
 async def test_a_large_service_is_left_to_the_ordinary_handler() -> None:
-    assert (await _reader(SLICE + 1)).ask() == b""
-    assert (await _reader(SLICE)).ask() != b""
+    assert (await _reader(PIECE + 1)).ask() == b""
+    assert (await _reader(PIECE)).ask() != b""
 
 
 async def test_filtered_reads_are_cached() -> None:
@@ -202,7 +202,7 @@ async def test_after_a_defect_the_ordinary_handler_answers() -> None:
     await cases.register()
     reads = FastReads(
         cases.discovery,
-        _Broken(cases.discovery, cases.clock),
+        _Broken(cases.discovery, cases.clock, cases.pacer),
         CachePeriods(cases.discovery, cases.clock),
         node_id="a",
         headers=lambda wanted, index: {},

@@ -1,6 +1,8 @@
 """Bodies of `GET /services/{name}`: caching, and lists too long for one turn."""
 
 import asyncio
+from collections.abc import Iterator
+from unittest.mock import patch
 
 import msgspec
 import orjson
@@ -19,8 +21,8 @@ from registry.model import (
 from registry.protocols.native.messages import service_lists
 from registry.protocols.native.messages.service_lists import (
     KEPT_BYTES,
+    PIECE,
     PLACE_BYTES,
-    SLICE,
     Body,
     JoinedTexts,
     ServiceBodies,
@@ -29,8 +31,14 @@ from registry.protocols.native.messages.service_lists import (
 from registry.services.discovery import EVERY, HEALTHY, InstanceFilter
 from tests.support.api.use_cases import UseCases
 
-LARGE = 2 * SLICE + 1
+LARGE = 2 * PIECE + 1
 ODD = InstanceFilter(tags=("odd",))
+
+
+@pytest.fixture(autouse=True)
+def _several_turns_for_a_large_list() -> Iterator[None]:
+    with patch.multiple("registry.pacer", TURN_S=0.00007, GRACE_S=0.0):
+        yield
 
 
 async def _large(count: int = LARGE) -> UseCases:
@@ -43,7 +51,7 @@ async def _large(count: int = LARGE) -> UseCases:
 def _bodies(
     cases: UseCases, max_bytes: int = service_lists.MAX_CACHED_BYTES
 ) -> ServiceBodies:
-    return ServiceBodies(cases.discovery, cases.clock, max_bytes)
+    return ServiceBodies(cases.discovery, cases.clock, cases.pacer, max_bytes)
 
 
 def _instances(body: Body) -> list[dict[str, object]]:
@@ -111,7 +119,7 @@ async def test_the_cache_is_bounded() -> None:
 async def test_a_few_long_instances_take_several_pieces() -> None:
     cases = UseCases()
     long: dict[str, MetadataValue] = {"a": "x" * 1_000, "b": "y" * 1_000}
-    for port in range(1, SLICE):
+    for port in range(1, PIECE):
         await cases.register(port=port, metadata=long)
     built = _bodies(cases)
 
@@ -123,7 +131,7 @@ async def test_a_few_long_instances_take_several_pieces() -> None:
 
 
 @pytest.mark.parametrize("wanted", [HEALTHY, EVERY, ODD])
-@pytest.mark.parametrize("count", [0, 1, SLICE, LARGE])
+@pytest.mark.parametrize("count", [0, 1, PIECE, LARGE])
 async def test_a_list_in_slices_is_the_same(wanted: InstanceFilter, count: int) -> None:
     cases = await _large(count)
     ports = [p for p in range(1, count + 1) if wanted is not ODD or p % 2]
@@ -170,15 +178,15 @@ async def test_a_small_list_renders_changed_instances_again() -> None:
 
 
 async def test_the_text_of_a_small_list_is_stored_once() -> None:
-    cases = await _large(SLICE + 1)
+    cases = await _large(PIECE + 1)
     built = _bodies(cases)
     large = await built.build("web", HEALTHY)
     assert built._kept.size > 2 * large.size
     _deregister(cases, "id-7")
     small = await built.build("web", HEALTHY)
 
-    assert len(_instances(small)) == SLICE
-    assert built._kept.size == KEPT_BYTES + small.size + SLICE * PLACE_BYTES
+    assert len(_instances(small)) == PIECE
+    assert built._kept.size == KEPT_BYTES + small.size + PIECE * PLACE_BYTES
 
 
 async def test_a_large_list_is_rendered_in_many_turns() -> None:
@@ -190,7 +198,7 @@ async def test_a_large_list_is_rendered_in_many_turns() -> None:
         while not task.done():
             await asyncio.sleep(0)
             turns += 1
-        assert turns > LARGE // SLICE
+        assert turns > LARGE // PIECE
 
 
 async def test_unchanged_instances_are_not_rendered_again() -> None:
@@ -242,7 +250,7 @@ async def test_a_list_shows_one_moment() -> None:
     _deregister(cases, "id-501")
 
     assert len(_instances(await first)) == LARGE
-    assert len(_instances(await filtered)) == SLICE + 1
+    assert len(_instances(await filtered)) == PIECE + 1
     assert (await first).index == (await filtered).index == LARGE
 
 
@@ -297,9 +305,9 @@ async def test_a_new_cause_or_drain_shows_at_once() -> None:
 
 async def test_requests_with_filters_do_not_delay_the_plain_list() -> None:
     cases = UseCases()
-    for port in range(1, 8 * SLICE + 1):
+    for port in range(1, 8 * PIECE + 1):
         await cases.register(port=port)
-    built = ServiceBodies(cases.discovery, cases.clock)
+    built = _bodies(cases)
     crowd = [
         asyncio.create_task(
             built.build("web", InstanceFilter(labels=(("zone", str(number)),)))

@@ -5,7 +5,8 @@ import asyncio
 import orjson
 
 from registry.model import ServiceId
-from registry.protocols.native.stream.event_source import SLICE, EventSource
+from registry.pacer import SLICE
+from registry.protocols.native.stream.event_source import EventSource
 from tests.support.api.use_cases import UseCases
 
 
@@ -23,7 +24,9 @@ async def test_all_events_show_the_state_at_one_index() -> None:
     changes = cases.watch.since(0)
     assert changes is not None
 
-    telling = asyncio.create_task(EventSource(cases.discovery).changed(changes))
+    telling = asyncio.create_task(
+        EventSource(cases.discovery, cases.pacer).changed(changes)
+    )
     await asyncio.sleep(0)
     await cases.registrar.deregister(service_id, deadline_s=cases.now_s)
     assert not telling.done()

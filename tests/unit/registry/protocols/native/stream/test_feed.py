@@ -4,9 +4,9 @@ import asyncio
 
 from registry.catalog.commands import Key
 from registry.model import BreakerState, ServiceName
-from registry.protocols.native.stream import broadcast
+from registry.protocols.native.stream.catch_up import FEW_CHANGES
 from registry.protocols.native.stream.client_stream import Stream
-from registry.protocols.native.stream.event_source import PIECE_BYTES, SLICE
+from registry.protocols.native.stream.event_source import PIECE_BYTES
 from tests.support.simulation.virtual import virtually
 from tests.support.watching import Client, Replica, settle
 
@@ -36,7 +36,7 @@ async def test_a_new_client_gets_the_state_and_then_each_change() -> None:
 @virtually
 async def test_all_watchers_of_a_change_get_the_same_bytes() -> None:
     replica = Replica()
-    clients = [replica.follow("web") for _ in range(broadcast.SLICE + 5)]
+    clients = [replica.follow("web") for _ in range(200)]
     clients.append(replica.follow("web", "db"))
     await settle()
 
@@ -139,10 +139,10 @@ async def test_a_slow_client_gets_the_last_state_of_each_change() -> None:
 @virtually
 async def test_long_lists_are_complete_although_they_change() -> None:
     replica = Replica()
-    for number in range(3 * SLICE):
+    for number in range(3 * FEW_CHANGES):
         replica.log.register(str(number), host=f"web-{number}")
     client = replica.follow()
-    for number in range(0, 3 * SLICE, 50):
+    for number in range(0, 3 * FEW_CHANGES, 50):
         await asyncio.sleep(0)
         replica.log.deregister(str(number))
         replica.log.register(f"new-{number}", host=f"new-{number}")
@@ -204,7 +204,7 @@ async def test_an_installed_snapshot_is_sent_as_a_whole() -> None:
 @virtually
 async def test_a_large_state_is_sent_in_pieces() -> None:
     replica = Replica()
-    for number in range(SLICE * 2):
+    for number in range(FEW_CHANGES * 2):
         replica.log.register(str(number), host=f"web-{number}")
     client = Client()
     client.stall()
@@ -239,37 +239,39 @@ async def test_a_client_can_change_the_replica_without_duplicates() -> None:
 
 @virtually
 async def test_many_clients_that_catch_up_do_not_block_the_loop() -> None:
-    """Only one client catches up in each turn. All at once would take seconds, in which
-    a leader is silent and loses the leadership.
+    """Only a few clients catch up in each turn. All at once would take seconds, in
+    which a leader is silent and loses the leadership.
     """
-    for missed in (5, SLICE // 2):
-        assert await _most_told_in_a_turn(missed) == missed
+    assert await _most_told_in_a_turn(5) <= 5 * CLIENTS // 3
+    assert await _most_told_in_a_turn(FEW_CHANGES // 2) == FEW_CHANGES // 2
 
 
 async def _most_told_in_a_turn(missed: int) -> int:
     """Let clients return that have each missed so many changes."""
     replica = Replica()
-    for number in range(SLICE):
+    for number in range(FEW_CHANGES):
         replica.log.register(str(number), host=f"web-{number}")
-    clients = [replica.follow("web", since=SLICE - missed) for _ in range(CLIENTS)]
+    clients = [
+        replica.follow("web", since=FEW_CHANGES - missed) for _ in range(CLIENTS)
+    ]
     told, most = 0, 0
     while told < CLIENTS * missed:
         await asyncio.sleep(0)
         now = replica.feed.events
         told, most = now, max(most, now - told)
-    assert {client.picture.index for client in clients} == {SLICE}
+    assert {client.picture.index for client in clients} == {FEW_CHANGES}
     assert all(client.picture.resets == [] for client in clients)
     return most
 
 
 @virtually
 async def test_a_client_that_missed_too_much_gets_the_whole_state() -> None:
-    replica = Replica(max_remembered=10 * SLICE)
+    replica = Replica(max_remembered=10 * FEW_CHANGES)
     for life in ("a", "b"):
-        for number in range(SLICE + 1):
+        for number in range(FEW_CHANGES + 1):
             replica.log.register(f"{life}{number}", host=f"web-{number}")
 
-    early = replica.follow("web", since=SLICE + 1)
+    early = replica.follow("web", since=FEW_CHANGES + 1)
     late = replica.follow("web", since=replica.log.index - 2)
     await settle()
 

@@ -2,9 +2,9 @@
 
 import asyncio
 
+from registry.pacer import SLICE
 from registry.protocols.native.stream import broadcast
 from registry.protocols.native.stream.catch_up import SLOW_S
-from registry.protocols.native.stream.event_source import SLICE
 from tests.support.simulation.virtual import virtually
 from tests.support.watching import Replica, settle
 
@@ -112,11 +112,17 @@ async def test_a_stop_right_after_the_whole_state_works() -> None:
     """The stream waits for changes before it hears of the stop. As a replica that stops
     wakes all watchers at once, that must not become an endless loop.
     """
+    for turns in range(1, 8):  # After one of these, the last piece is just rendered.
+        await _stop_after(turns)
+
+
+async def _stop_after(turns: int) -> None:
     replica = Replica()
     for number in range(SLICE):
         replica.log.register(str(number), host=f"web-{number}")
     client = replica.follow("web")
-    await asyncio.sleep(0)  # The last slice is rendered: the rest takes one turn.
+    for _ in range(turns):
+        await asyncio.sleep(0)
 
     replica.feed.stop()
     replica.watch.close()

@@ -1,0 +1,127 @@
+"""Spreads long work over turns of the event loop, which Raft shares.
+
+A replica has one pacer, and all long work shares its budget of `TURN_S` in each turn.
+Each kind of work has a lane. A job looks at the budget between its steps, and waits in
+its lane once the budget is used up:
+
+    turn:  other callbacks | budget begins | waiting jobs | others, while time is left
+
+1. Waiting jobs go first in each turn, so new jobs cannot starve them.
+2. The lane that was served longest ago goes first. With n busy lanes, each is served
+   at least every n turns, however many jobs wait in the others. So no crowd of readers
+   holds up a duty of the leader.
+3. Jobs of one lane take turns, too.
+4. A short job never waits: the first `GRACE_S` of a loop are free. A lane with waiting
+   jobs has no grace, so a crowd of long jobs cannot add theirs up.
+
+A turn exceeds the budget by the step that ends it, and by the grace of the jobs that
+begin in it. The budget is elapsed time, so other callbacks may use it up, too. It may
+begin a second time in the turn in which the last waiting job ends.
+"""
+
+import asyncio
+from collections import OrderedDict
+from collections.abc import AsyncIterator, Callable, Iterable
+from itertools import islice
+from time import perf_counter
+from typing import TypeVar
+
+TURN_S = 0.002
+GRACE_S = 0.0005
+# The items in one step, if each takes only microseconds.
+SLICE = 100
+# For each lane and turn. To wake a thousand waiting jobs would itself fill the turn.
+MAX_WOKEN = 32
+
+T = TypeVar("T")
+
+
+class Pacer:
+    """The budget. Invariant: ``_end_turn`` is scheduled while ``until_s`` is set."""
+
+    def __init__(self, now_s: Callable[[], float] = perf_counter) -> None:
+        """``now_s`` must advance while a job works; the loop's own time may not."""
+        self.now_s = now_s
+        # When the budget of this turn ends; 0: it has not begun.
+        self.until_s = 0.0
+        # By name. The lane that was served longest ago comes first.
+        self.lanes: OrderedDict[str, Lane] = OrderedDict()
+
+    def lane(self, name: str) -> "Lane":
+        """Return the lane for one kind of work. The name must be a constant."""
+        if name not in self.lanes:
+            self.lanes[name] = Lane(self, name)
+        return self.lanes[name]
+
+    def has_time(self) -> bool:
+        """Return True if a job may take another step in this turn."""
+        if self.until_s:
+            return self.now_s() < self.until_s
+        self._begin_turn()
+        asyncio.get_running_loop().call_soon(self._end_turn)
+        return True
+
+    def _begin_turn(self) -> None:
+        self.until_s = self.now_s() + TURN_S
+
+    def _end_turn(self) -> None:
+        queues = [lane.waiting for lane in self.lanes.values() if lane.waiting]
+        if not queues:
+            self.until_s = 0.0
+            return
+        # The loop keeps this order, so the jobs run between the two callbacks.
+        loop = asyncio.get_running_loop()
+        loop.call_soon(self._begin_turn)
+        for waiting in queues:
+            for woken in islice(waiting, MAX_WOKEN):
+                woken.set()
+        loop.call_soon(self._end_turn)
+
+
+class Lane:
+    """The jobs of one kind. None of its methods yields while the budget lasts."""
+
+    def __init__(self, pacer: Pacer, name: str) -> None:
+        self._pacer = pacer
+        self._name = name
+        self.has_time = pacer.has_time
+        self.waiting: OrderedDict[asyncio.Event, None] = OrderedDict()
+
+    async def pause(self) -> None:
+        """Return in a turn that has time left. There is no grace."""
+        if self.has_time():
+            return
+        woken = asyncio.Event()
+        self.waiting[woken] = None
+        try:
+            await woken.wait()
+            while not self.has_time():  # The job keeps its place.
+                woken.clear()
+                await woken.wait()
+            self._pacer.lanes.move_to_end(self._name)
+        finally:
+            del self.waiting[woken]
+
+    async def paced(self, items: Iterable[T]) -> AsyncIterator[T]:
+        """Yield the items, and pause between two of them when the budget is used up.
+
+        The pause comes after an item was taken from ``items``.
+        """
+        pacer, now_s = self._pacer, self._pacer.now_s
+        free_until_s = 0.0 if self.waiting else now_s() + GRACE_S
+        for number, item in enumerate(items):
+            at_s = now_s()
+            if at_s >= pacer.until_s and at_s >= free_until_s and number:
+                await self.pause()
+            yield item
+
+    def slices(self, items: Iterable[T], size: int = SLICE) -> AsyncIterator[list[T]]:
+        """Like ``paced``, in lists: for items that take only microseconds."""
+        left = iter(items)
+        return self.paced(iter(lambda: list(islice(left, size)), []))
+
+    def grace(self) -> Callable[[], bool]:
+        """Return a ``has_time`` for the first steps of a job that cannot await."""
+        now_s = self._pacer.now_s
+        until_s = now_s() + GRACE_S
+        return lambda: now_s() < until_s
