@@ -9,17 +9,12 @@ A look-up finds only what the client's token may register.
 
 import asyncio
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 
 from msgspec.structs import replace
 
 from registry.addresses import canonical_host
 from registry.catalog.records import key_of
-from registry.errors import (
-    Overloaded,
-    UnknownCheck,
-    UnknownServiceId,
-)
+from registry.errors import Overloaded, UnknownCheck, UnknownServiceId
 from registry.fields import invalid
 from registry.http.warnings import Warn
 from registry.model import (
@@ -36,37 +31,29 @@ from registry.protocols.consul.writing.ids import Client, Found
 from registry.protocols.consul.writing.services import CatalogEntry, Service
 from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
-from registry.protocols.scope import Scope
-from registry.protocols.writes import Rights, repeated
-from registry.services.discovery import CONSISTENT
+from registry.protocols.writes import BaseWriter, Rights, repeated
 
 # Registrations that one request for a whole node ends.
 MAX_OF_A_NODE = 1_000
 
 _AMBIGUOUS = (
-    " Several machines have registered it: send the request from the one that is meant."
+    " Several machines have registered it: send the request from the right machine."
 )
-_REPLACED = " Another client has registered the service's ID since this one did."
+_REPLACED = " Another client has since registered the service's ID."
 _NARROW = " Only services that the token may register were searched."
 
 # Returns the checks that a registration is to have.
 ChangeChecks = Callable[[Registration], Sequence[NamedCheck]]
 
 
-class Writer:
-    """For one request. Its methods raise like those of ``Registrar``."""
+class Writer(BaseWriter):
+    """Carries out one request of one client."""
 
     def __init__(
         self, context: Context, client: Client, rights: Rights, warn: Warn
     ) -> None:
-        self._context = context
-        self._catalog = context.catalog
-        self._scope = Scope(context.catalog, rights.covers)
-        self._registrar = context.registrar
+        super().__init__(context, rights, warn)
         self._client = client
-        self._rights = rights
-        self._warn = warn
-        self._deadline_s = context.deadline_s()
 
     # Services
 
@@ -74,7 +61,7 @@ class Writer:
         """Make or replace a registration."""
         self._rights.permit(service.request.name)
         await repeated(lambda: self._try_to_register(service, keeps_checks))
-        # This replica has caught up by now, and may see one that it did not know of.
+        # This replica has caught up by now, and may see an older registration.
         own = ids.own_registrations(self._scope, service.consul_id, self._client)
         for older in own[1:]:
             await self._end_if_there(older)
@@ -92,11 +79,11 @@ class Writer:
             keeps_checks=keeps_checks,
             last_holder=self._scope.last_holder(chosen.wanted),
         )
-        if before is not None and is_renamed:  # The log gives no id to another name.
+        if before is not None and is_renamed:  # An id cannot change its service.
             await self._end_if_there(before)
         elif before and self._client.node and changes.is_same(request, before):
             return  # Registrators repeat everything at intervals.
-        await self._write(request, may_replace=True)
+        await self._register(request)
         if before is not None and not self._client.owns(before):
             self._warn_if_elsewhere(before, request)
 
@@ -232,7 +219,7 @@ class Writer:
     async def _service(
         self, consul_id: str, *, must_be_recent: bool = False
     ) -> Registration:
-        """``must_be_recent``: a replica that is behind may not know of a successor."""
+        """``must_be_recent`` catches up first, as this replica may miss a successor."""
         found = await self._look_up(
             lambda: ids.find_service(self._scope, consul_id, self._client),
             must_be_recent=must_be_recent,
@@ -274,9 +261,6 @@ class Writer:
             return _AMBIGUOUS
         return "" if self._rights.covers_all() else _NARROW
 
-    async def _catch_up(self) -> None:
-        await self._context.discovery.reach(CONSISTENT, deadline_s=self._deadline_s)
-
     def _former(self, registration: Registration) -> Former:
         slot = self._catalog.slot(key_of(registration))
         assert slot is not None
@@ -290,16 +274,7 @@ class Writer:
         if self._client.node and tuple(checks) == before.checks:
             return
         request = changes.with_checks(self._former(before), checks)
-        await self._write(request, may_replace=before.exclusive)
-
-    async def _write(self, request: RegistrationRequest, *, may_replace: bool) -> None:
-        # Services without a port share no address.
-        may_replace = may_replace and request.port != 0 and self._rights.covers_all()
-        await self._registrar.register(
-            self._rights.confined(request),
-            deadline_s=self._deadline_s,
-            may_replace=may_replace,
-        )
+        await self._register(request, may_replace=before.exclusive)
 
     async def _report(self, owner: Registration, finding: Finding) -> None:
         try:
@@ -308,15 +283,6 @@ class Writer:
             )
         except (UnknownServiceId, UnknownCheck) as error:
             raise _unknown_check(finding.check_id) from error
-
-    async def _end(self, registration: Registration) -> None:
-        await self._registrar.deregister(
-            registration.service_id, name=registration.name, deadline_s=self._deadline_s
-        )
-
-    async def _end_if_there(self, registration: Registration) -> None:
-        with suppress(UnknownServiceId):
-            await self._end(registration)
 
 
 def _adding(checks: Sequence[NamedCheck]) -> ChangeChecks:
@@ -327,7 +293,7 @@ def _is_probed(owner: Registration, check_id: str) -> bool:
     return any(check.id == check_id and not check.is_reported for check in owner.checks)
 
 
-# Clients look for the words of these two.
+# Clients match on the first words of these two errors.
 
 
 def _unknown_service(consul_id: str, more: str = "") -> UnknownServiceId:
