@@ -99,8 +99,33 @@ class Consensus(Protocol):
         """
 
 
+@dataclass(frozen=True, slots=True)
+class Roster:
+    """The members after a change. Those in ``joining`` do not vote yet.
+
+    If the replica that was added cannot join now, ``refusal`` is the code with which it
+    and this replica refuse each other, or ``trouble`` says why they cannot connect.
+    """
+
+    epoch: int
+    members: tuple[str, ...]
+    joining: tuple[str, ...]
+    refusal: str = ""
+    trouble: str = ""
+
+
 class Operated(Consensus, Protocol):
-    """The same log, with the operations for operators."""
+    """The same log, with the operations for operators.
+
+    A change of the members may be repeated without harm. It raises ChangeRefused,
+    UnknownMember, AskAnotherMember or a subclass of NotReplicated.
+    """
+
+    async def add_member(self, node_id: str, *, deadline_s: float) -> Roster:
+        """Add a replica. It votes as soon as it has caught up."""
+
+    async def remove_member(self, node_id: str, *, deadline_s: float) -> Roster:
+        """Remove a replica. Returns when the others have agreed."""
 
     async def finalize(self, *, deadline_s: float) -> int:
         """Let everything be written that all members know; return that schema.

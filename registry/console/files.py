@@ -10,6 +10,7 @@ from importlib import resources
 from pathlib import PurePath
 
 from aiohttp import web
+from aiohttp.typedefs import Handler
 
 from registry.errors import NotFound
 from registry.http.answers import is_unchanged
@@ -46,9 +47,9 @@ class Console:
             if (kind := _TYPES.get(PurePath(file.name).suffix)) is not None:
                 self._files[f"/page/{file.name}"] = file.read_bytes(), kind
 
-    def routes(self) -> list[web.RouteDef]:
-        """Return the paths of these handlers."""
-        return [web.get(path, self.file) for path in (*FILES, "/page/{file}")]
+    def handlers(self) -> dict[str, Handler]:
+        """Return the handler of each operation."""
+        return {f"GET {path}": self.file for path in (*FILES, "/page/{file}")}
 
     async def file(self, request: web.Request) -> web.Response:
         """Return one of the files."""

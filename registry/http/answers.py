@@ -11,9 +11,12 @@ from aiohttp.payload import Payload
 
 from registry.services.discovery import Provenance
 
+NODE_HEADER = "X-Registry-Node"
 INDEX_HEADER = "X-Registry-Index"
 AGE_HEADER = "X-Registry-Age-Ms"
 STALE_HEADER = "X-Registry-Stale"
+# The route in the metrics of requests for unknown paths.
+UNMATCHED = "unmatched"
 # A larger body is sent in pieces, which are never copied into one.
 JOINED_BYTES = 256 * 1024
 _ENCODING = re.compile(r'-(?:gzip|br)"$')
@@ -85,3 +88,9 @@ def is_unchanged(if_none_match: str | None, etag: str | None) -> bool:
 def without_encoding(etag: str) -> str:
     """Return an ETag as we sent it. Apache adds how it has compressed the answer."""
     return _ENCODING.sub('"', etag)
+
+
+def route_template(request: web.Request) -> str:
+    """Return the template of a request's path, or ``UNMATCHED``."""
+    resource = request.match_info.route.resource
+    return UNMATCHED if resource is None else resource.canonical

@@ -14,7 +14,7 @@ from registry.http.connections.turn_queue import Share
 from registry.http.reading import parse
 from registry.http.refusal_log import RefusalLog
 from registry.http.watchers import Watchers
-from registry.ports import Clock
+from registry.replication.context import ReplicaContext
 from registry.services.discovery import PLAIN, Consistency, Discovery, Provenance
 from registry.services.refusals import Refusals
 from registry.services.registration import Registrar
@@ -22,11 +22,13 @@ from registry.telemetry.metrics import Metrics
 
 
 @dataclass(frozen=True, kw_only=True)
-class ServerContext:
-    """The base of the ``Context`` that handlers get (`registry/protocols/`)."""
+class ServerContext(ReplicaContext):
+    """The base of the ``Context`` that handlers get (`registry/protocols/`).
+
+    A handler calls ``reach`` before it reads ``catalog``: this replica may be behind.
+    """
 
     config: Config
-    clock: Clock
     metrics: Metrics
     discovery: Discovery
     registrar: Registrar

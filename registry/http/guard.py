@@ -22,7 +22,7 @@ from registry.http.access.certificates import names_of
 from registry.http.access.gate import Caller, Gate, demand, demand_for_found
 from registry.http.access.grants import Grant, Right
 from registry.http.access.rules import Rule
-from registry.http.connections.middleware import route_template
+from registry.http.answers import route_template
 from registry.http.context import ServerContext
 from registry.http.mounts import Mounts
 from registry.model import PROBE_HEADER

@@ -7,12 +7,13 @@ from aiohttp import web
 
 from registry.addresses import canonical_host
 from registry.errors import Overloaded, RegistryError, Unauthenticated
+from registry.http.answers import UNMATCHED, route_template
 from registry.http.reading import parse
 from registry.ports import Clock
 from registry.services.refusals import Refusal, Refusals, Warned
 from registry.telemetry.metrics import Metrics
 
-READS = frozenset(("GET", "HEAD", "OPTIONS"))
+_READS = frozenset(("GET", "HEAD", "OPTIONS"))
 # Errors that come by the thousand: from clients without a valid token, and in a flood.
 FREQUENT = (Unauthenticated, Overloaded)
 # At most one new warning is logged in this time. The others are only kept.
@@ -32,13 +33,15 @@ class RefusalLog:
 
     def note(self, request: web.Request, error: RegistryError) -> None:
         """Record an error if the request was a write to a known path."""
-        route = _route(request)
-        if route and request.method not in READS:
+        path = route_template(request)
+        if path != UNMATCHED and request.method not in _READS:
+            route = f"{request.method} {path}"
             self.record(route, request.remote, _subject(request), error)
 
     def note_warnings(self, request: web.Request, texts: Sequence[str]) -> None:
         """Record what was probably wrong with a request to a known path."""
-        if route := _route(request):
+        if (path := route_template(request)) != UNMATCHED:
+            route = f"{request.method} {path}"
             self.record_warnings(route, request.remote, _subject(request), texts)
 
     def record(
@@ -94,12 +97,6 @@ def _sent(route: str, peer: str | None, subject: Mapping[str, str]) -> dict[str,
     """Return the fields of ``Sent``."""
     known = {name: subject.get(name, "") for name in ("name", "service_id", "host")}
     return {"peer": canonical_host(peer or ""), "request": route, **known}
-
-
-def _route(request: web.Request) -> str:
-    """Return the method and the path's template; empty for an unknown path."""
-    resource = request.match_info.route.resource
-    return "" if resource is None else f"{request.method} {resource.canonical}"
 
 
 def _subject(request: web.Request) -> dict[str, str]:

@@ -23,6 +23,9 @@ from registry.http.connections.turn_queue import TurnQueue
 # The share of a replica's connections that watchers may hold.
 WATCHERS_SHARE = 0.75
 
+# Set by a handler whose request waited for a change, if its query does not show that.
+WAS_HELD = web.RequestKey("was_held", bool)
+
 T = TypeVar("T")
 
 

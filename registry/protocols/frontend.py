@@ -3,15 +3,11 @@
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from registry.catalog.machine import Listener
-from registry.catalog.views import Catalog
 from registry.http.access.certificates import Certificates
 from registry.http.context import ServerContext
 from registry.http.mounts import Mount
-from registry.pacer import Pacer
-from registry.ports import ClusterView, Operated, Vitals
+from registry.ports import Operated, Vitals
 from registry.protocols.host_addresses import HostAddresses
-from registry.replication.membership import Membership
 from registry.routing.breakers.control import BreakerControl
 from registry.routing.outcomes.reports import Reports
 from registry.routing.picks.picker import Picker
@@ -26,13 +22,8 @@ from registry.telemetry.activity import Activity
 class Context(ServerContext):
     """All that a handler may use. Every protocol gets the same one."""
 
-    # Call ``reach`` before you read it: this replica may be too far behind (I10).
-    catalog: Catalog
-    pacer: Pacer
     watch: Watch
     hosts: HostAddresses
-    # Adds something that follows the catalog.
-    listen: Callable[[Listener], None]
     drains: Drains
     picker: Picker
     reports: Reports
@@ -41,16 +32,11 @@ class Context(ServerContext):
     why: Why
     activity: Activity
     consensus: Operated
-    membership: Membership
     vitals: Callable[[], Vitals]
     # Returns the codes of problems outside of the cluster, for ``degraded``.
     troubles: Callable[[], tuple[str, ...]]
     # For a port of a protocol's own. Paths on the HTTP port are protected already.
     certificates: Certificates | None
-
-    def view(self) -> ClusterView:
-        """Return the cluster as this replica sees it."""
-        return self.consensus.view()
 
 
 class Frontend:
@@ -59,6 +45,9 @@ class Frontend:
     # The connections at the protocol's own ports. HTTP gets so many fewer, because all
     # ports share the limit of open files.
     max_connections = 0
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
 
     def mount(self) -> Mount | None:
         """Return its paths on the HTTP port. It is called once, before the start."""

@@ -15,8 +15,7 @@ from cluster.replica import Replica
 from cluster.status import HELLO_REFUSED, OUT_OF_REACH
 from registry import errors
 from registry.errors import AskAnotherMember, ChangeRefused, UnknownMember
-from registry.ports import Applied, ClusterView, Withdrawn
-from registry.replication.membership import Roster
+from registry.ports import Applied, ClusterView, Roster, Withdrawn
 from registry.replication.upgrade import FINALIZE
 
 VIEW_FRESH_S = 0.01
@@ -43,7 +42,7 @@ class _Change(Protocol):
 
 
 class ReplicaConsensus:
-    """Implements ``Consensus`` and ``Membership`` over one replica, on its loop."""
+    """Implements ``Operated`` over one replica, on its loop."""
 
     def __init__(
         self,
@@ -107,7 +106,7 @@ class ReplicaConsensus:
         return index
 
     async def add_member(self, node_id: str, *, deadline_s: float) -> Roster:
-        """Let a replica join; see ``Membership``."""
+        """Let a replica join; see ``Operated``."""
         roster = await self._changed(self._replica.add_member, node_id, deadline_s)
         if node_id not in roster.joining:
             return roster
@@ -118,7 +117,7 @@ class ReplicaConsensus:
         )
 
     async def remove_member(self, node_id: str, *, deadline_s: float) -> Roster:
-        """Remove a replica; see ``Membership``."""
+        """Remove a replica; see ``Operated``."""
         return await self._changed(self._replica.remove_member, node_id, deadline_s)
 
     async def _changed(

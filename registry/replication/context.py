@@ -20,7 +20,7 @@ class Observer(DutyObserver, RoutingObserver, Protocol):
     """Counts what happens, for the metrics."""
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@dataclass(frozen=True, kw_only=True)
 class ReplicaContext:
     """The catalog, the way into the log, and all that tests and simulation replace."""
 

@@ -16,7 +16,6 @@ from registry.catalog import cause_texts
 from registry.catalog.commands import Key
 from registry.catalog.records import key_of
 from registry.catalog.tombstones import Gone
-from registry.catalog.views import Catalog
 from registry.errors import NotPermitted
 from registry.health.plan import CheckSettings, Plan, plan_of
 from registry.model import (
@@ -27,8 +26,7 @@ from registry.model import (
     Status,
     Transition,
 )
-from registry.pacer import Pacer
-from registry.ports import ClusterView
+from registry.replication.context import ReplicaContext
 from registry.services.discovery import keys_of_host
 from registry.services.findings import Explanation, findings_of, is_well
 from registry.services.nearest import nearest_names
@@ -74,20 +72,17 @@ def line_for(line: Transition, sees: Sees) -> Transition:
 class Why:
     def __init__(
         self,
-        *,
-        catalog: Catalog,
-        pacer: Pacer,
+        context: ReplicaContext,
         refusals: Refusals,
-        view: Callable[[], ClusterView],
         settings: CheckSettings,
         look_up_failure: Callable[[str], str] = lambda _host: "",
     ) -> None:
         """``look_up_failure`` says why DNS and xDS have no address for a host."""
         self._look_up_failure = look_up_failure
-        self.catalog = catalog
-        self._lane = pacer.lane("why")
+        self.catalog = context.catalog
+        self._lane = context.pacer.lane("why")
         self._refusals = refusals
-        self._view = view
+        self._view = context.view
         self._settings = settings
 
     async def explain(self, query: str, sees: Sees = sees_all) -> Explanation:

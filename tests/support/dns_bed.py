@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from types import SimpleNamespace
 from typing import Any
 
 import dns.message
@@ -57,9 +58,14 @@ class DnsBed:
             catalog, pacer, lambda: self.resolver, refresh_s=0.01
         )
         config = Config(dns=DnsConfig(zone=zone, ttl_seconds=ttl_s))
-        self.server = DnsServer(
-            config, catalog, self.hosts, pacer, lambda: self.is_caught_up
+        context = SimpleNamespace(
+            config=config,
+            catalog=catalog,
+            hosts=self.hosts,
+            pacer=pacer,
+            view=lambda: SimpleNamespace(caught_up=self.is_caught_up),
         )
+        self.server = DnsServer(context)
         self.driver.machine.listeners += (self.server, self.hosts)
 
     @asynccontextmanager

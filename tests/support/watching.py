@@ -1,6 +1,7 @@
 """Streams of events over a catalog in memory, and the clients at their ends."""
 
 import asyncio
+from types import SimpleNamespace
 
 from registry.protocols.native.stream.catch_up import Feed
 from registry.protocols.native.stream.client_stream import Stream
@@ -72,7 +73,8 @@ class Replica:
         self.watch = Watch(
             self.log.machine, self.consensus, LoopClock(), max_remembered
         )
-        self.feed = Feed(self.watch, self.discovery, LoopClock(), stepping_pacer())
+        context = SimpleNamespace(clock=LoopClock(), pacer=stepping_pacer())
+        self.feed = Feed(context, self.watch, self.discovery)
         self._tasks: list[asyncio.Task[None]] = []
 
     def follow(

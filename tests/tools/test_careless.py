@@ -14,7 +14,7 @@ FIRST = {
     "merges-nothing": 3,
     "hands-out-late": 23,
     "announces-no-panic": 4,
-    "forgets-what-it-lost": 1,
+    "forgets-what-it-lost": 2,
     "follows-at-once": 31,
     "merges-histories": 4,
     "forgets-former-terms": 54,

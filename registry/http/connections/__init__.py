@@ -1,1 +1,1 @@
-"""Connections, their limits, the queues for overload, and the outermost middleware."""
+"""Connections, their limits, and the queues for overload."""

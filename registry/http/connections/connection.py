@@ -28,9 +28,10 @@ from aiohttp.abc import AbstractAccessLogger
 from aiohttp.http_exceptions import LineTooLong
 
 from registry.errors import HeadTooLarge, RegistryError
+from registry.http.answers import NODE_HEADER, UNMATCHED
 from registry.http.connections.half_close import DiscardingTransport, allow_half_close
-from registry.http.connections.middleware import NODE_HEADER, UNMATCHED, RequestObserver
 from registry.http.problems import from_status, problem_response, unexpected
+from registry.telemetry.counters import Counters
 
 MAX_LINE_BYTES = 8 * 1024
 MAX_HEADERS = 64
@@ -50,19 +51,12 @@ FIRST_LOOK_S, LOOK_EVERY_S = 0.001, 0.1
 _BYTES_ACKED = slice(120, 128)
 
 
-class ConnectionObserver(RequestObserver, Protocol):
-    """Also counts connections that were cut off."""
-
-    def observe_cut_off(self) -> None:
-        """A connection was ended because its client sent or read nothing."""
-
-
 @dataclass(frozen=True, slots=True)
 class ConnectionSettings:
     """What all connections of a server share."""
 
     node_id: str
-    observer: ConnectionObserver
+    observer: Counters
     keep_alive_s: float
     on_closed: Callable[["ApiProtocol"], None]
     now_s: Callable[[], float]

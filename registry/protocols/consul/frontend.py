@@ -1,7 +1,5 @@
 """Wires the parts of Consul's HTTP API."""
 
-from random import Random
-
 from registry.http.mounts import Mount
 from registry.protocols.consul import conventions
 from registry.protocols.consul.reading.agent_paths import AgentPaths
@@ -26,7 +24,7 @@ class ConsulFrontend(Frontend):
 
     def mount(self) -> Mount:
         context = self._context
-        catalog = CatalogPaths(context, self._queries, Random().random)
+        catalog = CatalogPaths(context, self._queries)
         parts = (catalog, AgentPaths(context), ClusterPaths(context), Writes(context))
         routes = [route for part in parts for route in part.routes()]
         datacenter = context.config.consul.datacenter

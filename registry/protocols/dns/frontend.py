@@ -47,13 +47,7 @@ def _server_for(context: Context) -> "DnsServer":
     # Only now: dnspython would add a tenth of a second to each start without DNS.
     from registry.protocols.dns.server import DnsServer
 
-    server = DnsServer(
-        context.config,
-        context.catalog,
-        context.hosts,
-        context.pacer,
-        lambda: context.view().caught_up,
-    )
+    server = DnsServer(context)
     context.listen(server)
     context.metrics.register_families(server.families)
     context.metrics.register_source(server.counters)

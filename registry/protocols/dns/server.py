@@ -1,14 +1,11 @@
 """Wires the parts of DNS, and opens its port."""
 
 import socket
-from collections.abc import Callable
 from contextlib import ExitStack
 
 from registry.catalog.commands import Key
 from registry.catalog.machine import Listener
-from registry.catalog.views import Catalog
-from registry.config.settings import Address, Config
-from registry.pacer import Pacer
+from registry.config.settings import Address
 from registry.protocols import listening
 from registry.protocols.dns.listings import Listings
 from registry.protocols.dns.records import Renderer
@@ -17,7 +14,7 @@ from registry.protocols.dns.service_names import ServiceNames
 from registry.protocols.dns.tcp import TcpServer
 from registry.protocols.dns.udp import UdpServer
 from registry.protocols.dns.zone import Zone
-from registry.protocols.host_addresses import HostAddresses
+from registry.protocols.frontend import Context
 
 _BACKLOG = 512
 
@@ -25,17 +22,11 @@ _BACKLOG = 512
 class DnsServer(Listener):
     """Must begin to listen to the catalog while that is still empty."""
 
-    def __init__(
-        self,
-        config: Config,
-        catalog: Catalog,
-        hosts: HostAddresses,
-        pacer: Pacer,
-        is_caught_up: Callable[[], bool],
-    ) -> None:
+    def __init__(self, context: Context) -> None:
+        config, catalog, hosts = context.config, context.catalog, context.hosts
         renderer = Renderer(config.dns.zone, config.dns.ttl_seconds)
         hosts.use()
-        self._services = services = ServiceNames(catalog, pacer)
+        self._services = services = ServiceNames(catalog, context.pacer)
         self._listings = Listings(catalog, hosts, renderer)
         zone = Zone(
             name=config.dns.zone,
@@ -46,7 +37,7 @@ class DnsServer(Listener):
         )
 
         def version() -> tuple[int, int, int] | None:
-            if is_caught_up() and services.scan.is_done:
+            if context.view().caught_up and services.scan.is_done:
                 return self._restores, catalog.index, hosts.version
             return None
 

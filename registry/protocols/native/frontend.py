@@ -1,8 +1,5 @@
 """Wires the parts of our own API: handlers, hints, the console and the fast path."""
 
-from typing import cast
-
-from aiohttp import web
 from aiohttp.typedefs import Handler
 
 from registry.console.files import Console
@@ -10,7 +7,7 @@ from registry.http.access.rules import ADMIN, OPEN
 from registry.http.connections.request_queue import Priority
 from registry.http.mounts import Mount, Route
 from registry.http.problems import error_response
-from registry.protocols.frontend import Context, Frontend
+from registry.protocols.frontend import Frontend
 from registry.protocols.native.endpoints.access import AccessApi
 from registry.protocols.native.endpoints.breakers import BreakerApi
 from registry.protocols.native.endpoints.drains import DrainingApi
@@ -31,7 +28,7 @@ from registry.protocols.native.hints.nearly_right import (
     leave_out_wrong_values,
 )
 from registry.protocols.native.openapi.serving import DocsApi
-from registry.protocols.native.rules import METRICS, PRIORITIES, RULES
+from registry.protocols.native.rules import METRICS, PRIORITIES, RULES, WITHOUT_HEAD
 from registry.protocols.native.stream.endpoint import EventsApi
 
 # The groups of handlers that no other part needs to know.
@@ -52,15 +49,13 @@ _GROUPS = (
 
 
 class NativeFrontend(Frontend):
-    def __init__(self, context: Context) -> None:
-        self._context = context
-
     def mount(self) -> Mount:
         context = self._context
         services, picks = ServicesApi(context), RouteApi(context)
         events = EventsApi(context)
         groups = (services, picks, events, *(make(context) for make in _GROUPS))
-        paths = [path for group in groups for path in group.routes()]
+        handlers = [h for group in groups for h in group.handlers().items()]
+        handlers += Console().handlers().items()
 
         def end_watches() -> None:
             events.stop()
@@ -68,7 +63,7 @@ class NativeFrontend(Frontend):
 
         return Mount(
             prefix="",
-            routes=[self._route(path) for path in (*paths, *Console().routes())],
+            routes=[self._route(*handler) for handler in handlers],
             authorization=lambda request: request.headers.get("Authorization"),
             error_response=error_response,
             end_watches=end_watches,
@@ -78,16 +73,12 @@ class NativeFrontend(Frontend):
             fast_path=fast_path(context, services, picks),
         )
 
-    def _route(self, path: web.RouteDef) -> Route:
-        operation = f"{path.method} {path.path}"
+    def _route(self, operation: str, handler: Handler) -> Route:
+        method, path = operation.split()
         rule = RULES.get(operation, ADMIN)
+        if rule is METRICS and self._context.config.auth.open_metrics:
+            rule = OPEN
+        priority = PRIORITIES.get(operation, Priority.FIRST)
         return Route(
-            path.method,
-            path.path,
-            cast(Handler, path.handler),
-            OPEN
-            if rule is METRICS and self._context.config.auth.open_metrics
-            else rule,
-            PRIORITIES.get(operation, Priority.FIRST),
-            allows_head=path.kwargs.get("allow_head", True),
+            method, path, handler, rule, priority, operation not in WITHOUT_HEAD
         )

@@ -107,3 +107,6 @@ PRIORITIES: dict[str, Priority] = {
     "GET /docs": Priority.COSTLY,
     "GET /openapi.json": Priority.COSTLY,
 }
+
+# All other GETs answer HEAD, too. These would use up a pick, or never end.
+WITHOUT_HEAD = ("GET /events", "GET /route/{service_name}", "GET /snapshot")

@@ -12,12 +12,10 @@ from registry.catalog.commands import Key
 from registry.catalog.machine import Listener
 from registry.catalog.policy import DEFAULT, Policy
 from registry.catalog.records import PolicyRecord
-from registry.catalog.views import Catalog
 from registry.http.access.grants import EVERY
 from registry.model import ServiceName
-from registry.pacer import Pacer
 from registry.protocols.catalog_scan import CatalogScan
-from registry.protocols.host_addresses import HostAddresses
+from registry.protocols.frontend import Context
 from registry.protocols.spellings import Spellings
 
 _PORT = re.compile(r":[0-9]{1,5}\Z")
@@ -28,16 +26,14 @@ OnChange = Callable[[set[str] | None], None]
 class Changes(Listener):
     """Collects the changes of one turn of the loop. Idle until ``use`` is called."""
 
-    def __init__(
-        self, catalog: Catalog, hosts: HostAddresses, pacer: Pacer, tell: OnChange
-    ) -> None:
-        self._catalog = catalog
-        self._hosts = hosts
+    def __init__(self, context: Context, tell: OnChange) -> None:
+        self._catalog = context.catalog
+        self._hosts = context.hosts
         self._tell = tell
         self._is_used = False
-        self._spellings = Spellings(catalog)
+        self._spellings = Spellings(context.catalog)
         self._scan = CatalogScan[str](
-            lambda name: self._spellings.follow(name), pacer.lane("xDS names")
+            lambda name: self._spellings.follow(name), context.pacer.lane("xDS names")
         )
         self._policies: dict[str, PolicyRecord] = {}
         # For each service, the services that fail over to it.
@@ -52,7 +48,7 @@ class Changes(Listener):
         self.outline = 0
         # Each callback gets a service with its former and new policy, before ``tell``.
         self.on_policy: list[Callable[[str, Policy, Policy], None]] = []
-        hosts.on_change.append(self._hosts_moved)
+        self._hosts.on_change.append(self._hosts_moved)
 
     async def use(self) -> None:
         """Follow the catalog from now on. Return when all names are known."""

@@ -63,9 +63,7 @@ class ResourceCache:
         # resources may have changed; None: all. ``EVERY`` is among them if ``names``
         # or the routes for all services may have changed.
         self.on_change: list[OnChange] = []
-        self._changes = Changes(
-            context.catalog, context.hosts, context.pacer, self._tell
-        )
+        self._changes = Changes(context, self._tell)
         self.on_policy = self._changes.on_policy
         self._endpoints = Endpoints(context.catalog, context.hosts, self.lane)
         self._entries: Cache[_Key, _CachedResource] = Cache(

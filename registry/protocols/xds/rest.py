@@ -13,11 +13,11 @@ from registry.errors import NoLeader, NotFound, RegistryError
 from registry.http.access.grants import EVERY, Right
 from registry.http.access.rules import Rule
 from registry.http.answers import AGE_HEADER, pieces_response
-from registry.http.connections.middleware import WAS_HELD
 from registry.http.connections.request_queue import Priority
 from registry.http.guard import judged_grant, permit
 from registry.http.mounts import Mount, Route
 from registry.http.problems import error_response
+from registry.http.watchers import WAS_HELD
 from registry.protocols.frontend import Context
 from registry.protocols.xds import rest_requests
 from registry.protocols.xds.rejections import Rejections

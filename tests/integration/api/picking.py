@@ -10,12 +10,11 @@ from multidict import CIMultiDict
 from registry.catalog.commands import SetBreaker, SetPolicy
 from registry.catalog.outcomes import Code
 from registry.catalog.policy import Policy
-from registry.http.problems import MAX_BODY_BYTES
 from registry.model import BreakerState, ServiceId, ServiceName
 from registry.ports import Clock
 from registry.protocols.native.endpoints.route import RouteApi
 from tests.support.api.harness import Answer
-from tests.support.api.surface import context_of, without_queues
+from tests.support.api.surface import app_of, context_of
 from tests.support.api.use_cases import UseCases
 from tests.support.catalog_driver import T0_MS
 from tests.support.fakes.clock import LoopClock
@@ -78,19 +77,14 @@ async def picking(
 ) -> AsyncIterator[Routes]:
     """Serve the picks of a replica called a on a free port; in real time by default."""
     cases = UseCases(clock=clock or LoopClock())
-    api = RouteApi(
-        context_of(
-            cases,
-            request_deadline_s=request_deadline_s,
-            body_within_s=1.0,
-            picker=picker_over(cases.machine, cases.clock),
-        )
+    context = context_of(
+        cases,
+        request_deadline_s=request_deadline_s,
+        body_within_s=1.0,
+        picker=picker_over(cases.machine, cases.clock),
     )
-    app = web.Application(
-        middlewares=[without_queues(cases.metrics)],
-        client_max_size=MAX_BODY_BYTES,
-    )
-    app.add_routes(api.routes())
+    api = RouteApi(context)
+    app = app_of(context, api)
     runner = web.AppRunner(app, access_log=None)
     await runner.setup()
     site = web.TCPSite(runner, LOOPBACK, 0)

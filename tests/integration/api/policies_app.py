@@ -15,12 +15,11 @@ from structlog.testing import capture_logs
 from registry.catalog.commands import SetBreaker
 from registry.catalog.machine import CatalogMachine
 from registry.commands.root import root
-from registry.http.problems import MAX_BODY_BYTES
 from registry.model import BreakerState, ServiceName
 from registry.protocols.native.endpoints.breakers import BreakerApi
 from registry.protocols.native.endpoints.policies import PolicyApi
 from tests.support.api.harness import LOOPBACK, Answer
-from tests.support.api.surface import context_of, without_queues
+from tests.support.api.surface import app_of, context_of
 from tests.support.api.use_cases import UseCases
 from tests.support.fakes.clock import LoopClock
 
@@ -89,11 +88,7 @@ async def served(
     """Serve the two APIs on a free port while the context lasts."""
     cases = UseCases(clock=LoopClock(), machine=machine)
     context = context_of(cases, request_deadline_s=request_deadline_s)
-    app = web.Application(
-        middlewares=[without_queues(cases.metrics)],
-        client_max_size=MAX_BODY_BYTES,
-    )
-    app.add_routes([*PolicyApi(context).routes(), *BreakerApi(context).routes()])
+    app = app_of(context, PolicyApi(context), BreakerApi(context))
     runner = web.AppRunner(app)
     await runner.setup()
     try:

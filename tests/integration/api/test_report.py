@@ -9,12 +9,12 @@ import pytest
 from aiohttp import ClientSession, web
 from multidict import CIMultiDict
 
-from registry.errors import RegistryError
 from registry.http.problems import MAX_BODY_BYTES
 from registry.protocols.native.endpoints.report import ReportApi
 from registry.services.discovery import Discovery
+from registry.services.refusals import Refusals
 from tests.support.api.harness import LOOPBACK, Answer
-from tests.support.api.surface import context_of, without_queues
+from tests.support.api.surface import app_of, context_of
 from tests.support.api.use_cases import UseCases
 from tests.support.fakes.clock import LoopClock
 from tests.support.until import until
@@ -27,9 +27,11 @@ MANY = {"service": "web", "instance": "10.0.0.1:81", "ok": 9, "error": 1, "slow"
 class Surface:
     """A running application of this one handler."""
 
-    def __init__(self, world: World, session: ClientSession, url: str) -> None:
+    def __init__(
+        self, world: World, session: ClientSession, url: str, refusals: Refusals
+    ) -> None:
         self.world = world
-        self.refused: list[str] = []
+        self.refusals = refusals
         self._session = session
         self._url = url
 
@@ -56,31 +58,21 @@ async def running(*, body_within_s: float = 10.0) -> AsyncIterator[Surface]:
     """Serve on a free port."""
     world = World(LoopClock())
     cases = UseCases(clock=world.clock)
-    api = ReportApi(
-        context_of(
-            cases,
-            reports=world.reports,
-            discovery=Discovery(consensus=world.consensus, machine=world.machine),
-            request_deadline_s=0.2,
-            body_within_s=body_within_s,
-        )
+    context = context_of(
+        cases,
+        reports=world.reports,
+        discovery=Discovery(consensus=world.consensus, machine=world.machine),
+        request_deadline_s=0.2,
+        body_within_s=body_within_s,
     )
-
-    def note(request: web.Request, error: RegistryError) -> None:
-        surface.refused.append(error.code)
-
-    app = web.Application(
-        middlewares=[without_queues(cases.metrics, note)],
-        client_max_size=MAX_BODY_BYTES,
-    )
-    app.add_routes(api.routes())
+    app = app_of(context, ReportApi(context))
     runner = web.AppRunner(app)
     await runner.setup()
     await web.TCPSite(runner, LOOPBACK, 0).start()
     url = f"http://{LOOPBACK}:{runner.addresses[0][1]}/report"
     try:
         async with ClientSession() as session:
-            surface = Surface(world, session, url)
+            surface = Surface(world, session, url, context.refusals)
             yield surface
     finally:
         await runner.cleanup()
@@ -173,7 +165,9 @@ async def test_one_invalid_report_refuses_them_all(body: object, field: str) -> 
         assert answer.json["field"] == field
         assert str(answer.json["detail"]).startswith(field)
         assert surface.waiting == 0.0
-        assert surface.refused == ["invalid_field"]
+        assert [one.code for one in surface.refusals.latest("", 10)] == [
+            "invalid_field"
+        ]
 
 
 @pytest.mark.parametrize(

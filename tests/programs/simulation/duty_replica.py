@@ -230,7 +230,7 @@ class DutyReplica(Replica):
         catalog.listen(TruthEar(scene.truth, catalog.catalog))
         self.watch = Watch(catalog, consensus, clock)
         self.discovery = Discovery(consensus=consensus, machine=catalog)
-        self.feed = Feed(self.watch, self.discovery, clock, self.context.pacer)
+        self.feed = Feed(self.context, self.watch, self.discovery)
         self.duties.add_to(self.add_duty)
         self._fatal = surroundings.fatal
         self._beside: asyncio.Task[None] | None = None

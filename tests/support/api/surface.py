@@ -4,35 +4,21 @@ from collections.abc import Sequence
 from typing import Any
 
 from aiohttp import web
-from aiohttp.typedefs import Middleware
 from msgspec.structs import replace
 
 from registry.config.settings import Config
 from registry.http.access.gate import Gate
+from registry.http.access.rules import OPEN
 from registry.http.app import create_app
-from registry.http.connections.middleware import OnRefused, outermost
-from registry.http.mounts import Mounts
+from registry.http.mounts import Mount, Mounts, Route
 from registry.http.problems import error_response
 from registry.http.server import ApiServer
 from registry.protocols.frontend import Context, Frontend
 from registry.protocols.host_addresses import HostAddresses
+from registry.protocols.native.endpoints import Endpoints
 from registry.protocols.native.frontend import NativeFrontend
-from registry.telemetry.counters import Counters
+from registry.protocols.native.rules import WITHOUT_HEAD
 from tests.support.api.use_cases import UseCases
-
-
-def without_queues(
-    counters: Counters, on_refused: OnRefused = lambda _request, _error: None
-) -> Middleware:
-    """Return the outermost middleware for an application of a few handlers."""
-    return outermost(
-        counters,
-        "a",
-        on_refused,
-        enter=lambda _request: None,
-        on_warned=lambda _request, _texts: None,
-        answer=error_response,
-    )
 
 
 def context_of(
@@ -52,18 +38,14 @@ def context_of(
     )
     if request_deadline_s is not None:
         config = replace(config, request_deadline_seconds=request_deadline_s)
-    usual: dict[str, Any] = {
-        "clock": cases.clock,
+    usual: dict[str, Any] = vars(cases.context) | {
         "metrics": cases.metrics,
         "discovery": cases.discovery,
         "registrar": cases.registrar,
         "gate": Gate(),
         "refusals": cases.refusals,
-        "catalog": cases.machine.catalog,
-        "pacer": cases.pacer,
         "watch": cases.watch,
         "hosts": HostAddresses(cases.machine.catalog, cases.pacer),
-        "listen": cases.machine.listen,
         "drains": cases.drains,
         "picker": cases.routing.picker,
         "reports": cases.routing.reports,
@@ -72,7 +54,6 @@ def context_of(
         "why": cases.why,
         "activity": cases.activity,
         "consensus": cases.consensus,
-        "membership": cases.consensus,
         "vitals": lambda: cases.vitals,
         "troubles": lambda: cases.troubles,
         "certificates": None,
@@ -98,3 +79,16 @@ class Api:
         self.mounts = Mounts([mount])
         self.app: web.Application = create_app(context, self.mounts)
         self.fast_path = mount.fast_path
+
+
+def app_of(context: Context, *groups: Endpoints) -> web.Application:
+    """Return an application with only these handlers, without hints and fast path."""
+    routes = [
+        Route(
+            *operation.split(), handler, OPEN, allows_head=operation not in WITHOUT_HEAD
+        )
+        for group in groups
+        for operation, handler in group.handlers().items()
+    ]
+    mount = Mount("", routes, lambda _: None, error_response)
+    return create_app(context, Mounts([mount]))

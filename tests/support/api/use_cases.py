@@ -106,13 +106,7 @@ class UseCases:
         )
         self.watch = Watch(self.machine, self.consensus, self.clock)
         self.refusals = Refusals()
-        self.why = Why(
-            catalog=self.machine.catalog,
-            pacer=self.pacer,
-            refusals=self.refusals,
-            view=self.consensus.view,
-            settings=CheckSettings(),
-        )
+        self.why = Why(self.context, self.refusals, CheckSettings())
         # Codes of what a duty would call wrong.
         self.troubles: tuple[str, ...] = ()
         self.vitals = Vitals(

@@ -28,9 +28,9 @@ from registry.ports import (
     ClusterView,
     Condition,
     MemberView,
+    Roster,
     Withdrawn,
 )
-from registry.replication.membership import Roster
 
 WELL = Condition("1.0.0", 0.001)
 SLOW = Condition("1.0.0", 0.25, ("disk_low",))

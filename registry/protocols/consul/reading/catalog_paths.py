@@ -1,7 +1,7 @@
 """`GET /v1/catalog/…` and `GET /v1/health/…`: the reads that can wait for a change."""
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from dataclasses import replace
 from functools import partial
 
@@ -55,12 +55,9 @@ _STATES = {"any": "", PASSING: PASSING, WARNING: WARNING, CRITICAL: CRITICAL}
 class CatalogPaths:
     """In lists of several services, a token sees only those that it may discover."""
 
-    def __init__(
-        self, context: Context, cache: QueryCache, random: Callable[[], float]
-    ) -> None:
+    def __init__(self, context: Context, cache: QueryCache) -> None:
         self._context = context
         self._cache = cache
-        self._random = random
         self._is_stopping = False
 
     def routes(self) -> list[Route]:
@@ -142,7 +139,7 @@ class CatalogPaths:
     ) -> None:
         if live.has_passed(index) or live.is_dropped:
             return
-        wait_s += wait_s * JITTER * self._random()
+        wait_s += wait_s * JITTER * self._context.random()
         if self._is_stopping:
             wait_s = min(wait_s, LATE_WAIT_S)
         loop = asyncio.get_running_loop()

@@ -1,8 +1,23 @@
 """One file for each group of routes."""
 
-from aiohttp import web
+from collections.abc import Callable
+from typing import TypeVar
+
+from aiohttp.typedefs import Handler
 
 from registry.protocols.frontend import Context
+
+Method = TypeVar("Method")
+
+
+def handles(operation: str) -> Callable[[Method], Method]:
+    """Make a method of ``Endpoints`` the handler of, say, ``GET /services``."""
+
+    def mark(method: Method) -> Method:
+        vars(method)["operation"] = operation
+        return method
+
+    return mark
 
 
 class Endpoints:
@@ -11,6 +26,10 @@ class Endpoints:
     def __init__(self, context: Context) -> None:
         self._context = context
 
-    def routes(self) -> list[web.RouteDef]:
-        """Return the paths of these handlers."""
-        raise NotImplementedError
+    def handlers(self) -> dict[str, Handler]:
+        """Return the handlers of this group by their operations."""
+        return {
+            method.operation: getattr(self, name)
+            for name, method in vars(type(self)).items()
+            if hasattr(method, "operation")
+        }

@@ -11,7 +11,7 @@ from registry.http.access.grants import EVERY, PER_SERVICE, Right
 from registry.http.answers import json_response
 from registry.http.guard import grant_of, page_obstacle
 from registry.model import FROM_ELSEWHERE, Instance
-from registry.protocols.native.endpoints import Endpoints
+from registry.protocols.native.endpoints import Endpoints, handles
 from registry.services import discovery
 
 MAX_EXPOSED = 10
@@ -21,14 +21,8 @@ _ANYONE = (Right.REGISTER, Right.DISCOVER, Right.REPORT)
 class AccessApi(Endpoints):
     """Handlers that show the rights of clients."""
 
-    def routes(self) -> list[web.RouteDef]:
-        return [
-            web.get("/access", self.access),
-            web.get("/access/snapshot", self.snapshot),
-        ]
-
+    @handles("GET /access")
     async def access(self, request: web.Request) -> web.Response:
-        """``GET /access``."""
         gate = self._context.gate
         grant = grant_of(request, gate, request.headers.get("Authorization"))
         document: dict[str, object] = {
@@ -48,8 +42,8 @@ class AccessApi(Endpoints):
         document["page_writes"] = page_obstacle(request, gate)
         return json_response(orjson.dumps(document))
 
+    @handles("GET /access/snapshot")
     async def snapshot(self, request: web.Request) -> web.Response:
-        """``GET /access/snapshot``."""
         tokens = self._context.gate.tokens
         if tokens is not None and tokens.has_backup_entry:
             readers, exposed = "backup", []

@@ -12,7 +12,7 @@ from aiohttp import web
 from registry.http.answers import INDEX_HEADER, json_response, read_headers
 from registry.http.warnings import warn
 from registry.model import Breaker, BreakerState, Instance
-from registry.protocols.native.endpoints import Endpoints
+from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options, orders, parameters
 from registry.protocols.native.messages.render import timestamp
 from registry.services.discovery import CONSISTENT
@@ -21,14 +21,9 @@ from registry.services.discovery import CONSISTENT
 class BreakerApi(Endpoints):
     """Handlers for circuit breakers."""
 
-    def routes(self) -> list[web.RouteDef]:
-        return [
-            web.get("/breakers", self.listed),
-            web.post("/breakers/{service_name}/{instance}/{action}", self.order),
-        ]
-
+    @handles("GET /breakers")
     async def listed(self, request: web.Request) -> web.Response:
-        """``GET /breakers``: by default, those that are not closed."""
+        """By default, those that are not closed."""
         wanted, consistency = options.breakers_options(request.rel_url)
         provenance = await self._context.reach(consistency)
         answer = await self._context.breakers.listed(wanted)
@@ -41,8 +36,8 @@ class BreakerApi(Endpoints):
         headers = read_headers(answer.index, provenance)
         return json_response(orjson.dumps(document), headers)
 
+    @handles("POST /breakers/{service_name}/{instance}/{action}")
     async def order(self, request: web.Request) -> web.Response:
-        """``POST /breakers/{service_name}/{instance}/{action}``."""
         name = parameters.NAME.read(request)
         action = parameters.ACTION.read(request)
         sent = await self._context.read_body(request) if request.body_exists else b""

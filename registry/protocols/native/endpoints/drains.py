@@ -14,7 +14,7 @@ from registry.errors import IndexNotReached, NotCaughtUp, NotReplicated
 from registry.http.answers import INDEX_HEADER, json_response
 from registry.http.guard import judged_service
 from registry.http.warnings import warn
-from registry.protocols.native.endpoints import Endpoints
+from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import orders, parameters, render
 from registry.services.discovery import CONSISTENT, Consistency
 from registry.services.drains import Drained, DrainRequest
@@ -26,16 +26,9 @@ MAX_NAMED = 100
 class DrainingApi(Endpoints):
     """Handlers for drains."""
 
-    def routes(self) -> list[web.RouteDef]:
-        return [
-            web.post("/instances/{service_id}/drain", self.drain),
-            web.post("/instances/{service_id}/undrain", self.undrain),
-            web.post("/hosts/{host}/drain", self.drain_host),
-            web.post("/hosts/{host}/undrain", self.undrain_host),
-        ]
-
+    @handles("POST /instances/{service_id}/drain")
     async def drain(self, request: web.Request) -> web.Response:
-        """``POST /instances/{service_id}/drain``, with or without a body."""
+        """The body is optional."""
         service_id = parameters.ID.read(request)
         wanted = await self._request(request)
         deadline_s = await self._caught_up()
@@ -44,8 +37,8 @@ class DrainingApi(Endpoints):
         )
         return render.written_response(service_id, "draining", index)
 
+    @handles("POST /instances/{service_id}/undrain")
     async def undrain(self, request: web.Request) -> web.Response:
-        """``POST /instances/{service_id}/undrain``."""
         service_id = parameters.ID.read(request)
         deadline_s = await self._caught_up()
         index = await self._context.drains.undrain(
@@ -53,8 +46,9 @@ class DrainingApi(Endpoints):
         )
         return render.written_response(service_id, "undrained", index)
 
+    @handles("POST /hosts/{host}/drain")
     async def drain_host(self, request: web.Request) -> web.Response:
-        """``POST /hosts/{host}/drain``: all instances that are registered there."""
+        """All instances that are registered there."""
         host = parameters.HOST.read(request)
         wanted = await self._request(request)
         deadline_s = await self._caught_up()
@@ -65,8 +59,8 @@ class DrainingApi(Endpoints):
             warn(request, f"nothing was drained: no instance is registered at {host}")
         return await self._done(host, "drained", done, deadline_s)
 
+    @handles("POST /hosts/{host}/undrain")
     async def undrain_host(self, request: web.Request) -> web.Response:
-        """``POST /hosts/{host}/undrain``."""
         host = parameters.HOST.read(request)
         deadline_s = await self._caught_up()
         done = await self._context.drains.undrain_host(host, deadline_s=deadline_s)

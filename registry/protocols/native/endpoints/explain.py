@@ -19,7 +19,7 @@ from registry.http.answers import json_response, read_headers
 from registry.http.guard import may, permit, permit_found
 from registry.http.problems import problem_response
 from registry.model import CheckResult, Drain, Instance, Transition
-from registry.protocols.native.endpoints import Endpoints
+from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options, parameters
 from registry.protocols.native.messages.render import instance_fields, timestamp
 from registry.protocols.registrations.checks import lenient_fields
@@ -36,17 +36,9 @@ _IP = re.compile(r"\d+\.\d+\.\d+\.\d+|[0-9a-fA-F]*:[0-9a-fA-F:]*:")
 class ExplainApi(Endpoints):
     """Handlers that explain the state of services and instances."""
 
-    def routes(self) -> list[web.RouteDef]:
-        return [
-            web.get("/history", self.latest),
-            web.get("/services/{service_name}/history", self.history),
-            web.get("/instances/{service_id}", self.instance),
-            web.get("/why", self.why),
-            web.get("/refusals", self.refusals),
-        ]
-
+    @handles("GET /history")
     async def latest(self, request: web.Request) -> web.Response:
-        """``GET /history``: the last changes of all services, newest first."""
+        """The last changes of all services, newest first."""
         limit = options.LIMIT.read(request.query) or options.SHOWN_CHANGES
         names = options.WATCHED.read(request.query)
         headers = await self._reach(request)
@@ -58,8 +50,9 @@ class ExplainApi(Endpoints):
         ]
         return json_response(orjson.dumps({"history": shown}), headers)
 
+    @handles("GET /services/{service_name}/history")
     async def history(self, request: web.Request) -> web.Response:
-        """``GET /services/{service_name}/history``: newest first."""
+        """Newest first."""
         name = parameters.NAME.read(request)
         headers = await self._reach(request)
         lines = self._context.catalog.history(name)[::-1][:MAX_HISTORY]
@@ -67,8 +60,9 @@ class ExplainApi(Endpoints):
         document = {"service_name": name, "history": shown}
         return json_response(orjson.dumps(document), headers)
 
+    @handles("GET /instances/{service_id}")
     async def instance(self, request: web.Request) -> web.Response:
-        """``GET /instances/{service_id}``: one registration, also after its end."""
+        """One registration, also after its end."""
         service_id = parameters.ID.read(request)
         headers = await self._reach(request)
         if (name := self._context.discovery.name_of(service_id)) is not None:
@@ -108,8 +102,8 @@ class ExplainApi(Endpoints):
         }
         return json_response(orjson.dumps(fields), headers)
 
+    @handles("GET /why")
     async def why(self, request: web.Request) -> web.Response:
-        """``GET /why?q=NAME|ID|HOST|HOST:PORT``."""
         asked = options.QUESTION.read(request.query) or ""
         headers = await self._reach(request)
         sees = _sees(request)
@@ -119,8 +113,9 @@ class ExplainApi(Endpoints):
             permit(request, Right.DISCOVER, _service_of(asked))
         return json_response(orjson.dumps(_document(explanation)), headers)
 
+    @handles("GET /refusals")
     async def refusals(self, request: web.Request) -> web.Response:
-        """``GET /refusals``: the writes that this replica refused, newest first."""
+        """The writes that this replica refused, newest first."""
         limit = options.REFUSED_LIMIT.read(request.query) or options.SHOWN_REFUSALS
         name = options.REFUSED_NAME.read(request.query) or ""
         latest = self._context.refusals.latest(name, limit)

@@ -4,9 +4,9 @@ import orjson
 from aiohttp import web
 
 from registry.http.answers import json_response
-from registry.protocols.native.endpoints import Endpoints
+from registry.ports import Roster
+from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages.parameters import NODE_ID
-from registry.replication.membership import Roster
 from registry.services.advice import ADVICE, COMPLAINTS
 
 # Refusals from before the replica was added, which no longer apply.
@@ -16,24 +16,19 @@ ENDED_BY_ADDING = frozenset({"removed", "left", "not_a_member"})
 class MembersApi(Endpoints):
     """Handlers for the members of the cluster."""
 
-    def routes(self) -> list[web.RouteDef]:
-        return [
-            web.put("/cluster/members/{node_id}", self.add),
-            web.delete("/cluster/members/{node_id}", self.remove),
-        ]
-
+    @handles("PUT /cluster/members/{node_id}")
     async def add(self, request: web.Request) -> web.Response:
-        """``PUT /cluster/members/{node_id}``: add a replica to the cluster."""
+        """Add a replica to the cluster."""
         node_id, deadline_s = NODE_ID.read(request), self._context.deadline_s()
-        membership = self._context.membership
-        roster = await membership.add_member(node_id, deadline_s=deadline_s)
+        consensus = self._context.consensus
+        roster = await consensus.add_member(node_id, deadline_s=deadline_s)
         return _answer(roster, **_trouble(node_id, roster))
 
+    @handles("DELETE /cluster/members/{node_id}")
     async def remove(self, request: web.Request) -> web.Response:
-        """``DELETE /cluster/members/{node_id}``."""
         node_id, deadline_s = NODE_ID.read(request), self._context.deadline_s()
-        membership = self._context.membership
-        return _answer(await membership.remove_member(node_id, deadline_s=deadline_s))
+        consensus = self._context.consensus
+        return _answer(await consensus.remove_member(node_id, deadline_s=deadline_s))
 
 
 def _trouble(node_id: str, roster: Roster) -> dict[str, object]:

@@ -26,7 +26,7 @@ from registry.http.answers import (
 from registry.http.guard import permit
 from registry.http.reading.json_body import Fields, json_object
 from registry.model import ServiceName
-from registry.protocols.native.endpoints import Endpoints
+from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options, parameters
 from registry.protocols.native.messages.parameters import Header
 from registry.protocols.native.messages.render import timestamp
@@ -52,16 +52,9 @@ _ANSWERED = Names(("service_name", "default", "position", "updated_at", "warning
 class PolicyApi(Endpoints):
     """Handlers for the policies of services."""
 
-    def routes(self) -> list[web.RouteDef]:
-        path = "/services/{service_name}/policy"
-        return [
-            web.get(path, self.get),
-            web.put(path, self.put),
-            web.delete(path, self.delete),
-        ]
-
+    @handles("GET /services/{service_name}/policy")
     async def get(self, request: web.Request) -> web.Response:
-        """``GET /services/{service_name}/policy``: its own policy, or the defaults."""
+        """Its own policy, or the defaults."""
         name = parameters.NAME.read(request)
         _, consistency = options.services_options(request.rel_url)
         provenance = await self._context.reach(consistency)
@@ -74,8 +67,9 @@ class PolicyApi(Endpoints):
             return web.Response(status=304, headers=headers)
         return json_response(_document(name, record), headers)
 
+    @handles("PUT /services/{service_name}/policy")
     async def put(self, request: web.Request) -> web.Response:
-        """``PUT /services/{service_name}/policy``, with ``If-Match`` or without."""
+        """``If-Match`` is optional."""
         name = parameters.NAME.read(request)
         body = await self._context.read_body(request)
         fields = json_object(body)
@@ -95,8 +89,9 @@ class PolicyApi(Endpoints):
         headers = self._headers(written.position, written.index)
         return json_response(_document(name, record), headers)
 
+    @handles("DELETE /services/{service_name}/policy")
     async def delete(self, request: web.Request) -> web.Response:
-        """``DELETE /services/{service_name}/policy``; may be repeated."""
+        """May be repeated."""
         name = parameters.NAME.read(request)
         deadline_s = self._context.deadline_s()
         expected = await self._expected(request, name, deadline_s)

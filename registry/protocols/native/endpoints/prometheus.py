@@ -22,7 +22,7 @@ from registry.labels import (
 )
 from registry.model import Instance
 from registry.protocols.frontend import Context
-from registry.protocols.native.endpoints import Endpoints
+from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options
 from registry.services.discovery import PLAIN, InstanceFilter, as_text
 
@@ -45,11 +45,9 @@ class PrometheusApi(Endpoints):
         self._places = asyncio.Semaphore(MAX_AT_ONCE)
         self._lane = context.pacer.lane("prometheus targets")
 
-    def routes(self) -> list[web.RouteDef]:
-        return [web.get("/sd/prometheus", self.targets)]
-
+    @handles("GET /sd/prometheus")
     async def targets(self, request: web.Request) -> web.Response:
-        """``GET /sd/prometheus``, with ``service`` and the filters of lists."""
+        """Takes ``service`` and the filters of lists."""
         names, consistency = options.watched_options(request.rel_url)
         wanted = options.instance_filter(request.rel_url, default_status="all")
         deadline_s = self._context.deadline_s()

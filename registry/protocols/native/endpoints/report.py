@@ -17,7 +17,7 @@ from registry.http.access.grants import EVERY, Right
 from registry.http.guard import may, permit
 from registry.http.reading import parse
 from registry.http.warnings import warn
-from registry.protocols.native.endpoints import Endpoints
+from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import report_rules
 from registry.protocols.native.messages.render import reported_response
 from registry.protocols.native.messages.report_rules import reporter_of
@@ -31,11 +31,9 @@ _TOO_LARGE = f"reports may have at most {MAX_BODY_BYTES} bytes at once"
 class ReportApi(Endpoints):
     """The handler for reports of calls."""
 
-    def routes(self) -> list[web.RouteDef]:
-        return [web.post("/report", self.report)]
-
+    @handles("POST /report")
     async def report(self, request: web.Request) -> web.Response:
-        """``POST /report``: takes all reports of a body, or none if one is invalid.
+        """Takes all reports of a body, or none if one is invalid.
 
         Reports that the client may not send are ignored. Raises NotPermitted if it may
         send none of them.

@@ -23,7 +23,7 @@ from registry.labels import (
 )
 from registry.model import BreakerState, Instance
 from registry.protocols.frontend import Context
-from registry.protocols.native.endpoints import Endpoints
+from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options, parameters, route_options
 from registry.routing.picks.request import Picked, PickRequest, Verdict
 from registry.services.discovery import EVERY, PLAIN, Consistency
@@ -40,14 +40,8 @@ class RouteApi(Endpoints):
         # Called with each target of a plain pick, and its service.
         self.learn: Callable[[bytes, str], None] = lambda *_: None
 
-    def routes(self) -> list[web.RouteDef]:
-        return [
-            web.get("/route/{service_name}", self.route, allow_head=False),
-            web.post("/route", self.route_many),
-        ]
-
+    @handles("GET /route/{service_name}")
     async def route(self, request: web.Request) -> web.Response:
-        """``GET /route/{service_name}``."""
         name = parameters.NAME.read(request)
         query = request.rel_url.query
         wanted = route_options.by_query(name, query)
@@ -71,8 +65,9 @@ class RouteApi(Endpoints):
             self.learn(target, name)
         return json_response(orjson.dumps(self._document(picked)), headers)
 
+    @handles("POST /route")
     async def route_many(self, request: web.Request) -> web.Response:
-        """``POST /route``: several picks. Each succeeds or fails by itself."""
+        """Several picks. Each succeeds or fails by itself."""
         body = await self._context.read_body(request)
         wanted = route_options.many(body, partial(warn, request))
         picks = [_permitted(request, each) for each in wanted]

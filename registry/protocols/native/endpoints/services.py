@@ -22,7 +22,7 @@ from registry.http.connections.connection import ApiProtocol
 from registry.http.guard import judged_service, may, permit, permit_found
 from registry.http.warnings import warn, warnings_of
 from registry.protocols.frontend import Context
-from registry.protocols.native.endpoints import Endpoints
+from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import (
     heartbeat,
     options,
@@ -41,23 +41,12 @@ class ServicesApi(Endpoints):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self.bodies = service_lists.ServiceBodies(
-            context.discovery, context.clock, context.pacer
-        )
+        self.bodies = service_lists.ServiceBodies(context)
         # Called with each target of a plain read, its service and its filter.
         self.learn: Callable[[bytes, str, InstanceFilter], None] = lambda *_: None
 
-    def routes(self) -> list[web.RouteDef]:
-        return [
-            web.post("/register", self.register),
-            web.delete("/deregister/{service_id}", self.deregister),
-            web.post("/heartbeat/{service_id}", self.heartbeat),
-            web.get("/services", self.services),
-            web.get("/services/{service_name}", self.service),
-        ]
-
+    @handles("POST /register")
     async def register(self, request: web.Request) -> web.Response:
-        """``POST /register``."""
         body = await self._context.read_body(request)
         wanted = registration.parse(body, partial(warn, request), request.remote or "")
         permit(request, Right.REGISTER, wanted.name)
@@ -71,8 +60,8 @@ class ServicesApi(Endpoints):
         )
         return written_response(service_id, "registered", index)
 
+    @handles("DELETE /deregister/{service_id}")
     async def deregister(self, request: web.Request) -> web.Response:
-        """``DELETE /deregister/{service_id}``."""
         service_id = parameters.ID.read(request)
         index = await self._context.registrar.deregister(
             service_id,
@@ -81,8 +70,9 @@ class ServicesApi(Endpoints):
         )
         return written_response(service_id, "deregistered", index)
 
+    @handles("POST /heartbeat/{service_id}")
     async def heartbeat(self, request: web.Request) -> web.Response:
-        """``POST /heartbeat/{service_id}``, with or without a body."""
+        """The body is optional."""
         service_id = parameters.ID.read(request)
         within_s = self._context.body_within_s
         report = await heartbeat.read_status_report(request, within_s=within_s)
@@ -94,8 +84,8 @@ class ServicesApi(Endpoints):
         )
         return written_response(service_id, "ok", index)
 
+    @handles("GET /services/{service_name}")
     async def service(self, request: web.Request) -> web.Response:
-        """``GET /services/{service_name}``."""
         name = parameters.NAME.read(request)
         wanted, consistency = options.service_options(request.rel_url)
         blocking = options.blocking_options(request.rel_url)
@@ -123,8 +113,8 @@ class ServicesApi(Endpoints):
             headers |= self.service_headers(wanted, body.index, blocking)
         return pieces_response(body.pieces, headers)
 
+    @handles("GET /services")
     async def services(self, request: web.Request) -> web.Response:
-        """``GET /services``."""
         page, consistency = options.services_options(request.rel_url)
         blocking = options.blocking_options(request.rel_url)
         if blocking is not None:

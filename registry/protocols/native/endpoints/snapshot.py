@@ -18,12 +18,11 @@ import structlog
 from aiohttp import web
 
 from registry.errors import Overloaded
-from registry.http.answers import INDEX_HEADER, age_headers, json_response
+from registry.http.answers import INDEX_HEADER, NODE_HEADER, age_headers, json_response
 from registry.http.connections.connection import ApiProtocol
-from registry.http.connections.middleware import NODE_HEADER
 from registry.ports import Clock
 from registry.protocols.frontend import Context
-from registry.protocols.native.endpoints import Endpoints
+from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options
 
 # Each snapshot keeps its state in memory until the client has read it.
@@ -84,22 +83,18 @@ class SnapshotApi(Endpoints):
         self._unconfirmed: _Moment | None = None
         context.metrics.register_source(self.counters)
 
-    def routes(self) -> list[web.RouteDef]:
-        return [
-            web.get("/snapshot", self.snapshot, allow_head=False),
-            web.post("/snapshot/saved", self.saved),
-        ]
-
+    @handles("POST /snapshot/saved")
     async def saved(self, request: web.Request) -> web.Response:
-        """``POST /snapshot/saved``: a client has stored and verified a snapshot.
+        """A client has stored and verified a snapshot.
 
         Behind a load balancer, the snapshot may have come from another replica.
         """
         self._saved = _Moment.now(self._context.clock)
         return json_response(b'{"status":"saved"}')
 
+    @handles("GET /snapshot")
     async def snapshot(self, request: web.Request) -> web.StreamResponse:
-        """``GET /snapshot``; has ``consistent``, ``min_index`` and ``stale``.
+        """Takes ``consistent``, ``min_index`` and ``stale``.
 
         With ``confirm`` the client promises to say when it has saved the snapshot.
         """

@@ -18,7 +18,7 @@ from registry.http.answers import json_response
 from registry.http.guard import may
 from registry.ports import ClusterView
 from registry.protocols.frontend import Context
-from registry.protocols.native.endpoints import Endpoints
+from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options
 from registry.protocols.native.messages.render import activity_body, cluster_body
 from registry.replication.readiness import DISK_FAILED, degraded, unready
@@ -37,17 +37,9 @@ class StatusApi(Endpoints):
         super().__init__(context)
         context.metrics.register_families(self._complaints)
 
-    def routes(self) -> list[web.RouteDef]:
-        return [
-            web.get("/health", self.health),
-            web.get("/ready", self.ready),
-            web.get("/cluster", self.cluster),
-            web.get("/activity", self.activity),
-            web.get("/metrics", self.metrics),
-        ]
-
+    @handles("GET /health")
     async def health(self, request: web.Request) -> web.Response:
-        """``GET /health``: the status, and the numbers of instances."""
+        """The status, and the numbers of instances."""
         view = self._context.view()
         counts = self._context.discovery.counts()
         status, code = "healthy", 200
@@ -69,8 +61,9 @@ class StatusApi(Endpoints):
         response.set_status(code)
         return response
 
+    @handles("GET /ready")
     async def ready(self, request: web.Request) -> web.Response:
-        """``GET /ready``; with ``?leader=1`` writes must be possible, too."""
+        """With ``?leader=1``, writes must be possible, too."""
         view = self._context.view()
         needs_leader = bool(options.LEADER.read(request.query))
         refusal = unready(view, leader_required=needs_leader)
@@ -82,22 +75,25 @@ class StatusApi(Endpoints):
             document["degraded"] = reasons
         return json_response(orjson.dumps(document))
 
+    @handles("GET /cluster")
     async def cluster(self, request: web.Request) -> web.Response:
-        """``GET /cluster``: the members as seen from here, and this replica's state."""
+        """The members as seen from here, and this replica's state."""
         view, vitals = self._context.view(), self._context.vitals()
         if not may(request, Right.DISCOVER, EVERY):
             vitals = replace(vitals, partly_reachable=(), ip_addresses={}, reasons={})
         client = _client_address(request)
         return json_response(cluster_body(view, vitals, self._degraded(view), client))
 
+    @handles("GET /activity")
     async def activity(self, request: web.Request) -> web.Response:
-        """``GET /activity``: what this replica did in the last minutes."""
+        """What this replica did in the last minutes."""
         return json_response(
             activity_body(self._context.view().node_id, self._context.activity)
         )
 
+    @handles("GET /metrics")
     async def metrics(self, request: web.Request) -> web.Response:
-        """``GET /metrics`` in the Prometheus text format."""
+        """In the Prometheus text format."""
         return web.Response(
             body=self._context.metrics.exposition(),
             headers={"Content-Type": CONTENT_TYPE},

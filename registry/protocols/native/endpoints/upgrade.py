@@ -4,7 +4,7 @@ import orjson
 from aiohttp import web
 
 from registry.http.answers import json_response
-from registry.protocols.native.endpoints import Endpoints
+from registry.protocols.native.endpoints import Endpoints, handles
 from registry.replication import upgrade
 from registry.replication.readiness import not_caught_up
 
@@ -12,21 +12,17 @@ from registry.replication.readiness import not_caught_up
 class UpgradeApi(Endpoints):
     """Handlers for rolling upgrades."""
 
-    def routes(self) -> list[web.RouteDef]:
-        return [
-            web.get("/upgrade", self.state),
-            web.post("/upgrade/finalize", self.finalize),
-        ]
-
+    @handles("GET /upgrade")
     async def state(self, request: web.Request) -> web.Response:
-        """``GET /upgrade``. Raises NotCaughtUp."""
+        """Raises NotCaughtUp."""
         view = self._context.consensus.view()
         if not view.caught_up:
             raise not_caught_up(view)
         return _answer(upgrade.upgrade_of(view))
 
+    @handles("POST /upgrade/finalize")
     async def finalize(self, request: web.Request) -> web.Response:
-        """``POST /upgrade/finalize``: may be repeated."""
+        """May be repeated."""
         deadline_s = self._context.deadline_s()
         found = await upgrade.finalize(self._context.consensus, deadline_s=deadline_s)
         return _answer(found)

@@ -8,36 +8,25 @@ Cached answers are valid for as long as those to reads (`reads.py`).
 """
 
 import zlib
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Protocol
 
 from aiohttp import web
 
-from registry.http.connections.middleware import NODE_HEADER
+from registry.http.answers import NODE_HEADER
 from registry.http.fast import encoding
 from registry.http.fast.cache_period import CachePeriod, CachePeriods
 from registry.model import Instance
 from registry.protocols.cache import Cache
+from registry.protocols.frontend import Context
+from registry.protocols.native.endpoints.route import RouteApi
 from registry.telemetry.counters import SampledLatencies
 
 # The target that was learned first is dropped first.
 MAX_TARGETS = 20_000
 # For all targets and their answers together. The ordinary handler serves dropped ones.
 MAX_BYTES = 32 * 1024 * 1024
-
-
-class PlainPool(Protocol):
-    """The instances that a plain pick can return."""
-
-    @property
-    def index(self) -> int:
-        """Log index of the service's last change."""
-
-    @property
-    def instances(self) -> Sequence[Instance]:
-        """The instances in the order of picks; never empty."""
 
 
 @dataclass(slots=True)
@@ -62,31 +51,17 @@ class _CachedPicks:
 class FastPicks:
     """Answers the targets that it has learned."""
 
-    def __init__(
-        self,
-        *,
-        service_index: Callable[[str], int],
-        pool: Callable[[str], PlainPool | None],
-        body: Callable[[str, int, Instance], bytes],
-        headers: Callable[[int], dict[str, str]],
-        periods: CachePeriods,
-        node_id: str,
-        max_bytes: int = MAX_BYTES,
-    ) -> None:
-        """``pool(name)`` returns None unless picks of the service are plain.
-
-        ``body(name, index, instance)`` and ``headers(index)`` return the parts of an
-        ordinary answer.
-        """
-        self._service_index = service_index
-        self._pool = pool
-        self._body = body
-        self._headers = headers
+    def __init__(self, context: Context, api: RouteApi, periods: CachePeriods) -> None:
+        """``api`` gives the bodies and headers that its own answers have."""
+        self._service_index = context.discovery.service_index
+        self._pool = context.picker.plain
+        self._node_id = context.node_id
+        self._body = api.plain_body
+        self._headers = api.headers
         self._periods = periods
-        self._node_id = node_id
         # The first instance to pick: it must not be the same on all replicas.
-        self._first = zlib.crc32(node_id.encode())
-        self._entries = Cache(max_bytes, keeps_newest=True, on_drop=self._count)
+        self._first = zlib.crc32(context.node_id.encode())
+        self._entries = Cache(MAX_BYTES, keeps_newest=True, on_drop=self._count)
         # Picks by targets that were dropped since the last scrape, by service.
         self._picked: dict[str, int] = {}
         # Sampled from one answer every few milliseconds.

@@ -6,20 +6,19 @@ service's index changes or its period ends (`cache_period.py`).
 """
 
 from collections import deque
-from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
 
 from aiohttp import web
 from multidict import CIMultiDict
 
-from registry.http.answers import is_unchanged
-from registry.http.connections.middleware import NODE_HEADER
+from registry.http.answers import NODE_HEADER, is_unchanged
 from registry.http.fast import encoding
 from registry.http.fast.cache_period import CachePeriod, CachePeriods
 from registry.protocols.cache import Cache
-from registry.protocols.native.messages.service_lists import ServiceBodies
-from registry.services.discovery import Discovery, InstanceFilter
+from registry.protocols.frontend import Context
+from registry.protocols.native.endpoints.services import ServicesApi
+from registry.services.discovery import InstanceFilter
 from registry.telemetry.counters import SampledLatencies
 
 TARGETS_PER_SERVICE = 16
@@ -29,8 +28,6 @@ MAX_BYTES = 64 * 1024 * 1024
 ENTRY_BYTES = 1_000
 # What each byte of a target costs, about: it may name a thousand tags.
 TARGET_COST = 10
-
-Headers = Callable[[InstanceFilter, int], dict[str, str]]
 
 
 @dataclass(slots=True)
@@ -53,23 +50,16 @@ class FastReads:
     """Invariant: ``_by_name`` holds the targets of ``_entries``, oldest first."""
 
     def __init__(
-        self,
-        discovery: Discovery,
-        bodies: ServiceBodies,
-        periods: CachePeriods,
-        *,
-        node_id: str,
-        headers: Headers,
-        max_bytes: int = MAX_BYTES,
+        self, context: Context, api: ServicesApi, periods: CachePeriods
     ) -> None:
-        """``headers(wanted, index)`` returns the headers of an ordinary answer."""
-        self._discovery = discovery
-        self._service_index = discovery.service_index
-        self._bodies = bodies
+        """``api`` gives the bodies and headers that its own answers have."""
+        self._discovery = context.discovery
+        self._service_index = context.discovery.service_index
+        self._node_id = context.node_id
+        self._bodies = api.bodies
+        self._headers = api.service_headers
         self._periods = periods
-        self._node_id = node_id
-        self._headers = headers
-        self._entries = Cache(max_bytes, overhead=ENTRY_BYTES, on_drop=self._dropped)
+        self._entries = Cache(MAX_BYTES, overhead=ENTRY_BYTES, on_drop=self._dropped)
         self._by_name: dict[str, deque[bytes]] = {}
         # Answers with a list since the last scrape.
         self.listed = 0

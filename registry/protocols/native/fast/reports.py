@@ -10,15 +10,16 @@ from functools import partial
 import orjson
 
 from registry.errors import InvalidField
+from registry.http.answers import NODE_HEADER
 from registry.http.connections.connection import remote_of
-from registry.http.connections.middleware import NODE_HEADER
 from registry.http.fast import encoding
 from registry.http.fast.cache_period import CachePeriods
 from registry.http.fast.parser import PlainRequest
+from registry.protocols.frontend import Context
 from registry.protocols.native.messages import report_rules
 from registry.protocols.native.messages.render import reported_response
 from registry.protocols.native.messages.report_rules import reporter_of
-from registry.routing.outcomes.reports import Report, Reports
+from registry.routing.outcomes.reports import Report
 from registry.telemetry.counters import SampledLatencies
 
 REPORT_ROUTE = "/report"
@@ -30,12 +31,10 @@ _TARGET = REPORT_ROUTE.encode()
 class FastReports:
     """Takes reports of one call each."""
 
-    def __init__(
-        self, reports: Reports, periods: CachePeriods, *, node_id: str
-    ) -> None:
-        self._reports = reports
+    def __init__(self, context: Context, periods: CachePeriods) -> None:
+        self._reports = context.reports
         self._periods = periods
-        self._node_id = node_id
+        self._node_id = context.node_id
         # The heads of answers by their bodies, of which there are only a few.
         self._heads: dict[bytes, bytes] = {}
         # Reports since the last scrape.

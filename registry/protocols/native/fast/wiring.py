@@ -23,25 +23,11 @@ PICK_ROUTE = "/route/{service_name}"
 
 def fast_path(context: Context, services: ServicesApi, route: RouteApi) -> FastPath:
     """Build the fast path, and let the ordinary handlers teach it their targets."""
-    discovery, metrics, node_id = context.discovery, context.metrics, context.node_id
-    periods = CachePeriods(discovery, context.clock)
-    reads = FastReads(
-        discovery,
-        services.bodies,
-        periods,
-        node_id=node_id,
-        headers=services.service_headers,
-    )
-    picks = FastPicks(
-        service_index=discovery.service_index,
-        pool=context.picker.plain,
-        body=route.plain_body,
-        headers=route.headers,
-        periods=periods,
-        node_id=node_id,
-    )
+    metrics, periods = context.metrics, CachePeriods(context.discovery, context.clock)
+    reads = FastReads(context, services, periods)
+    picks = FastPicks(context, route, periods)
     services.learn, route.learn = reads.learn, picks.learn
-    reports = FastReports(context.reports, periods, node_id=node_id)
+    reports = FastReports(context, periods)
     writes = FastWrites(context)
     gate = context.gate
     tokens = None if gate.is_open else KnownTokens(gate, writes.is_permitted)

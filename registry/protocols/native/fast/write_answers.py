@@ -9,9 +9,8 @@ from time import perf_counter
 from aiohttp import web
 
 from registry.errors import RegistryError
-from registry.http.answers import INDEX_HEADER
+from registry.http.answers import INDEX_HEADER, NODE_HEADER
 from registry.http.connections.connection import remote_of
-from registry.http.connections.middleware import NODE_HEADER
 from registry.http.fast import encoding
 from registry.http.fast.fast_path import Caller
 from registry.http.problems import problem_response, unexpected

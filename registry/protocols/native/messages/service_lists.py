@@ -30,14 +30,13 @@ import orjson
 
 from registry.http.answers import JOINED_BYTES
 from registry.model import Instance, Status
-from registry.pacer import Lane, Pacer
-from registry.ports import Clock
+from registry.pacer import Lane
 from registry.protocols.cache import Cache
+from registry.protocols.frontend import Context
 from registry.protocols.native.messages import render
 from registry.services.discovery import (
     EVERY,
     HEALTHY,
-    Discovery,
     InstanceFilter,
     ServiceAnswer,
 )
@@ -137,19 +136,13 @@ class _CachedBody:
 class ServiceBodies:
     """Builds and caches bodies. At most one task builds each large body."""
 
-    def __init__(
-        self,
-        discovery: Discovery,
-        clock: Clock,
-        pacer: Pacer,
-        max_bytes: int = MAX_CACHED_BYTES,
-    ) -> None:
-        self._discovery = discovery
-        self._clock = clock
+    def __init__(self, context: Context, max_bytes: int = MAX_CACHED_BYTES) -> None:
+        self._discovery = context.discovery
+        self._clock = context.clock
         self._kept: Cache[Key, _CachedBody] = Cache(max_bytes, overhead=KEPT_BYTES)
         self._under_way: dict[Key, asyncio.Task[Body]] = {}
-        self._lane = pacer.lane("lists")
-        self._filter_lane = pacer.lane("filtered lists")
+        self._lane = context.pacer.lane("lists")
+        self._filter_lane = context.pacer.lane("filtered lists")
         # Instances that were rendered for large cached bodies.
         self.rendered = 0
 

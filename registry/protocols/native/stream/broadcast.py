@@ -10,8 +10,6 @@ import asyncio
 
 import structlog
 
-from registry.pacer import Pacer
-from registry.ports import Clock
 from registry.protocols.native.stream.client_stream import FAILED, Stream
 from registry.protocols.native.stream.event_source import Events, EventSource
 from registry.protocols.native.stream.event_text import (
@@ -21,6 +19,7 @@ from registry.protocols.native.stream.event_text import (
     event_id,
     keep_alive,
 )
+from registry.replication.context import ReplicaContext
 from registry.services.discovery import Discovery
 from registry.services.watch import Watch
 
@@ -42,16 +41,15 @@ class Broadcast:
 
     def __init__(
         self,
+        context: ReplicaContext,
         watch: Watch,
         discovery: Discovery,
-        clock: Clock,
-        pacer: Pacer,
         source: EventSource,
     ) -> None:
         self._watch = watch
         self._discovery = discovery
-        self._clock = clock
-        self._lane = pacer.lane("broadcast")
+        self._clock = context.clock
+        self._lane = context.pacer.lane("broadcast")
         self._source = source
         # Each stream with a future that is done when the stream must leave.
         self._present: dict[Stream, asyncio.Future[None]] = {}

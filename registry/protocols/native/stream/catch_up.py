@@ -16,8 +16,6 @@ meanwhile.
 import asyncio
 
 from registry.errors import IndexUnknownHistory
-from registry.pacer import Pacer
-from registry.ports import Clock
 from registry.protocols.native.stream.broadcast import Broadcast
 from registry.protocols.native.stream.client_stream import SLOW, STOPPING, Stream
 from registry.protocols.native.stream.event_source import PIECE_BYTES, EventSource
@@ -31,6 +29,7 @@ from registry.protocols.native.stream.event_text import (
     parse_id,
     reset_event,
 )
+from registry.replication.context import ReplicaContext
 from registry.services.discovery import Discovery
 from registry.services.watch import Change, Watch
 from registry.services.why import Sees, sees_all
@@ -49,20 +48,19 @@ class Feed:
 
     def __init__(
         self,
+        context: ReplicaContext,
         watch: Watch,
         discovery: Discovery,
-        clock: Clock,
-        pacer: Pacer,
         sees: Sees = sees_all,
     ) -> None:
         self._watch = watch
         self._discovery = discovery
-        self._source = EventSource(discovery, pacer, sees)
-        self._broadcast = Broadcast(watch, discovery, clock, pacer, self._source)
+        self._source = EventSource(discovery, context.pacer, sees)
+        self._broadcast = Broadcast(context, watch, discovery, self._source)
         self._streams: dict[Stream, None] = {}
         self._is_stopping = False
-        self._lane = pacer.lane("whole lists for streams")
-        self._missed_lane = pacer.lane("missed changes")
+        self._lane = context.pacer.lane("whole lists for streams")
+        self._missed_lane = context.pacer.lane("missed changes")
         self._one_at_a_time = asyncio.Lock()
         self._events = 0
         # How often a stream has got everything.

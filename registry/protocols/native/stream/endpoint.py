@@ -11,11 +11,11 @@ from random import uniform
 from aiohttp import web
 from aiohttp.http import HttpVersion11
 
-from registry.http.connections.middleware import NODE_HEADER
+from registry.http.answers import NODE_HEADER
 from registry.http.problems import unexpected
 from registry.http.warnings import header_of, warnings_of
 from registry.protocols.frontend import Context
-from registry.protocols.native.endpoints import Endpoints
+from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options
 from registry.protocols.native.stream.catch_up import Feed
 from registry.protocols.native.stream.client_stream import FAILED, LOST, Stream
@@ -71,16 +71,9 @@ class EventsApi(Endpoints):
         super().__init__(context)
         # All streams get the same events, so they name only what every client may know.
         self._feed = Feed(
-            context.watch,
-            context.discovery,
-            context.clock,
-            context.pacer,
-            lambda _name: context.gate.is_open,
+            context, context.watch, context.discovery, lambda _: context.gate.is_open
         )
         context.metrics.register_source(self.counters)
-
-    def routes(self) -> list[web.RouteDef]:
-        return [web.get("/events", self.events, allow_head=False)]
 
     def stop(self) -> None:
         """End all streams, each with an event that says why."""
@@ -95,8 +88,8 @@ class EventsApi(Endpoints):
             "registry_watch_cut_off_total": self._feed.slow,
         }
 
+    @handles("GET /events")
     async def events(self, request: web.Request) -> web.StreamResponse:
-        """``GET /events``."""
         names, wanted = options.watched_options(request.rel_url)
         deadline_s = self._context.deadline_s()
         await self._context.discovery.reach(wanted, deadline_s=deadline_s)

@@ -5,8 +5,9 @@ from registry.services.findings import Explanation
 from registry.services.refusals import Refusal, Refusals
 from registry.services.why import Why
 from tests.support.catalog_driver import T0_MS, CatalogDriver
-from tests.support.fakes.clock import FakeClock, stepping_pacer
+from tests.support.fakes.clock import FakeClock
 from tests.support.fakes.consensus import FakeConsensus
+from tests.support.fakes.context import replica_context
 
 
 class Asked:
@@ -16,13 +17,10 @@ class Asked:
         self.driver = CatalogDriver()
         self.refusals = Refusals()
         self.consensus = FakeConsensus(self.driver.machine, FakeClock())
-        self.why = Why(
-            catalog=self.driver.catalog,
-            pacer=stepping_pacer(),
-            refusals=self.refusals,
-            view=self.consensus.view,
-            settings=CheckSettings(),
+        context = replica_context(
+            self.driver.machine, self.consensus, FakeClock(), None
         )
+        self.why = Why(context, self.refusals, CheckSettings())
 
     def refuse(self, code: str, detail: str) -> None:
         """Note a refused registration of web."""

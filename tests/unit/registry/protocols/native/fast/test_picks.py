@@ -2,10 +2,13 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from types import SimpleNamespace
+from unittest.mock import patch
 
 from registry.http.fast.cache_period import CHECK_EVERY_S, CachePeriods
 from registry.model import Instance
-from registry.protocols.native.fast.picks import MAX_TARGETS, FastPicks, PlainPool
+from registry.protocols.native.fast.picks import MAX_TARGETS, FastPicks
+from tests.support.api.surface import context_of
 from tests.support.api.use_cases import UseCases
 
 TARGET = b"/route/web"
@@ -26,18 +29,17 @@ class Picker:
         self.cases = UseCases()
         self.is_plain = True
         self.rendered = 0
-        self.picks = FastPicks(
-            service_index=self.cases.discovery.service_index,
-            pool=self._pool,
-            body=self._body,
+        context = context_of(self.cases, picker=SimpleNamespace(plain=self._pool))
+        api = SimpleNamespace(
+            plain_body=self._body,
             headers=lambda index: {"X-Registry-Index": str(index)},
-            periods=CachePeriods(self.cases.discovery, self.cases.clock),
-            node_id="a",
-            max_bytes=max_bytes,
         )
+        periods = CachePeriods(self.cases.discovery, self.cases.clock)
+        with patch("registry.protocols.native.fast.picks.MAX_BYTES", max_bytes):
+            self.picks = FastPicks(context, api, periods)
         self.now_s = 0.0
 
-    def _pool(self, name: str) -> PlainPool | None:
+    def _pool(self, name: str) -> Pool | None:
         view = self.cases.machine.catalog.service(name)
         if view is None or not self.is_plain:
             return None

@@ -1,6 +1,8 @@
 """Cached answers to reads are never older than the state of the replica."""
 
 import sys
+from types import SimpleNamespace
+from unittest.mock import patch
 
 import pytest
 
@@ -13,6 +15,7 @@ from registry.protocols.native.fast.reads import (
 )
 from registry.protocols.native.messages.service_lists import PIECE, Body, ServiceBodies
 from registry.services.discovery import EVERY, HEALTHY, InstanceFilter
+from tests.support.api.surface import context_of
 from tests.support.api.use_cases import UseCases
 
 TARGET = b"/services/web"
@@ -23,17 +26,16 @@ class Reader:
 
     def __init__(self, max_bytes: int = MAX_BYTES) -> None:
         self.cases = UseCases()
-        self.reads = FastReads(
-            self.cases.discovery,
-            ServiceBodies(self.cases.discovery, self.cases.clock, self.cases.pacer),
-            CachePeriods(self.cases.discovery, self.cases.clock),
-            node_id="a",
-            headers=lambda wanted, index: {
+        api = SimpleNamespace(
+            bodies=ServiceBodies(context_of(self.cases)),
+            service_headers=lambda wanted, index: {
                 "X-Registry-Index": str(index),
                 "ETag": f'W/"{index}"',
             },
-            max_bytes=max_bytes,
         )
+        periods = CachePeriods(self.cases.discovery, self.cases.clock)
+        with patch("registry.protocols.native.fast.reads.MAX_BYTES", max_bytes):
+            self.reads = FastReads(context_of(self.cases), api, periods)
         self.now_s = 0.0
 
     def ask(self, target: bytes = TARGET, condition: bytes | None = None) -> bytes:
@@ -200,12 +202,10 @@ class _Broken(ServiceBodies):
 async def test_after_a_defect_the_ordinary_handler_answers() -> None:
     cases = UseCases()
     await cases.register()
+    bodies = _Broken(context_of(cases))
+    api = SimpleNamespace(bodies=bodies, service_headers=lambda wanted, index: {})
     reads = FastReads(
-        cases.discovery,
-        _Broken(cases.discovery, cases.clock, cases.pacer),
-        CachePeriods(cases.discovery, cases.clock),
-        node_id="a",
-        headers=lambda wanted, index: {},
+        context_of(cases), api, CachePeriods(cases.discovery, cases.clock)
     )
     reads.learn(TARGET, "web", HEALTHY)
 

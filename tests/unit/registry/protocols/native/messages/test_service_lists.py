@@ -29,6 +29,7 @@ from registry.protocols.native.messages.service_lists import (
     places_of,
 )
 from registry.services.discovery import EVERY, HEALTHY, InstanceFilter
+from tests.support.api.surface import context_of
 from tests.support.api.use_cases import UseCases
 
 LARGE = 2 * PIECE + 1
@@ -51,7 +52,7 @@ async def _large(count: int = LARGE) -> UseCases:
 def _bodies(
     cases: UseCases, max_bytes: int = service_lists.MAX_CACHED_BYTES
 ) -> ServiceBodies:
-    return ServiceBodies(cases.discovery, cases.clock, cases.pacer, max_bytes)
+    return ServiceBodies(context_of(cases), max_bytes)
 
 
 def _instances(body: Body) -> list[dict[str, object]]:
