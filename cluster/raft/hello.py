@@ -27,7 +27,7 @@ REFUSALS = {
     "wrong_id": "one side has another node id than the other expects",
     "not_a_member": "one of us is not a member there: `registry member add` adds it",
     REMOVED: "this replica was removed from the cluster",
-    "left": "the peer was removed from the cluster",
+    "left": "one side was removed from the cluster",
     "member_list_differs": "its member list differs from ours",
     OTHER_CLUSTER: "the two data directories belong to different clusters",
     OTHER_HISTORY: "each side has acknowledged writes that the other side lacks",

@@ -30,7 +30,7 @@ function verdict() {
   const inContact = members.filter((one) => cluster.judge(one)[1] !== "unreachable").length;
   const replicas = `${inContact} of ${plural(members.length, "replica")} ${inContact === 1 ? "is" : "are"} reachable`;
   const more = leader ? `The leader is ${leader}; ${replicas}.` : `${replicas}.`;
-  if (!state.caught_up) return ["bad", "This replica is catching up and does not serve clients yet", more];
+  if (!state.caught_up) return ["bad", "This replica does not serve clients yet", more];
   if (!leader || degraded.includes("leader_silent")) return ["bad", "Writes fail at this replica", `It has no contact with a leader; ${replicas}. Its data may be out of date.`];
   if (degraded.includes("disk_low")) return ["bad", "Writes fail at this replica", more];
   if (findings.length) return ["warn", `The cluster works, with ${plural(findings.length, "problem")}`, more];

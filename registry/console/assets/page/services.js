@@ -11,7 +11,7 @@ import { Mark, plural } from "./words.js";
 
 // The health of a whole service; `level` in the address.
 const STATES = {
-  bad: "failing: no healthy instance",
+  bad: "failing: no instance that can be called",
   warn: "degraded: some instances are not listed",
   calm: "some instances are starting or draining",
   ok: "healthy: all instances are listed",
