@@ -81,16 +81,16 @@ class Mounts:
 
     def __init__(self, mounts: Iterable[Mount | None]) -> None:
         self.all = sorted(filter(None, mounts), key=lambda m: m.prefix, reverse=True)
-        self.default = self.all[-1]
-        self._prefixes = tuple(mount.prefix for mount in self.all[:-1])
+        *self._prefixed, self.default = self.all
         self._routes = {r.operation: r for mount in self.all for r in mount.routes}
 
     def owner(self, request: web.BaseRequest) -> Mount:
         """Return the protocol that a request is for."""
         path = request.rel_url.path_safe  # The router goes by the same form.
-        if not path.startswith(self._prefixes):
-            return self.default
-        return next(mount for mount in self.all if path.startswith(mount.prefix))
+        for mount in self._prefixed:
+            if path.startswith(mount.prefix):
+                return mount
+        return self.default
 
     def route_of(self, request: web.Request) -> Route | None:
         """Return the route that will answer; None for an unknown path or method."""

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from functools import cached_property
 
+import msgspec
 import orjson
 
 from registry.http.access.grants import Grant, Right
@@ -38,9 +39,11 @@ class Listing:
     fields: selectors.Fields
 
 
-@dataclass(frozen=True)
-class Query:
-    """All that decides the body of an answer. Equal queries share one body."""
+class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
+    """All that decides the body of an answer. Equal queries share one body.
+
+    Each read uses it several times as a key of the cache, hence the cached hash.
+    """
 
     listing: Listing
     datacenter: str

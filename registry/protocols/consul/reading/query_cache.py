@@ -260,9 +260,7 @@ class QueryCache(Listener):
             while live.has_work:
                 if (has_woken_many := live.step()) or not has_time():
                     break
-        except (
-            Exception
-        ) as defect:  # The readers report the error; other queries go on.
+        except Exception as defect:  # Its readers report it; other queries go on.
             self._fail(live, defect)
             return False
         self._queries.resize(live.query, live.size_bytes)
