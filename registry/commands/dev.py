@@ -58,7 +58,7 @@ LogTail = Callable[[str, int], list[str]]
     type=click.IntRange(1, LAST_BASE_PORT),
     default=DEFAULT_BASE_PORT,
     show_default=True,
-    help="HTTP uses this port, +10 and +20; Raft uses each of those +1.",
+    help="8100 means HTTP on 8100, 8110 and 8120, and Raft on 8101, 8111 and 8121.",
 )
 @click.option(
     "--data-dir",

@@ -80,8 +80,8 @@ def _explain_missing(urls: list[str], name: str, *, listed: int, every: bool) ->
         say(f"{shown}: unknown; {hint}")
     elif len(found) > listed:
         say(
-            f"{shown}: {listed} of {len(found)} get calls; --all shows the others, too,"
-            f" `registry why {shown}` the reason"
+            f"{shown}: {listed} of {len(found)} get calls. --all shows the others, and"
+            f" `registry why {shown}` gives the reason."
         )
 
 

@@ -18,7 +18,7 @@ MAX_QUERY_CHARS = 512
 @click.argument("query", shell_complete=anything_known)
 @target_options
 def why(query: str, url: str, output: str) -> None:
-    """Say why something is, or is not, in the list.
+    """Say why a service or an instance is listed, or not.
 
     QUERY is a service name, a service id, HOST:PORT or HOST. Every replica is asked.
     """

@@ -132,7 +132,7 @@ def _down(state: ClusterState, replica: Replica, text: str) -> Iterator[Finding]
         yield finding("not_started", text, node_id=node_id)
     else:
         is_safe = _can_be_replaced(state, node_id)
-        or_empty = "; an empty one will do, too" if is_safe else ""
+        or_empty = ", or on an empty one if its data is lost" if is_safe else ""
         yield finding("replica_down", text, or_empty=or_empty)
 
 

@@ -91,8 +91,8 @@ def test_unknown_service_differs_from_one_without_healthy_instances() -> None:
     assert unknown.output == f"a/b: unknown; {hint}\n"
     assert unknown_of_all.output == unknown.output
     assert unhealthy.output == (
-        "web: 0 of 1 get calls; --all shows the others, too, `registry why web` the"
-        " reason\n"
+        "web: 0 of 1 get calls. --all shows the others, and `registry why web` gives"
+        " the reason.\n"
     )
     assert {r.exit_code for r in (unknown, unknown_of_all, unhealthy)} == {0}
 

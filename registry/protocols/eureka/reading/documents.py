@@ -227,9 +227,9 @@ def _metadata(registration: Registration) -> _Texts:
     texts = _Texts({k: as_text(value) for k, value in registration.metadata.items()})
     if all(key != ANNOTATION for key, _ in registration.annotations):
         # Spring's load balancer reads the zone and the weight here.
-        texts.update(labels_of(registration))
-        if registration.weight != 1:
-            texts["weight"] = str(registration.weight)
+        weight = "" if registration.weight == 1 else str(registration.weight)
+        own = {"zone": registration.zone, "weight": weight, **labels_of(registration)}
+        texts.update({key: text for key, text in own.items() if text})
     return texts
 
 

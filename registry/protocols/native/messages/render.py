@@ -55,8 +55,10 @@ def instance_fields(instance: Instance) -> dict[str, object]:
         fields["metadata"] = registration.metadata
     if registration.tags:
         fields["tags"] = registration.tags
-    fields |= labels_of(registration)
+    if registration.zone:  # Released answers have it before the weight.
+        fields["zone"] = registration.zone
     fields["weight"] = registration.weight
+    fields |= labels_of(registration)
     if registration.health_endpoint:
         fields["health_endpoint"] = registration.health_endpoint
     if registration.check is not None:

@@ -240,7 +240,7 @@ def test_empty_disk_will_do_if_the_others_have_all_that_it_had() -> None:
     (unheard,) = findings_of(cluster(down(greeted=False)))
     (older,) = findings_of(cluster(down()))
 
-    assert "an empty one will do" in known.advice
+    assert "on an empty one if its data is lost" in known.advice
     assert "unknown" not in known.text
     assert "It is unknown whether its disk has writes" in unheard.text
     assert "unknown" not in older.text
