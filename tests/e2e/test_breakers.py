@@ -187,7 +187,7 @@ def test_summed_reports_without_picks_open_and_close_a_breaker(
         way = ["open", "half_open", "half_open", "closed"]
         assert states(urls[2], at.name, at.bad.address) == way
         shown = breaker(urls[2], at.name, at.bad.address)
-        assert "not used" in str(shown["cause"])
+        assert "no caller has tried this instance in" in str(shown["cause"])
         assert shown["ejections"] == 1
 
 

@@ -236,7 +236,7 @@ def test_authority_without_key_usage_works_and_is_signed_again(
             with Registry(url) as registry:
                 registry.register("shop", "10.0.0.9", 9000)
         refused = run(url, "services", SSL_CERT_FILE=str(ca_file))
-        assert f"name the authority in {CA_SETTING}, or sign it" in refused.output
+        assert f"set {CA_SETTING} to the authority's file, or sign" in refused.output
 
         shell.run(*steps("An authority without key usage", PAGE))
 
