@@ -36,7 +36,7 @@ class Vitals:
     at_ms: int
     # Where its log is; None before it has looked.
     disk_free_bytes: int | None
-    # Of syncs of the log in the last minutes; None if there was none.
+    # The 99th percentile of the log's syncs in the last minutes; None without syncs.
     sync_p99_s: float | None
     # Files that can still be made there; None also if there is no limit.
     disk_free_inodes: int | None = None

@@ -30,9 +30,10 @@ from hashlib import blake2b
 from math import inf
 from struct import Struct
 
-# Of an id. 16 would hardly be more even, and take a third longer to sort.
+# Points on the ring for each id. 16 would hardly be more even, and take a third longer
+# to sort.
 POINTS = 12
-# Of a key. A digest holds so many 32-bit numbers.
+# Probes for each key. A digest holds so many 32-bit numbers.
 PROBES = 16
 # The least weight, relative to the heaviest id: lighter ids get this much, as larger
 # differences make the search long. Only then does one weight influence unrelated keys.

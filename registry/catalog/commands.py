@@ -131,7 +131,8 @@ class CheckExpiry(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
     service_id: ServiceId
     check_id: str
-    # Of the result. A new registration has new positions, so no generation is needed.
+    # The result's position. A new registration has new positions, so no generation is
+    # needed.
     position: int
 
 
@@ -256,7 +257,7 @@ class Counts(msgspec.Struct, frozen=True, gc=False, array_like=True):
     # Failures, time-outs among them; those to connect are not.
     errors: int = 0
     connect_errors: int = 0
-    # Of ``ok``, slower than the policy's ``slow_ms``.
+    # The calls among ``ok`` that were slower than the policy's ``slow_ms``.
     slow: int = 0
     # Picks that were not reported in time. They say nothing about the instance.
     expired: int = 0
@@ -270,7 +271,7 @@ class Heard(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """One reporter's counts for one instance."""
 
     key: Key
-    # Of its breaker when the calls were picked; 0: it had none.
+    # The epoch of the instance's breaker when the calls were picked; 0: no breaker.
     epoch: int
     reporter: str
     counts: Counts

@@ -142,7 +142,8 @@ class PolicyRecord(
     """A service's policy, and when it was set."""
 
     policy: Policy
-    # Of the SetPolicy. The next one may name it as the policy that it replaces.
+    # The position of the SetPolicy. The next SetPolicy may name it as the one to
+    # replace.
     position: int
     # Wall time of the command, for people.
     at_ms: int

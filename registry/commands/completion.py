@@ -119,7 +119,7 @@ def _lines(root: click.Command) -> list[str]:
     words = split_arg_string(line)
     typed = "" if line[-1:].isspace() else words.pop()
     found = ShellComplete(root, {}, "registry", "").get_completions(words[1:], typed)
-    # Of --output=js only "js" was completed.
+    # In --output=js, the shell completes only "js".
     option = re.match(r"--[^=]+=", typed)
     before = option[0] if option else ""
     known = len(_known_beginning(line, typed))

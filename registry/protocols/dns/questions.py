@@ -51,7 +51,7 @@ class Question:
     type: int
     # Where the question ends in the packet: an answer repeats it as it was written.
     end: int
-    # Of the answer's header.
+    # The flags for the answer's header.
     flags: int
     # The EDNS record of the answer; empty for a client without EDNS.
     edns: bytes

@@ -18,7 +18,7 @@ TYPE_PREFIX = "type.googleapis.com/"
 # The route configuration for all services. No service has a slash in its name.
 ALL_ROUTES = "registry/all"
 VERSION_CHARS = 16
-# Of a document whose last field is a list.
+# The end of a document whose last field is a list.
 END = b"]}"
 
 

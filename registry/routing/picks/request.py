@@ -58,7 +58,7 @@ class Picked(msgspec.Struct, frozen=True, gc=False):
     """The instance to call, and what the caller should know about it."""
 
     service: str
-    # Of the service's last change, as far as the pick considered it; see `pools`.
+    # The index of the service's last change that the pick considered; see `pools`.
     index: int
     policy: str
     instance: Instance

@@ -18,7 +18,7 @@ from registry.version import VERSION
 
 # The version of Consul whose API is followed. Some clients choose features by it.
 CONSUL_VERSION = "1.21.0"
-# Of a member, in Consul's gossip.
+# The states of a member in Consul's gossip.
 _ALIVE, _FAILED = 1, 4
 
 
