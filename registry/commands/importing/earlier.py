@@ -57,7 +57,7 @@ _FIRST_MS = 1e11
 class Details:
     """What the earlier registry shows of a registration, beside its address."""
 
-    # Those of FIELDS that are set.
+    # The FIELDS that have a value at the source.
     fields: dict[str, object]
     is_healthy: bool
     # The last heartbeat was shortly before the answer, by the clock there. If the
