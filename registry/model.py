@@ -1,8 +1,8 @@
 """The vocabulary as types: ids, statuses, registrations and instances. Pure values.
 
-A **registration** is one claim (one ``service_id``) on an **instance**, the address
-(host, port) of a service that is listed once however many registrations stand behind
-it.
+A **registration** is one claim (one ``service_id``). An **instance** is what has a
+status. All registrations of a service at one address (host, port) form one instance,
+except *separate* ones: each of those is an instance of its own.
 """
 
 from enum import StrEnum
@@ -13,6 +13,9 @@ import msgspec
 
 ServiceId = NewType("ServiceId", str)
 ServiceName = NewType("ServiceName", str)
+
+# The name of a registration that describes a machine: see ``catalog.machines``.
+NO_SERVICE = ServiceName("")
 
 MetadataValue = str | int | float | bool
 # Metadata keys of the registrations that `registry import` makes. On a copy here, the
@@ -167,6 +170,16 @@ class InstanceDescription(msgspec.Struct, frozen=True, gc=False):
     # Schema 7. Pairs of key and value that a protocol must give back to its clients,
     # and that mean nothing to the catalog. Unlike metadata, other clients see none.
     annotations: tuple[tuple[str, str], ...] = ()
+    # Schema 9, like the fields below. The catalog ignores them until that schema is
+    # agreed, as older versions do. So they need no newer schema of the command.
+    # True if the registration is an instance of its own, also at a shared address.
+    is_separate: bool = False
+    # True if it neither ends other services at its address, nor is ended by them.
+    shares_address: bool = False
+    # The names and addresses of the machine that it runs on; empty: its host.
+    machine: tuple[str, ...] = ()
+    # The address that it was registered from, if a check may keep bodies from there.
+    origin: str = ""
 
     @property
     def has_lenient_check(self) -> bool:
@@ -302,7 +315,10 @@ class Breaker(
 
 
 class Instance(msgspec.Struct, frozen=True, gc=False):
-    """What a reader sees of one instance: its newest registration, and its status."""
+    """What a reader sees of one instance: its newest registration, and its status.
+
+    Its breaker and its drain belong to its address.
+    """
 
     registration: Registration
     status: Status

@@ -11,6 +11,9 @@ REVIVED = "revived by heartbeat"
 DEREGISTERED = "deregistered"
 BY_REQUEST = "by request"
 DISPLACED = "displaced: too many registrations behind the address"
+# The beginning of the cause of an end by an exclusive registration.
+REPLACED = "replaced: "
+SEPARATED = "an instance of its own since schema 9"
 ELSEWHERE = "registered elsewhere"
 SPELLINGS_MERGED = "merged with another spelling of its address"
 ALL_EXPIRED = "lease_expired: only expired registrations are left"
@@ -47,6 +50,14 @@ def of_check(beginning: str, result: CheckResult) -> str:
     return ": ".join(filter(None, parts))[:MAX_CAUSE_LENGTH]
 
 
+def of_machine(name: str, cause: str) -> str:
+    """Return the cause of an instance whose machine has this cause."""
+    beginning, _, rest = cause.partition(": ")
+    if not rest:
+        beginning, rest = WAITING, "not probed yet"
+    return f"{beginning}: machine {name}: {rest}"[:MAX_CAUSE_LENGTH]
+
+
 def failed_too_long(check_id: str, after_s: float) -> str:
     """Return the cause of the end of a registration whose named check fails."""
     return f"deregistered: failing for {after_s:g} s: {check_id}"[:MAX_CAUSE_LENGTH]
@@ -54,7 +65,7 @@ def failed_too_long(check_id: str, after_s: float) -> str:
 
 def replaced(address: str, name: str) -> str:
     """Return the cause of an end by an exclusive registration of the service."""
-    return f"replaced: {address} belongs to {name} now"[:MAX_CAUSE_LENGTH]
+    return f"{REPLACED}{address} belongs to {name} now"[:MAX_CAUSE_LENGTH]
 
 
 def respelled(host: str) -> str:

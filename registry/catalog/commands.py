@@ -2,7 +2,8 @@
 
 Each command is a msgpack map with its ``type`` and the ``schema`` that it needs. An
 older version would not see a new field, so a command that uses one must need a newer
-schema: see ``BRINGS`` and ``needing``. Wall times are for people, and nothing decides
+schema: see ``BRINGS`` and ``needing``. The exception is a field that the handler
+ignores until its schema is agreed. Wall times are for people, and nothing decides
 by them.
 """
 
@@ -29,16 +30,24 @@ BRINGS = {
     6: "one instance for all spellings of an address, such as fd00::a and [FD00::A]",
     7: "several checks for an instance, warnings, maintenance: Consul's API needs them",
     8: "checks of another port, or that cannot be made, keep an instance alive",
+    9: "an instance for each id of Consul and Eureka, machines, `checks` in our API,"
+    " bodies of failed checks, two services at an exclusive address",
 }
 # From this schema on, the catalog compares addresses by value.
 ADDRESSES_BY_VALUE = 6
 NAMED_CHECKS = 7
 LENIENT_CHECKS = 8
+SEPARATE_INSTANCES = 9
 # The newest schema that this version writes and understands.
 SCHEMA = max(BRINGS)
 
-# An instance's name: service, host, port.
+# An address of a service: name, host, port.
 Key = tuple[ServiceName, str, int]
+# The instance of a separate registration: its address and its id.
+SeparateKey = tuple[ServiceName, str, int, ServiceId]
+# Any instance. That of an address's other registrations has the key of the address.
+# ``key[:3]`` is the address in both cases.
+InstanceKey = Key | SeparateKey
 
 
 class Command(msgspec.Struct, frozen=True, gc=False, tag_field="type", kw_only=True):
@@ -69,7 +78,7 @@ class Register(
     # Kept since schema 2: a revived registration begins with it again.
     initial_status: Status = Status.HEALTHY
     # Schema 2: ends instances of other services at this host and port, a bounded number
-    # at a time. Those that had expired cannot be revived.
+    # at a time. Before schema 9 no heartbeat revives them.
     exclusive: bool = False
     # Schema 7: the generation that it replaces; 0: the id must be free; -1: whatever it
     # is. For a proposer that has read the registration, and changes a part of it.
@@ -113,6 +122,9 @@ class SetStatus(Command, frozen=True, gc=False, tag="set_status", kw_only=True):
     by_service: bool = False
     # Schema 7, with ``by_check``: what the probes of its named checks found.
     findings: tuple[Finding, ...] = ()
+    # Ignored before schema 9. With ``by_check``: the id of each failing check, and how
+    # the body of its answer began. It replaces the bodies that are kept.
+    bodies: tuple[tuple[str, str], ...] = ()
 
 
 class ReportCheck(Command, frozen=True, gc=False, tag="report_check", kw_only=True):
@@ -181,10 +193,12 @@ class Expire(Command, frozen=True, gc=False, tag="expire", kw_only=True):
 
 
 class Suspicion(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """An instance that the leader would call unhealthy, by its newest registration."""
+    """A check that fails at the leader, of an instance's newest registration."""
 
     service_id: ServiceId
     generation: int
+    # None: all its checks together. Version 0.2.0 knows no other kind of question.
+    check_id: str | None = None
 
 
 class Suspect(Command, frozen=True, gc=False, tag="suspect", kw_only=True):
@@ -204,6 +218,8 @@ class Verdict(msgspec.Struct, frozen=True, gc=False, array_like=True):
     generation: int
     passed: bool
     cause: str
+    # As in Suspicion.
+    check_id: str | None = None
 
 
 class Opinion(Command, frozen=True, gc=False, tag="opinion", kw_only=True):
@@ -351,6 +367,27 @@ class Respell(Command, frozen=True, gc=False, tag="respell", kw_only=True):
     at_ms: int
 
 
+class Separation(msgspec.Struct, frozen=True, gc=False, array_like=True):
+    """A registration from before schema 9, by a client that goes by ids."""
+
+    service_id: ServiceId
+    generation: int
+    # See ``InstanceDescription``.
+    machine: tuple[str, ...] = ()
+
+
+class Separate(Command, frozen=True, gc=False, tag="separate", kw_only=True):
+    """Make each registration an instance of its own. Each has its own outcome.
+
+    The newest registration of an instance must come last: only its checks have run, so
+    only it keeps the status.
+    """
+
+    schema: int = SEPARATE_INSTANCES
+    items: tuple[Separation, ...]
+    at_ms: int
+
+
 AnyCommand = (
     Register
     | Deregister
@@ -370,6 +407,7 @@ AnyCommand = (
     | ReportCheck
     | ExpireChecks
     | SetMaintenance
+    | Separate
 )
 
 
@@ -423,6 +461,8 @@ def needing(command: AnyCommand) -> int:
     """Return the schema that a command needs, by the fields that it uses."""
     match command:
         case Register():
+            if not command.name:  # It describes a machine.
+                return SEPARATE_INSTANCES
             if command.check is not None and command.check.is_lenient:
                 return LENIENT_CHECKS
             if command.checks or command.annotations or command.expected >= 0:

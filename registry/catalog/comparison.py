@@ -45,7 +45,8 @@ def differences(first: Catalog, second: Catalog) -> Iterator[Difference]:
 
 
 def _instances(catalog: Catalog) -> dict[Key, object]:
-    return dict.fromkeys(catalog.keys(), "yes")
+    counts = {key: len(catalog.slots_at(key)) for key in catalog.keys()}  # noqa: SIM118
+    return {key: "yes" if count == 1 else count for key, count in counts.items()}
 
 
 def _drains(catalog: Catalog) -> dict[Key, object]:
@@ -54,7 +55,7 @@ def _drains(catalog: Catalog) -> dict[Key, object]:
 
 def _maintenance(catalog: Catalog) -> dict[Key, object]:
     found: dict[Key, object] = {}
-    for slot in filter(None, map(catalog.slot, catalog.keys())):
+    for slot in filter(None, map(catalog.slot, catalog.instance_keys())):
         for maintenance in filter(None, map(catalog.maintenance, slot.ids)):
             found[slot.key] = maintenance.reason or "in maintenance"
     return found

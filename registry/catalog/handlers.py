@@ -28,6 +28,8 @@ from registry.catalog.commands import (
     Renew,
     ReportCheck,
     Respell,
+    Separate,
+    Separation,
     SetBreaker,
     SetMaintenance,
     SetPolicy,
@@ -37,7 +39,7 @@ from registry.catalog.commands import (
 )
 from registry.catalog.indexes import former_canonical_host
 from registry.catalog.interning import shared_description, shared_seconds
-from registry.catalog.limits import MAX_OUTPUT_LENGTH
+from registry.catalog.limits import MAX_LOOKED_AT_TO_CLEAR, MAX_OUTPUT_LENGTH
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.policy import DEFAULT, max_ejected
 from registry.catalog.records import (
@@ -46,6 +48,7 @@ from registry.catalog.records import (
     Service,
     Slot,
     When,
+    instance_key,
     key_of,
 )
 from registry.catalog.state import State
@@ -103,12 +106,11 @@ def register(
     if full is not None:
         return Outcome(full)
     when = When(position, command.at_ms)
-    registration = _placed(state, _registration_of(position, command), when)
+    registration = _placed(state, _registration_of(state, position, command), when)
     status, cause = command.initial_status, cause_texts.REGISTERED
-    key = key_of(registration)
-    slot = state.slots.get(key)
+    slot = state.slot(instance_key(registration))
     if slot is not None and _keeps(slot.status, status):
-        key, status, cause = slot.key, slot.status, slot.cause
+        status, cause = slot.status, slot.cause
     # An id is in one of the three maps at most: leases, gone, ended.
     if gone is not None:
         state.gone.forget(service_id)
@@ -117,14 +119,18 @@ def register(
     lease = Lease(registration, position, command.at_ms, size_bytes)
     what = event_log.REGISTERED if claim is None else event_log.REGISTERED_AGAIN
     state.log_event(what, registration, when)
-    state.place(key, lease, status, cause, when)
-    if command.exclusive:
+    state.place(lease, status, cause, when)
+    if registration.exclusive and not _had_address(state, known, registration):
         _clear_address(state, registration, when)
     return Outcome(Code.OK, position)
 
 
-def _registration_of(position: int, command: Register) -> Registration:
+def _registration_of(state: State, position: int, command: Register) -> Registration:
     ttl_s = command.ttl_seconds
+    if not state.separates:
+        command = replace(
+            command, is_separate=False, shares_address=False, machine=(), origin=""
+        )
     return Registration(
         *shared_description(command),
         service_id=command.service_id,
@@ -133,7 +139,7 @@ def _registration_of(position: int, command: Register) -> Registration:
         ttl_seconds=ttl_s and shared_seconds(ttl_s),
         # The version that wrote schema 1 did not keep it, nor did its snapshots (I1).
         initial_status=Status.HEALTHY if command.schema < 2 else command.initial_status,
-        exclusive=command.exclusive,
+        exclusive=command.exclusive and not command.shares_address,
     )
 
 
@@ -142,7 +148,11 @@ def _placed(state: State, registration: Registration, when: When) -> Registratio
     canonical text of its host.
 
     What is stored under its own spelling moves there first, so that a drain holds.
+    Since schema 9 a registration with annotations is separate, as only protocols that
+    go by ids have them. It may be older, and revived after ``Separate`` is done.
     """
+    if state.separates and registration.annotations and not registration.is_separate:
+        registration = replace(registration, is_separate=True)
     if not state.by_value:
         return registration
     key = key_of(registration)
@@ -189,7 +199,8 @@ def _full_for(
     if former is None:
         if len(state.leases) >= limits.registrations:
             return Code.TOO_MANY_REGISTRATIONS
-        if len(state.services) >= limits.services and name not in state.services:
+        is_new_service = bool(name) and name not in state.services
+        if is_new_service and len(state.services) >= limits.services:
             return Code.TOO_MANY_SERVICES
     growth = size_bytes - (0 if former is None else former.size_bytes)
     # A replacement that does not grow is always accepted, so that the services of a
@@ -199,22 +210,36 @@ def _full_for(
     return None
 
 
+def _had_address(state: State, known: Lease | None, registration: Registration) -> bool:
+    """True if the id has cleared this address before.
+
+    Other services there have proved their life since, so they stay (schema 9).
+    """
+    if known is None or not state.separates:
+        return False
+    former = known.registration
+    return former.exclusive and key_of(former) == key_of(registration)
+
+
 def _clear_address(state: State, owner: Registration, when: When) -> None:
     """End the registrations of other services at the address of an exclusive one.
 
-    At most ``limits.cleared``, oldest first; the next exclusive Register ends more.
+    At most ``limits.cleared``, oldest first; the next new registration ends more.
+    Since schema 9 a heartbeat revives them: then one process has both names.
     """
     name, host, port = key_of(owner)
     address = host_port(host, port) if state.by_value else f"{host}:{port}"
     cause = cause_texts.replaced(address, name)
-    others = (state.slots[k] for k in _at(state, host, port) if k[0] != name)
-    claims = ((service_id, slot.status) for slot in others for service_id in slot.ids)
-    for service_id, status in list(islice(claims, state.limits.cleared)):
-        state.log_event(
-            event_log.DEREGISTERED, state.leases[service_id].registration, when, cause
-        )
-        lease = state.remove(service_id, when, cause)
-        state.ended.remember(gone_of(lease, status, cause, when))
+    keys = (key for key in _at(state, host, port) if key[0] != name)
+    slots = (slot for key in keys for slot in state.slots_at(key))
+    found = ((state.leases[i].registration, s.status) for s in slots for i in s.ids)
+    looked_at = islice(found, MAX_LOOKED_AT_TO_CLEAR)
+    claims = [claim for claim in looked_at if not claim[0].shares_address]
+    tombstones = state.gone if state.separates else state.ended
+    for registration, status in claims[: state.limits.cleared]:
+        state.log_event(event_log.DEREGISTERED, registration, when, cause)
+        lease = state.remove(registration.service_id, when, cause)
+        tombstones.remember(gone_of(lease, status, cause, when))
 
 
 def deregister(state: State, position: int, command: Deregister) -> Outcome:
@@ -230,7 +255,7 @@ def deregister(state: State, position: int, command: Deregister) -> Outcome:
         return Outcome(Code.UNKNOWN_SERVICE_ID)
     state.log_event(event_log.DEREGISTERED, registration, when, cause_texts.BY_REQUEST)
     if lease is not None:
-        status = state.slots[key_of(registration)].status
+        status = state.slot_of(registration).status
         state.remove(service_id, when, cause_texts.DEREGISTERED)
         state.ended.remember(gone_of(lease, status, cause_texts.DEREGISTERED, when))
     elif gone is not None:
@@ -260,7 +285,7 @@ def set_status(state: State, position: int, command: SetStatus) -> Outcome:
     if lease is None:
         return Outcome(Code.UNKNOWN_SERVICE_ID)
     registration = lease.registration
-    slot = state.slots[key_of(registration)]
+    slot = state.slot_of(registration)
     by_check, status = command.by_check, command.status
     is_newest = slot.ids[-1] == command.service_id
     is_accepted = is_newest if by_check else not lease.expired
@@ -270,10 +295,12 @@ def set_status(state: State, position: int, command: SetStatus) -> Outcome:
     is_proof_of_life = by_check and status is Status.HEALTHY
     when = When(position, command.at_ms)
     has_news = by_check and _take_findings(state, registration, command, when)
+    if state.separates and (by_check or status is Status.HEALTHY):
+        _keep_bodies(state, command)
     if is_same and not (is_proof_of_life and lease.expired):
         if not has_news:
             return Outcome(Code.UNCHANGED)
-        state.refresh(slot.key, when)
+        state.show(slot, when)
         return Outcome(Code.OK)
     if is_proof_of_life:
         state.leases[command.service_id] = Lease(
@@ -282,8 +309,17 @@ def set_status(state: State, position: int, command: SetStatus) -> Outcome:
             max(command.at_ms, lease.heartbeat_ms),
             lease.size_bytes,
         )
-    state.set_status(slot.key, status, command.cause, when)
+    state.set_status(slot, status, command.cause, when)
     return Outcome(Code.OK)
+
+
+def _keep_bodies(state: State, command: SetStatus) -> None:
+    """Replace the bodies of a registration's checks. That is no change for watchers."""
+    bodies, service_id = state.bodies, command.service_id
+    if not command.bodies:
+        bodies.pop(service_id, None)
+    elif service_id in bodies or len(bodies) < state.limits.bodies:
+        bodies[service_id] = command.bodies
 
 
 def _take_findings(
@@ -385,11 +421,11 @@ def _set_result(
     result = named_checks.next_result(former, now, output, when)
     results = (*results[:place], result, *results[place + 1 :])
     state.results.update(registration.service_id, results)
-    key = key_of(registration)
+    slot = state.slot_of(registration)
     if now is former.state and (now is CheckState.PASSING or output == former.output):
-        state.put_slot(state.slots[key], state.services[key[0]])
+        state.put_slot(slot)
     else:
-        state.refresh(key, when)
+        state.show(slot, when)
 
 
 # Leases
@@ -401,8 +437,8 @@ def renew(state: State, position: int, command: Renew) -> Outcome:
     A heartbeat revives an expired registration, with a new generation. With a check it
     begins again with its ``initial_status``, since what was known of it is a lease old.
     Without one it gets the status that it reported last. The status stays if other
-    registrations kept the instance listed. An address that was given to another service
-    meanwhile (``exclusive``) is not taken back: its former owner must register again.
+    registrations kept the instance listed. Before schema 9, an address that was given
+    to another service meanwhile (``exclusive``) is not taken back.
     """
     leases, at_ms = state.leases, command.at_ms
     renewed, codes = Code.OK, []
@@ -428,7 +464,9 @@ def _prolong(state: State, lease: Lease, position: int, at_ms: int) -> None:
         state.leases[service_id] = renewed
         return
     state.leases[service_id] = Lease(registration, position, at_ms, lease.size_bytes)
-    service = state.services[registration.name]
+    service = state.services.get(registration.name)
+    if service is None:  # A record of a machine shows no heartbeat.
+        return
     service.view = None
     service.renewed.add(service_id)
     if len(service.renewed) > MAX_UNSHOWN:
@@ -438,15 +476,16 @@ def _prolong(state: State, lease: Lease, position: int, at_ms: int) -> None:
 def _revive(state: State, service_id: ServiceId, when: When) -> Code:
     kept, gone = state.leases.get(service_id), state.gone.get(service_id)
     former = kept or gone
-    if former is None or _is_replaced(state, former.registration):
+    if former is None:
+        return Code.UNKNOWN_SERVICE_ID
+    if not state.separates and _is_replaced(state, former.registration):
         return Code.UNKNOWN_SERVICE_ID
     full = _full_for(state, former.registration.name, former.size_bytes, kept)
     if full is not None:
         return full
     registration = replace(former.registration, generation=when.position)
     registration = _placed(state, registration, when)
-    key = key_of(registration)
-    slot = state.slots.get(key)
+    slot = state.slot(instance_key(registration))
     if slot is not None and any(not state.leases[i].expired for i in slot.ids):
         # Others kept the instance listed, and a heartbeat says nothing of its health.
         status, cause = slot.status, slot.cause
@@ -461,7 +500,7 @@ def _revive(state: State, service_id: ServiceId, when: When) -> Code:
     heartbeat_ms = max(when.at_ms, former.heartbeat_ms)
     lease = Lease(registration, when.position, heartbeat_ms, former.size_bytes)
     state.log_event(event_log.REVIVED, registration, when, cause_texts.REVIVED)
-    state.place(key, lease, status, cause, when)
+    state.place(lease, status, cause, when)
     return Code.REVIVED
 
 
@@ -502,8 +541,7 @@ def _expire(state: State, item: Expiry, when: When, *, keeps_checked: bool) -> C
         return Code.STALE_GENERATION
     if lease.renewed_at > item.renewed_at:
         return Code.RENEWED_SINCE
-    key = key_of(registration)
-    slot = state.slots[key]
+    slot = state.slot_of(registration)
     cause = _cause_of_expiry(lease, item.after_s)
     others = (state.leases[i] for i in slot.ids if i != item.service_id)
     is_last = not lease.expired and all(other.expired for other in others)
@@ -517,7 +555,10 @@ def _expire(state: State, item: Expiry, when: When, *, keeps_checked: bool) -> C
             # The first cause explains why there was no passing check.
             cause = cause_texts.with_former(cause, slot.cause)
         state.log_event(event_log.EXPIRED, registration, when, cause)
-        state.set_status(key, Status.UNHEALTHY, cause, when)
+        if state.separates and _fails_its_check(slot):
+            state.show(slot, when)  # The cause and its time still tell what is wrong.
+        else:
+            state.set_status(slot, Status.UNHEALTHY, cause, when)
         return Code.OK
     state.log_event(event_log.EXPIRED, registration, when, cause)
     state.remove(item.service_id, when, cause)
@@ -527,6 +568,11 @@ def _expire(state: State, item: Expiry, when: When, *, keeps_checked: bool) -> C
         gone = replace(gone, position=registration.generation, cause=EXPIRED)
     state.gone.remember(gone)
     return Code.OK
+
+
+def _fails_its_check(slot: Slot) -> bool:
+    is_reported = slot.cause.startswith(cause_texts.REPORTED)
+    return slot.status is Status.UNHEALTHY and not is_reported
 
 
 def _cause_of_expiry(lease: Lease, after_s: float) -> str:
@@ -592,10 +638,9 @@ def undrain(state: State, position: int, command: Undrain) -> Outcome:
 
 def _undrain(state: State, key: Key, command: Undrain, when: When) -> Code:
     key = _stored(state, key)
-    record, slot = state.drains.get(key), state.slots.get(key)
-    in_maintenance = []
-    if slot is not None and not command.drained_at:
-        in_maintenance = [i for i in slot.ids if i in state.maintenance]
+    record = state.drains.get(key)
+    slots = [] if command.drained_at else state.slots_at(key)
+    in_maintenance = [i for slot in slots for i in slot.ids if i in state.maintenance]
     if record is None and not in_maintenance:
         return Code.NOT_DRAINED
     if record is not None and command.drained_at not in (0, record.position):
@@ -623,11 +668,11 @@ def set_maintenance(state: State, position: int, command: SetMaintenance) -> Out
     else:
         del state.maintenance[service_id]
         why = cause_texts.MAINTENANCE_OVER
-    state.refresh(key_of(lease.registration), When(position, command.at_ms), why)
+    state.show(state.slot_of(lease.registration), When(position, command.at_ms), why)
     return Outcome(Code.OK)
 
 
-# Addresses
+# Upgrades
 
 
 def respell(state: State, position: int, command: Respell) -> Outcome:
@@ -640,11 +685,38 @@ def respell(state: State, position: int, command: Respell) -> Outcome:
     return Outcome(Code.OK, 0, tuple(codes))
 
 
+def separate(state: State, position: int, command: Separate) -> Outcome:
+    """Make registrations from before schema 9 instances of their own."""
+    when = When(position, command.at_ms)
+    codes = [_separate(state, item, when) for item in command.items]
+    return Outcome(Code.OK, 0, tuple(codes))
+
+
+def _separate(state: State, item: Separation, when: When) -> Code:
+    lease = state.leases.get(item.service_id)
+    if lease is None:
+        return Code.UNKNOWN_SERVICE_ID
+    registration = lease.registration
+    if registration.generation != item.generation:
+        return Code.STALE_GENERATION
+    key = key_of(registration)
+    if registration.is_separate or merging.canonical(key) is not key:
+        return Code.UNCHANGED
+    slot = state.slot_of(registration)
+    keeps_status = slot.ids[-1] == item.service_id
+    if len(slot.ids) > 1 and slot.cause.startswith(cause_texts.REPORTED):
+        keeps_status = False  # Another registration may have reported it.
+    if lease.expired and slot.status is not Status.UNHEALTHY:
+        keeps_status = False  # Another registration kept the instance listed.
+    state.separate(lease, item.machine, when, keeps_status=keeps_status)
+    return Code.OK
+
+
 # Breakers and policies
 
 
 def set_breaker(state: State, position: int, command: SetBreaker) -> Outcome:
-    """Change the state of an instance's breaker; the outcome has its new epoch.
+    """Change the state of an address's breaker; the outcome has its new epoch.
 
     The leader judges the calls. Here stands what must hold for every judgement, however
     late it comes: it is about one generation and one epoch (I5), and breakers cut off a
@@ -668,10 +740,11 @@ def set_breaker(state: State, position: int, command: SetBreaker) -> Outcome:
     if opens and not _may_open(state, service, key):
         return Outcome(Code.EJECTION_LIMIT)
     state.breakers.put(key, _breaker_of(position, command))
-    state.put_slot(slot, service)
+    for each in state.slots_at(key):
+        state.put_slot(each)
+        state.announce(each)
     when = When(position, command.at_ms)
     service.index = when.index
-    state.changed.append(key)
     if (was, former and former.cause) != (command.state, command.cause):
         before = BREAKER_PREFIX + was.value
         after = BREAKER_PREFIX + command.state.value

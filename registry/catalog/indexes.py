@@ -77,70 +77,101 @@ def former_canonical_host(host: str) -> str:
     return host.lower().strip("[]")
 
 
+# The services at one host and port. A single one is stored without a dict.
+_AtPort = Key | dict[Key, None]
+
+
 class Addresses:
-    """The instances at each address (host and port), oldest first.
+    """The services at each address (host and port), oldest first.
 
-    Addresses are compared by value. So several instances at one address belong to
-    different services or, until `merging` has made them one, to one service under
-    several spellings of the host.
+    Addresses are compared by value. So several keys at one address belong to different
+    services or, until `merging` has made them one, to one service under several
+    spellings of the host.
 
-    Invariant: ``shared`` counts the addresses with more than one instance. A single
-    instance is stored without a dict: 100,000 dicts would need more memory than all the
+    Invariant: ``shared`` counts the addresses with more than one key. A host's single
+    key is stored without a dict: 100,000 dicts would need more memory than all the
     rest here.
     """
 
-    __slots__ = ("_keys", "shared")
+    __slots__ = ("_hosts", "shared")
 
     def __init__(self) -> None:
-        self._keys: dict[tuple[str, int], Key | dict[Key, None]] = {}
+        self._hosts: dict[str, Key | dict[int, _AtPort]] = {}
         self.shared = 0
 
     def at(self, host: str, port: int) -> dict[Key, None] | tuple[Key, ...]:
-        """Return the instances at an address; valid until the next change."""
-        found = self._keys.get((_value_of(host), port), ())
+        """Return the keys at an address; valid until the next change."""
+        ports = self._hosts.get(host_value(host), ())
+        if not isinstance(ports, dict):
+            return (ports,) if ports and ports[2] == port else ()
+        found = ports.get(port, ())
         return found if isinstance(found, dict) or not found else (found,)
 
+    def of_host(self, host: str) -> list[Key]:
+        """Return the keys at all ports of a host, in no certain order."""
+        ports = self._hosts.get(host_value(host), {})
+        if not isinstance(ports, dict):
+            return [ports]
+        return [key for port in ports for key in self.at(host, port)]
+
     def add_all(self, keys: Iterable[Key]) -> None:
-        """Add instances."""
-        by_address = self._keys
+        """Add keys."""
+        hosts = self._hosts
         for key in keys:
             _name, host, port = key
-            canonical = _value_of(host)
-            # Nearly always equal. Then both can use one string.
-            address = (host if canonical == host else canonical, port)
-            found = by_address.setdefault(address, key)
+            value = host_value(host)
+            if value == host:
+                value = host  # Nearly always. Then both can use one string.
+            ports = hosts.setdefault(value, key)
+            if ports is key:
+                continue
+            if not isinstance(ports, dict):
+                ports = hosts[value] = {ports[2]: ports}
+            found = ports.setdefault(port, key)
             if found is key:
                 continue
             if isinstance(found, dict):
                 found[key] = None
             else:
-                by_address[address] = {found: None, key: None}
+                ports[port] = {found: None, key: None}
                 self.shared += 1
 
     def remove(self, key: Key) -> None:
-        """Remove an instance."""
-        _name, host, port = key
-        address = (_value_of(host), port)
-        found = self._keys[address]
-        if not isinstance(found, dict):
-            del self._keys[address]
-            return
-        del found[key]
-        if len(found) == 1:
-            (self._keys[address],) = found
-            self.shared -= 1
+        """Remove a key."""
+        value, port = host_value(key[1]), key[2]
+        ports = self._hosts[value]
+        if isinstance(ports, dict):
+            found = ports[port]
+            if isinstance(found, dict):
+                del found[key]
+                if len(found) == 1:
+                    (ports[port],) = found
+                    self.shared -= 1
+                return
+            del ports[port]
+            if ports:
+                return
+        del self._hosts[value]
 
     def discard(self, count: int) -> None:
         """Free about ``count`` entries; see the module."""
-        for _ in range(min(count, len(self._keys))):
-            self._keys.popitem()
+        while count > 0 and self._hosts:
+            host, ports = self._hosts.popitem()
+            count -= 1
+            if isinstance(ports, dict):
+                while count > 0 and ports:
+                    ports.popitem()
+                    count -= 1
+                if ports:
+                    self._hosts[host] = ports
 
     def __len__(self) -> int:
-        return len(self._keys)
+        """The number of hosts."""
+        return len(self._hosts)
 
 
-def _value_of(host: str) -> str:
-    """Return what is equal for all spellings of a host.
+def host_value(host: str) -> str:
+    """Return what is equal for all spellings of a host, or of a machine's name.
 
     It must be equal wherever ``former_canonical_host`` is, which ignores letter case in
     zones, too.

@@ -101,6 +101,8 @@ def _metadata(encoded: bytes) -> Metadata:
 _SHARED_BY: dict[str, Callable[[Any], Any]] = {
     "name": sys.intern,
     "host": shared_host,
+    "origin": shared_host,
+    "machine": shared_tags,
     "metadata": shared_metadata,
     "tags": shared_tags,
     "check": shared_check,

@@ -73,6 +73,11 @@ MAX_OUTPUT_LENGTH = 512
 # All annotations of a registration together, as they stand in the log.
 MAX_ANNOTATIONS_BYTES = 8_192
 
+# The beginning of the body of a failed check's answer.
+MAX_BODY_LENGTH = 512
+# For how many registrations bodies are kept. Further checks keep none.
+MAX_BODIES = 10_000
+
 MAX_REGISTRATIONS_PER_INSTANCE = 64
 MAX_REGISTRATIONS = 1_000_000
 MAX_SERVICES = 100_000
@@ -90,6 +95,8 @@ GONE_FOR_S = 86_400.0
 # One exclusive Register ends at most so many registrations of other services at its
 # address, which takes some milliseconds. The next one ends more.
 MAX_CLEARED = 100
+# It looks at so many, as it passes over those that share their address.
+MAX_LOOKED_AT_TO_CLEAR = 1_000
 
 MAX_DRAINS = 10_000
 MAX_POLICIES = 10_000
@@ -119,6 +126,7 @@ class Limits:
     ended_bytes: int = MAX_ENDED_BYTES
     cleared: int = MAX_CLEARED
     drains: int = MAX_DRAINS
+    bodies: int = MAX_BODIES
     policies: int = MAX_POLICIES
     history: int = MAX_HISTORY
     history_of_service: int = MAX_HISTORY_OF_SERVICE

@@ -14,13 +14,13 @@ from typing import Any
 
 from registry.catalog import handlers, outcomes, snapshot
 from registry.catalog.commands import (
-    ADDRESSES_BY_VALUE,
     AnyCommand,
     Deregister,
     Drain,
     Expire,
     ExpireChecks,
     Forget,
+    InstanceKey,
     Key,
     Opinion,
     Outcomes,
@@ -28,6 +28,7 @@ from registry.catalog.commands import (
     Renew,
     ReportCheck,
     Respell,
+    Separate,
     SetBreaker,
     SetMaintenance,
     SetPolicy,
@@ -66,6 +67,7 @@ _HANDLERS: dict[type, Handler] = {
     SetPolicy: handlers.set_policy,
     Shipped: handlers.shipped,
     Respell: handlers.respell,
+    Separate: handlers.separate,
     ReportCheck: handlers.report_check,
     ExpireChecks: handlers.expire_checks,
     SetMaintenance: handlers.set_maintenance,
@@ -76,11 +78,11 @@ class Listener(ABC):
     """Follows the catalog on every replica, also while the log is replayed at a start.
 
         within an entry      renewed, suspected, opined, heard
-        after an entry       policy_changed, changed, applied    in this order
+        after an entry       policy_changed, changed, instances_changed, applied
         after a snapshot     restored
 
     1. These calls announce every change that a reader can see, except the time of the
-       last heartbeat and the output of a check that passes again.
+       last heartbeat, the output of a check that passes again, and bodies of checks.
     2. A listener reads the catalog and never another listener, so the order of
        ``CatalogMachine.listeners`` does not matter. Within an entry it must not read
        the catalog either.
@@ -99,10 +101,18 @@ class Listener(ABC):
         return
 
     def changed(self, keys: list[Key]) -> None:
-        """These instances or their drains came, changed or went. Keys may repeat.
+        """Something at these addresses came, changed or went. Keys may repeat.
 
         The list includes the instances of a service with a new policy, and those that
         are listed, or no longer, because the panic of their service began or ended.
+        """
+        return
+
+    def instances_changed(self, keys: list[InstanceKey]) -> None:
+        """Like ``changed``, for a listener that follows each instance by itself.
+
+        It also gets the keys of separate instances, and of records of machines. So it
+        need not look at all instances of an address. A key may name nothing.
         """
         return
 
@@ -153,6 +163,7 @@ class CatalogMachine:
         # A call to a dozen listeners that ignore it would cost a microsecond an entry.
         self._on_renewed = _overriding(Listener.renewed, listeners)
         self._on_changed = _overriding(Listener.changed, listeners)
+        self._on_instances = _overriding(Listener.instances_changed, listeners)
         self._on_applied = _overriding(Listener.applied, listeners)
 
     def listen(self, listener: Listener) -> None:
@@ -227,11 +238,18 @@ class CatalogMachine:
                     listener.policy_changed(name)
             state.changed_policies = []
         if keys := state.changed:
-            state.changed = []
             if self._panicking or state.breakers:
-                keys += self._changed_by_panic(keys)
+                for key in self._changed_by_panic(keys):
+                    for slot in state.slots_at(key):
+                        state.announce(slot)
+            state.changed = []
             for listener in self._on_changed:
                 listener.changed(keys)
+        if keys or state.changed_separately:
+            each: list[InstanceKey] = [*keys, *state.changed_separately]
+            state.changed_separately.clear()
+            for listener in self._on_instances:
+                listener.instances_changed(each)
         events, state.events.fresh = state.events.fresh, []
         for listener in self._on_applied:
             listener.applied(index, events)
@@ -255,7 +273,7 @@ class CatalogMachine:
 
     def agreed(self, schema: int) -> None:
         """Follow the rules of a schema from the next command on."""
-        self._state.by_value = schema >= ADDRESSES_BY_VALUE
+        self._state.schema = schema
 
     def snapshot(self) -> Iterable[bytes]:
         """Copy the state now. The chunks may be encoded later, in any thread."""

@@ -36,7 +36,8 @@ def canonical(key: Key) -> Key:
 def respell(state: State, key: Key, when: When) -> bool:
     """Move an instance and its drain to their canonical key.
 
-    Returns False if there is nothing to move.
+    Returns False if there is nothing to move. Separate registrations never move: they
+    have always been stored under canonical hosts.
     """
     target = canonical(key)
     slot = state.slots.get(key)
@@ -47,7 +48,9 @@ def respell(state: State, key: Key, when: When) -> bool:
         # First, so that the service does not disappear.
         merged = _merged(state, slot, target, when)
         state.show(merged, when)
-        state.take_away(key, slot.ids[-1], when, respelled(target[1]))
+        state.take_away(slot, slot.ids[-1], when, respelled(target[1]))
+        if len(state.slots_at(target)) > 1:  # The others get the drain and breaker.
+            state.refresh(target, when)
     else:
         state.changed.append(key)
         state.refresh(target, when)
@@ -70,7 +73,7 @@ def _merged(state: State, slot: Slot, target: Key, when: When) -> Slot:
         lease = state.leases[service_id]
         moved = replace(lease.registration, host=target[1])
         state.leases[service_id] = replace(lease, registration=moved)
-    other = state.slots.get(target)
+    other = state.slot(target)
     better = slot
     if other is not None:
         better = max(slot, other, key=lambda each: _rank(state, each))

@@ -1,7 +1,7 @@
 """The results of a registration's named checks, and what they mean for readers. Pure.
 
-    probed     the leader's monitor judges all probes of an instance together, and gives
-               the instance its status. The results only say which of them failed.
+    probed     the leader's monitor judges each check, and stores its result together
+               with the status of the instance that follows from all of them.
     reported   the service sends the result, and it holds for the check's TTL.
 
 Reported results never change the status that the monitor gave. They lie over it, as a
@@ -36,6 +36,37 @@ def no_report_for(ttl_seconds: float) -> str:
     return f"no report for {ttl_seconds:g} s"
 
 
+def starts_by_results(registration: Registration) -> bool:
+    """True if each probed check has its own first result, and the status follows.
+
+    Otherwise the instance gets the status that the registration asserts, and the
+    results follow from that.
+    """
+    return (
+        registration.is_separate
+        and registration.initial_status is Status.STARTING
+        and isinstance(registration.probed, NamedCheck)
+    )
+
+
+def failing_probes(registration: Registration, results: Results) -> list[CheckResult]:
+    """Return the results of the probed checks that fail, or have not passed yet."""
+    return [
+        result
+        for check, result in zip(registration.checks, results, strict=True)
+        if not check.is_reported and result.state is CheckState.FAILING
+    ]
+
+
+def status_by_results(failing: list[CheckResult]) -> tuple[Status, str]:
+    """Return the status and cause of an instance with these ``failing_probes``."""
+    for result in failing:
+        if result.output != NOT_PROBED:
+            cause = cause_texts.of_check(cause_texts.CHECK_FAILED, result)
+            return Status.UNHEALTHY, cause
+    return Status.STARTING if failing else Status.HEALTHY, cause_texts.REGISTERED
+
+
 def first_results(
     registration: Registration,
     status: Status,
@@ -45,20 +76,23 @@ def first_results(
     """Return the results with which a registration begins; its instance has ``status``.
 
     A reported check keeps the result that it had in the ``former`` registration with
-    this id, so registering again takes nothing off the list. All times begin again.
+    this id, so registering again takes nothing off the list. So does a probed check if
+    the registration ``starts_by_results``. All times begin again.
     """
-    kept = {check.id: result for check, result in former if check.is_reported}
+    kept = {(check.id, check.is_reported): result for check, result in former}
+    by_results = starts_by_results(registration)
     results = []
     for check in registration.checks:
         state, output, since_ms = CheckState.FAILING, NOT_PROBED, when.at_ms
-        if not check.is_reported:
+        if not check.is_reported and not by_results:
             if status is Status.HEALTHY:
                 state, output = CheckState.PASSING, ""
-        elif (result := kept.get(check.id)) is not None:
+        elif (result := kept.get((check.id, check.is_reported))) is not None:
             state, output, since_ms = result.state, result.output, result.since_ms
-        else:
-            state = check.initial_state
-            output = NOT_REPORTED if state is CheckState.FAILING else ""
+        elif check.initial_state is not CheckState.FAILING:
+            state, output = check.initial_state, ""
+        elif check.is_reported:
+            output = NOT_REPORTED
         results.append(CheckResult(check.id, state, output, when.position, since_ms))
     return tuple(results)
 

@@ -17,6 +17,7 @@ from registry.addresses import canonical_host
 from registry.catalog import outcomes
 from registry.catalog.cause_texts import REGISTERED
 from registry.catalog.commands import SCHEMA, Key
+from registry.catalog.indexes import host_value
 from registry.catalog.interning import (
     decoded_metadata,
     shared_check,
@@ -70,6 +71,7 @@ class _PlainRegister(
     check: Check | None = None
     initial_status: Status = Status.HEALTHY
     exclusive: bool = False
+    origin: str = ""
 
 
 _decode = msgspec.msgpack.Decoder(_PlainRegister).decode
@@ -92,6 +94,7 @@ def register_new(
     room = state.limits.registrations - len(leases)
     room_bytes = state.limits.bytes - state.bytes
     healthy, index = Status.HEALTHY, position >> POSITION_BITS
+    blocked, keeps_origins = state.machines.blocking.entries, state.separates
     position += first
     keys: list[Key] = []
     transitions: list[tuple[ServiceName, Transition]] = []
@@ -113,6 +116,7 @@ def register_new(
             or service_id in ended
             or (drains and key in drains)
             or size_bytes > room_bytes
+            or (blocked and host_value(host) in blocked)
             or sent.exclusive
             or sent.schema > SCHEMA
             or canonical_host(host) != host
@@ -130,6 +134,7 @@ def register_new(
             sent.weight,
             intern(sent.version),
             sent.check and shared_check(sent.check),
+            origin=shared_host(sent.origin) if sent.origin and keeps_origins else "",
             service_id=service_id,
             generation=position,
             registered_at_ms=at_ms,

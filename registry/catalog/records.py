@@ -1,12 +1,14 @@
-"""The records in the catalog's state. All but Service are immutable. Pure."""
+"""The records in the catalog's state. Only Crowd and Service are mutable. Pure."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Mapping
+from heapq import heapify, heappop, heappush
 
 import msgspec
 
-from registry.catalog.commands import Key
+from registry.catalog.commands import InstanceKey, Key
 from registry.catalog.policy import Policy
 from registry.model import (
+    CUT_OFF,
     BreakerState,
     Instance,
     Registration,
@@ -57,8 +59,8 @@ class Slot(
 ):
     """One instance: its registrations and its own status.
 
-    Invariant: ``ids`` is not empty. It holds exactly the registrations with this key,
-    oldest generation first.
+    Invariant: ``ids`` is not empty. It holds exactly the registrations at this address
+    that are not separate, oldest generation first.
     """
 
     key: Key
@@ -69,14 +71,75 @@ class Slot(
     # Wall time of the command that gave the status and cause.
     since_ms: int = 0
 
+    @property
+    def instance_key(self) -> InstanceKey:
+        """The key of its instance."""
+        return self.key
+
+
+class SeparateSlot(Slot, frozen=True, gc=False):
+    """The instance of one separate registration. It is stored like any slot."""
+
+    @property
+    def instance_key(self) -> InstanceKey:
+        return (*self.key, self.ids[0])
+
+
+class Crowd:
+    """The instances at an address that has several, and the one that speaks for it.
+
+    The speaker is the newest healthy instance, or else the newest. A heap finds it, as
+    thousands of monitoring targets may have one address.
+
+    Invariant: ``_ranks`` holds the rank of each member. Its other entries are outdated.
+    """
+
+    __slots__ = ("_ranks", "members")
+
+    def __init__(self) -> None:
+        # In the order in which they came.
+        self.members: dict[InstanceKey, tuple[Slot, Instance]] = {}
+        self._ranks: list[tuple[bool, int, InstanceKey]] = []
+
+    def put(self, slot: Slot, instance: Instance) -> Instance | None:
+        """Add or replace an instance; return the replaced one."""
+        key = slot.instance_key
+        former = self.members.get(key)
+        self.members[key] = (slot, instance)
+        if len(self._ranks) > 2 * len(self.members):
+            self._ranks = [_rank(k, i) for k, (_, i) in self.members.items()]
+            heapify(self._ranks)
+        else:
+            heappush(self._ranks, _rank(key, instance))
+        return None if former is None else former[1]
+
+    def speaker(self) -> tuple[Slot, Instance]:
+        """Return the instance that readers see who have each address once."""
+        while True:
+            rank = self._ranks[0]
+            member = self.members.get(rank[-1])
+            if member is not None and _rank(rank[-1], member[1]) == rank:
+                return member
+            heappop(self._ranks)
+
+
+def _rank(key: InstanceKey, instance: Instance) -> tuple[bool, int, InstanceKey]:
+    """The lowest rank speaks."""
+    return instance.status is not Status.HEALTHY, -instance.registration.generation, key
+
 
 class ServiceView(msgspec.Struct, frozen=True, gc=False):
-    """One service at one moment. It has at least one instance."""
+    """One service at one moment. It has at least one instance.
+
+    Its tuples have each address once: the speaker, where there are several instances
+    (see ``Crowd``). A reader with a filter calls ``preferring`` or ``listed_of``, and a
+    reader that goes by ids calls ``every``.
+    """
 
     name: ServiceName
     # Log index of its last change. Renewals do not count.
     index: int
-    # All instances, oldest first.
+    # One for each address, oldest first.
     instances: tuple[Instance, ...]
     # Those with status healthy, in the same order.
     healthy: tuple[Instance, ...]
@@ -85,6 +148,36 @@ class ServiceView(msgspec.Struct, frozen=True, gc=False):
     listed: tuple[Instance, ...]
     # True if all healthy instances are cut off, and are listed all the same.
     is_panic: bool = False
+    # All instances of the addresses that have several.
+    crowds: Mapping[Key, tuple[Instance, ...]] = {}
+
+    def every(self) -> Iterator[Instance]:
+        """Yield all instances, also those that do not speak for their address."""
+        if not self.crowds:
+            return iter(self.instances)
+        return (
+            instance
+            for speaker in self.instances
+            for instance in self.crowds.get(key_of(speaker.registration), (speaker,))
+        )
+
+    def preferring(self, matches: Callable[[Instance], bool]) -> "ServiceView":
+        """Return the view for a reader that wants only instances that match.
+
+        Each address is shown by the best such instance, if it has one. The reader must
+        still apply its filter.
+        """
+        if not self.crowds:
+            return self
+
+        def rank(instance: Instance) -> tuple[bool, bool, bool, int, InstanceKey]:
+            registration = instance.registration
+            is_ill, age, key = _rank(instance_key(registration), instance)
+            return not matches(instance), is_ill, not registration.weight, age, key
+
+        best = {key: min(crowd, key=rank) for key, crowd in self.crowds.items()}
+        instances = [best.get(key_of(i.registration), i) for i in self.instances]
+        return view_of(self.name, self.index, tuple(instances), self.crowds)
 
     def listed_of(self, matches: Callable[[Instance], bool]) -> tuple[Instance, ...]:
         """Return the instances to choose from for a reader that wants only some.
@@ -92,10 +185,41 @@ class ServiceView(msgspec.Struct, frozen=True, gc=False):
         Breakers do not empty a filtered list either: if every wanted instance is cut
         off, it is chosen from those. ``matches`` tells if the reader wants an instance.
         """
-        is_cut = not self.is_panic and len(self.listed) < len(self.healthy)
-        if is_cut and not any(map(matches, self.listed)):
-            return last_resort(self.healthy)
-        return self.listed
+        view = self.preferring(matches)
+        is_cut = not view.is_panic and len(view.listed) < len(view.healthy)
+        if is_cut and not any(map(matches, view.listed)):
+            return last_resort(view.healthy)
+        return view.listed
+
+
+def view_of(
+    name: ServiceName,
+    index: int,
+    instances: tuple[Instance, ...],
+    crowds: Mapping[Key, tuple[Instance, ...]],
+    *,
+    are_healthy: bool = False,
+    may_be_cut_off: bool = True,
+) -> ServiceView:
+    """Return the view of these instances. The flags only save looking at each one.
+
+    It lists the healthy instances that are not cut off. Breakers never empty a list:
+    if all healthy instances are cut off (panic), it lists them all the same, except
+    those that an operator forced open.
+    """
+    healthy = instances
+    if not are_healthy:
+        healthy = tuple([i for i in instances if i.status is Status.HEALTHY])
+    listed, panics = healthy, False
+    if may_be_cut_off:
+        # ``is_cut_off`` written out, which takes a third of the time.
+        listed = tuple(
+            [i for i in healthy if i.breaker is None or i.breaker.state not in CUT_OFF]
+        )
+        if not listed:
+            listed = last_resort(healthy)
+            panics = bool(listed)
+    return ServiceView(name, index, instances, healthy, listed, panics, crowds)
 
 
 def last_resort(healthy: tuple[Instance, ...]) -> tuple[Instance, ...]:
@@ -118,6 +242,7 @@ class Service(msgspec.Struct, gc=False):
 
     name: ServiceName
     index: int
+    # The speaker of each address.
     shown: dict[Key, Instance]
     # How many of ``shown`` are healthy.
     healthy: int = 0
@@ -129,11 +254,21 @@ class Service(msgspec.Struct, gc=False):
     # Ids that were renewed since ``shown`` was updated. Some may have ended.
     # So readers go through ``State.shown``, or call ``State.show_renewals`` first.
     renewed: set[ServiceId] = set()
+    # The addresses with several instances.
+    crowds: dict[Key, Crowd] = {}
 
 
 def key_of(registration: Registration) -> Key:
-    """Return the key of a registration's instance."""
+    """Return the key of a registration's address."""
     return (registration.name, registration.host, registration.port)
+
+
+def instance_key(registration: Registration) -> InstanceKey:
+    """Return the key of a registration's instance."""
+    name, host, port = registration.name, registration.host, registration.port
+    if registration.is_separate:
+        return (name, host, port, registration.service_id)
+    return (name, host, port)
 
 
 class PolicyRecord(

@@ -1,9 +1,9 @@
 """The catalog's snapshot: what it holds, how it is written and read. Pure.
 
     chunk 1   Header: format and schema, the indices, how many items of each kind follow
-    then      Services, Drains, Breakers, Results, Maintenances, Leases, Slots, Gones,
-              Ended, Transitions, Policies, Events, in this order, each in as many
-              chunks as needed
+    then      Services, Drains, Breakers, Results, Bodies, Maintenances, Leases, Slots,
+              Gones, Ended, Transitions, Policies, Events, in this order, each in as
+              many chunks as needed
 
 Each chunk is one msgpack array that begins with its kind. A snapshot holds everything
 that decides; what is derived (what readers see, names, counters) is rebuilt. Equal
@@ -22,11 +22,16 @@ from typing import Any
 
 import msgspec
 
-from registry.catalog.commands import LENIENT_CHECKS, NAMED_CHECKS, Key
+from registry.catalog.commands import (
+    LENIENT_CHECKS,
+    NAMED_CHECKS,
+    SEPARATE_INSTANCES,
+    Key,
+)
 from registry.catalog.event_log import NEVER_SHIPPED, CatalogEvent
 from registry.catalog.interning import share, share_lease, share_transition
 from registry.catalog.limits import Limits
-from registry.catalog.records import Lease, PolicyRecord, Slot, key_of
+from registry.catalog.records import Lease, PolicyRecord, SeparateSlot, Slot, key_of
 from registry.catalog.state import State
 from registry.catalog.tombstones import Gone
 from registry.model import (
@@ -41,7 +46,7 @@ from registry.model import (
 
 FORMAT = "registry-catalog"
 # The newest snapshot schema that this version writes and understands.
-SCHEMA = LENIENT_CHECKS
+SCHEMA = SEPARATE_INSTANCES
 # The schema of a state without breakers, policies and a shipped log.
 PLAIN_SCHEMA = 2
 
@@ -89,7 +94,7 @@ class Leases(msgspec.Struct, frozen=True, array_like=True, tag="leases"):
 
 
 class Slots(msgspec.Struct, frozen=True, array_like=True, tag="slots"):
-    """Instances, in the order in which they appeared."""
+    """Records of machines, then instances by address, in the order of appearing."""
 
     items: list[Slot]
 
@@ -142,6 +147,12 @@ class Results(msgspec.Struct, frozen=True, array_like=True, tag="results"):
     items: list[tuple[ServiceId, tuple[CheckResult, ...]]]
 
 
+class Bodies(msgspec.Struct, frozen=True, array_like=True, tag="bodies"):
+    """Bodies of the answers to failing checks. Schema 9."""
+
+    items: list[tuple[ServiceId, tuple[tuple[str, str], ...]]]
+
+
 class Maintenances(msgspec.Struct, frozen=True, array_like=True, tag="maintenances"):
     """Maintenances, in the order in which they began. Schema 7."""
 
@@ -161,6 +172,7 @@ Chunk = (
     | Policies
     | Events
     | Results
+    | Bodies
     | Maintenances
 )
 
@@ -172,6 +184,7 @@ def write(state: State) -> Iterator[bytes]:
 
     The copies hold immutable values, so another thread may use the iterator.
     """
+    slots = _slots_of(state)
     header = Header(
         FORMAT,
         _schema(state),
@@ -179,7 +192,7 @@ def write(state: State) -> Iterator[bytes]:
         state.removal_index,
         len(state.services),
         len(state.leases),
-        len(state.slots),
+        len(slots),
         len(state.gone),
         len(state.ended),
         len(state.drains),
@@ -197,9 +210,10 @@ def write(state: State) -> Iterator[bytes]:
         (Drains, list(state.drains.items())),
         (Breakers, list(state.breakers.items())),
         (Results, list(state.results.entries.items())),
+        (Bodies, list(state.bodies.items())),
         (Maintenances, list(state.maintenance.items())),
         (Leases, list(state.leases.values())),
-        (Slots, list(state.slots.values())),
+        (Slots, slots),
         (Gones, list(state.gone.entries.values())),
         (Ended, list(state.ended.entries.values())),
         (Transitions, list(state.history.entries.values())),
@@ -209,7 +223,22 @@ def write(state: State) -> Iterator[bytes]:
     return _chunks(header, names, indices, sections)
 
 
+def _slots_of(state: State) -> list[Slot]:
+    """Return all slots: first those that readers' views of the others depend on."""
+    slots = list(state.slots.values())
+    crowded = {key for service in state.services.values() for key in service.crowds}
+    if crowded:
+        slots = [
+            each
+            for slot in slots
+            for each in (state.slots_at(slot.key) if slot.key in crowded else (slot,))
+        ]
+    return [*state.machines.slots.values(), *slots]
+
+
 def _schema(state: State) -> int:
+    if state.bodies:
+        return SEPARATE_INSTANCES
     if state.results or state.maintenance:
         return NAMED_CHECKS
     if state.events.shipped != NEVER_SHIPPED:
@@ -218,6 +247,13 @@ def _schema(state: State) -> int:
 
 
 def _schema_of(registration: Registration) -> int:
+    if (
+        registration.is_separate
+        or registration.shares_address
+        or registration.machine
+        or registration.origin
+    ):
+        return SEPARATE_INSTANCES
     if registration.has_lenient_check:
         return LENIENT_CHECKS
     is_plain = not registration.annotations and not registration.checks
@@ -305,6 +341,8 @@ class Reader:
         elif isinstance(chunk, Results):
             for service_id, results in chunk.items:
                 self._state.results.add(service_id, results)
+        elif isinstance(chunk, Bodies):
+            self._state.bodies.update(chunk.items)
         elif isinstance(chunk, Maintenances):
             self._state.maintenance.update(chunk.items)
         elif isinstance(chunk, Policies):
@@ -336,7 +374,7 @@ class Reader:
         found = (
             len(state.services),
             len(state.leases),
-            len(state.slots),
+            len(_slots_of(state)),
             len(state.gone),
             len(state.ended),
             len(state.drains),
@@ -353,9 +391,8 @@ class Reader:
             raise ValueError("a snapshot holds a service without instances")
         if not all(key in state.slots for key in state.breakers):
             raise ValueError("a snapshot holds a breaker without its instance")
-        if not all(
-            i in state.leases for i in (*state.results.entries, *state.maintenance)
-        ):
+        owners = (*state.results.entries, *state.bodies, *state.maintenance)
+        if not all(service_id in state.leases for service_id in owners):
             raise ValueError("a snapshot holds the state of an unknown registration")
         return state
 
@@ -388,26 +425,29 @@ class Reader:
 
     def _take_slot(self, slot: Slot) -> None:
         state = self._state
-        service = state.services.get(slot.key[0])
-        if service is None or not slot.ids:
+        name = slot.key[0]
+        if (name and name not in state.services) or not slot.ids:
             raise _without_registration(slot)
         ids = []
         for service_id in slot.ids:
             lease = state.leases.get(service_id)
             if lease is None or (key := key_of(lease.registration)) != slot.key:
                 raise _without_registration(slot)
+            if lease.registration.is_separate and len(slot.ids) > 1:
+                raise _without_registration(slot)
             ids.append(lease.registration.service_id)
         self._ids += len(ids)
         assert lease is not None
         since_ms, at_ms = slot.since_ms, lease.registration.registered_at_ms
-        shared = Slot(
+        kind = SeparateSlot if lease.registration.is_separate else Slot
+        shared = kind(
             key,
             tuple(ids),
             slot.status,
             sys.intern(slot.cause),
             at_ms if since_ms == at_ms else since_ms,
         )
-        state.put_slot(shared, service)
+        state.put_slot(shared)
 
     def _take_gone(self, chunk: Gones | Ended) -> None:
         gone_list = self._state.gone

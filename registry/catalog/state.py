@@ -3,12 +3,15 @@
 These maps decide everything, and a snapshot holds exactly them:
 
     leases    service_id         -> Lease    a registration and its last renewal
-    slots     (name, host, port) -> Slot     an instance: its registrations and status
-    services  name               -> Service  the index of its last change
-    gone      service_id         -> Gone     expired; a heartbeat can revive them
+    slots     (name, host, port) -> Slot     the instance that speaks for the address
+    services  name               -> Service  the index of its last change, and all slots
+                                             of addresses with several instances
+    machines  instance key       -> Slot     the records of machines
+    gone      service_id         -> Gone     a heartbeat can revive them
     ended     service_id         -> Gone     ended otherwise; kept for `registry why`
     drains    (name, host, port) -> Drain    also while the instance is away
     results   service_id         -> Results  of its named checks
+    bodies    service_id         -> Bodies   of the answers to its failing checks
     maintenance  service_id      -> Drain    a drain that ends with the registration
     breakers  (name, host, port) -> Breaker  of instances that were cut off once
     policies  name               -> Policy   also of services without instances
@@ -27,19 +30,26 @@ garbage collector can ignore all of it (``gc=False``).
 """
 
 from collections import OrderedDict
-from collections.abc import MutableMapping, Sized
+from collections.abc import Iterable, MutableMapping, Sized
 from typing import Any
 
 from msgspec.structs import replace
 
 from registry.catalog.cause_texts import (
     ALL_EXPIRED,
+    CHECK_FAILED,
     DISPLACED,
     ELSEWHERE,
+    SEPARATED,
     drained,
     in_maintenance,
 )
-from registry.catalog.commands import Key
+from registry.catalog.commands import (
+    ADDRESSES_BY_VALUE,
+    SEPARATE_INSTANCES,
+    InstanceKey,
+    Key,
+)
 from registry.catalog.event_log import DEREGISTERED, STATUS, EventLog
 from registry.catalog.history import History
 from registry.catalog.indexes import (
@@ -50,18 +60,25 @@ from registry.catalog.indexes import (
     recount,
 )
 from registry.catalog.limits import Limits
+from registry.catalog.machines import Machines, matches, names_of
 from registry.catalog.named_checks import (
     CheckResults,
     Results,
+    failing_probes,
     first_results,
     shown_status,
+    starts_by_results,
+    status_by_results,
 )
 from registry.catalog.records import (
+    Crowd,
     Lease,
     PolicyRecord,
+    SeparateSlot,
     Service,
     Slot,
     When,
+    instance_key,
     key_of,
 )
 from registry.catalog.tombstones import GoneList, gone_of
@@ -75,6 +92,9 @@ from registry.model import (
     Transition,
 )
 
+# The id of each failing check, and how the body of its answer began.
+Bodies = tuple[tuple[str, str], ...]
+
 
 class State:
     """Every registration, and what is derived from them.
@@ -85,9 +105,8 @@ class State:
 
     def __init__(self, limits: Limits) -> None:
         self.limits = limits
-        # Whether the agreed schema is ADDRESSES_BY_VALUE or newer: then only canonical
-        # hosts are added. ``merging`` moves those that were there before.
-        self.by_value = False
+        # The schema that all replicas have agreed on.
+        self.schema = 0
         # The log index up to which everything is applied.
         self.index = 0
         # The log index of the last removal of a service.
@@ -95,10 +114,12 @@ class State:
         self.leases: dict[ServiceId, Lease] = {}
         self.slots: dict[Key, Slot] = {}
         self.services: dict[ServiceName, Service] = {}
+        self.machines = Machines()
         self.gone = GoneList(max_count=limits.gone, max_bytes=limits.gone_bytes)
         self.ended = GoneList(max_count=limits.ended, max_bytes=limits.ended_bytes)
         self.drains: OrderedDict[Key, Drain] = OrderedDict()
         self.results = CheckResults()
+        self.bodies: dict[ServiceId, Bodies] = {}
         self.maintenance: dict[ServiceId, Drain] = {}
         self.breakers = BreakerRecords()
         self.policies: dict[ServiceName, PolicyRecord] = {}
@@ -113,8 +134,19 @@ class State:
         self.bytes = 0
         # What has changed since the listeners were last called.
         self.changed: list[Key] = []
+        self.changed_separately: list[InstanceKey] = []
         self.changed_policies: list[ServiceName] = []
         self.names = SortedNames()
+
+    @property
+    def by_value(self) -> bool:
+        """True if only canonical hosts are added. ``merging`` moves the others."""
+        return self.schema >= ADDRESSES_BY_VALUE
+
+    @property
+    def separates(self) -> bool:
+        """True if the rules of schema 9 hold."""
+        return self.schema >= SEPARATE_INSTANCES
 
     def begin_cluster_at(self, index: int) -> None:
         """Mark every service as changed at ``index``; see ``CatalogMachine``."""
@@ -123,22 +155,64 @@ class State:
             service.index = index
             service.view = None
 
-    def instance(self, service_id: ServiceId) -> Instance | None:
-        """Return the instance behind a registration, as readers see it."""
-        lease = self.leases.get(service_id)
-        if lease is None:
+    def slot(self, key: InstanceKey) -> Slot | None:
+        """Return the slot of an instance, or of a machine's record."""
+        slot = self.slots.get(key[:3])
+        if slot is None:
+            return self.machines.slots.get(key)
+        if slot.instance_key == key:
+            return slot
+        crowd = self.services[key[0]].crowds.get(slot.key)
+        member = None if crowd is None else crowd.members.get(key)
+        return None if member is None else member[0]
+
+    def slot_of(self, registration: Registration) -> Slot:
+        """Return the slot of a present registration."""
+        slot = self.slot(instance_key(registration))
+        assert slot is not None
+        return slot
+
+    def slots_at(self, key: Key) -> list[Slot]:
+        """Return the slots of all instances at an address, oldest first."""
+        slot = self.slots.get(key)
+        if slot is None:
+            return []
+        crowd = self.services[key[0]].crowds.get(key)
+        return [slot] if crowd is None else [slot for slot, _ in crowd.members.values()]
+
+    def instance(self, key: InstanceKey) -> Instance | None:
+        """Return an instance as readers see it, with the time of its last renewal."""
+        slot = self.slot(key)
+        if slot is None or not key[0]:
             return None
-        key = key_of(lease.registration)
-        return self.shown(self.services[key[0]], key)
+        service = self.services[key[0]]
+        self._show_renewals_of(service, slot)
+        crowd = service.crowds.get(slot.key)
+        return service.shown[slot.key] if crowd is None else crowd.members[key][1]
 
     def shown(self, service: Service, key: Key) -> Instance | None:
-        """Return one instance of a service, with the time of its last renewal."""
+        """Return the speaker of an address, with the time of its last renewal."""
         if service.renewed and (slot := self.slots.get(key)) is not None:
-            for service_id in slot.ids:
-                if service_id in service.renewed:
-                    service.renewed.remove(service_id)
-                    _show_renewal(service, self.leases[service_id])
+            self._show_renewals_of(service, slot)
         return service.shown.get(key)
+
+    def _show_renewals_of(self, service: Service, slot: Slot) -> None:
+        for service_id in slot.ids:
+            if service_id in service.renewed:
+                service.renewed.remove(service_id)
+                _show_renewal(service, self.leases[service_id])
+
+    def slots_on(self, names: Iterable[str]) -> list[Slot]:
+        """Return the instances on a machine with these names, sorted by their keys."""
+        keys = set(self.machines.guests.of(names))
+        for name in names:
+            for key in self.addresses.of_host(name):
+                keys.update(
+                    slot.instance_key
+                    for slot in self.slots_at(key)
+                    if not self.leases[slot.ids[-1]].registration.machine
+                )
+        return [slot for slot in map(self.slot, sorted(keys)) if slot is not None]
 
     def show_renewals(self, service: Service) -> None:
         """Bring ``last_heartbeat_ms`` of all instances of a service up to date.
@@ -151,58 +225,109 @@ class State:
                 _show_renewal(service, lease)
         service.renewed.clear()
 
-    def place(
-        self, key: Key, lease: Lease, status: Status, cause: str, when: When
-    ) -> None:
+    def place(self, lease: Lease, status: Status, cause: str, when: When) -> None:
         """Add a registration as the newest of its instance, and set the status.
 
         It replaces the registration with the same id, which may have had another
-        address. If the instance has too many registrations, its oldest one ends, as if
+        instance. If the instance has too many registrations, its oldest one ends, as if
         it had been deregistered.
         """
-        service_id = lease.registration.service_id
+        registration = lease.registration
+        service_id, own = registration.service_id, instance_key(registration)
         former = self.leases.get(service_id)
-        slot = self.slots.get(key)
+        slot = self.slot(own)
         ids: tuple[ServiceId, ...] = (service_id,)
-        since_ms = when.at_ms
         if slot is not None:
             ids = (*self._others(slot, service_id, when), service_id)
-            if slot.status is status and slot.cause == cause:
-                since_ms = slot.since_ms
         self.leases[service_id] = lease
         self.bytes += lease.size_bytes
         if former is not None:
             self.substitutes.remove(former.registration)
-        self.substitutes.add(lease.registration)
-        if lease.registration.checks or former is not None:
-            self._begin_results(lease.registration, former, status, when)
+        self.substitutes.add(registration)
+        if self.bodies:
+            for other in ids:
+                self.bodies.pop(other, None)
+        if registration.checks or former is not None:
+            status, cause = self._begin_results(lease, former, status, cause, when)
+        since_ms = when.at_ms
+        if slot is not None and slot.status is status and slot.cause == cause:
+            since_ms = slot.since_ms
+        kind = SeparateSlot if registration.is_separate else Slot
+        key = own[:3] if slot is None else slot.key
         # First, so that the service does not disappear when a registration moves.
-        self.show(Slot(key, ids, status, cause, since_ms), when)
+        self.show(kind(key, ids, status, cause, since_ms), when)
         if former is not None:
             self.bytes -= former.size_bytes
-            if key_of(former.registration) != key:
+            if instance_key(former.registration) != own:
                 self._leave(former.registration, when, ELSEWHERE)
 
     def _begin_results(
-        self,
-        registration: Registration,
-        former: Lease | None,
-        status: Status,
-        when: When,
-    ) -> None:
-        service_id = registration.service_id
-        checks = () if former is None else former.registration.checks
-        known = zip(checks, self.results.entries.get(service_id, ()), strict=True)
+        self, lease: Lease, former: Lease | None, status: Status, cause: str, when: When
+    ) -> tuple[Status, str]:
+        """Set a registration's first results. Return the status and cause to show."""
+        registration = lease.registration
+        service_id, slot = (
+            registration.service_id,
+            self.slot(instance_key(registration)),
+        )
+        before = registration if former is None else former.registration
+        found = self.results.entries.get(service_id, ())
+        known = [
+            (check, result)
+            for check, result in zip(before.checks, found, strict=former is not None)
+            # What probes found at another address says nothing here.
+            if check.is_reported or slot is not None
+        ]
         results = first_results(registration, status, when, known)
         self.results.drop(service_id)
         if results:
             self.results.add(service_id, results)
+        if not starts_by_results(registration):
+            return status, cause
+        failing = failing_probes(registration, results)
+        status, cause = status_by_results(failing)
+        if slot is None or slot.status is not status:
+            return status, cause
+        were_failing = [result.check_id for result in failing_probes(before, found)]
+        is_same = were_failing == [result.check_id for result in failing]
+        if status is Status.UNHEALTHY and not slot.cause.startswith(CHECK_FAILED):
+            is_same = False
+        return status, slot.cause if is_same else cause
+
+    def separate(
+        self, lease: Lease, machine: tuple[str, ...], when: When, *, keeps_status: bool
+    ) -> None:
+        """Make a registration an instance of its own, with the same generation.
+
+        Unless it ``keeps_status``, it begins as if its checks had never run.
+        """
+        former = lease.registration
+        service_id, slot = former.service_id, self.slot_of(former)
+        registration = replace(former, is_separate=True, machine=machine)
+        self.leases[service_id] = replace(lease, registration=registration)
+        status, cause, since_ms = slot.status, slot.cause, slot.since_ms
+        if not keeps_status:
+            status, cause, since_ms = Status.HEALTHY, SEPARATED, when.at_ms
+            if lease.expired:
+                status, cause = Status.UNHEALTHY, ALL_EXPIRED
+            elif registration.probed is not None:
+                status = Status.STARTING
+            if results := self.results.entries.get(service_id):
+                known = zip(former.checks, results, strict=True)
+                begun = first_results(former, status, when, known)
+                # The times of reports go on.
+                each = zip(former.checks, results, begun, strict=True)
+                results = tuple([old if c.is_reported else new for c, old, new in each])
+                self.results.update(service_id, results)
+        self.show(SeparateSlot(slot.key, (service_id,), status, cause, since_ms), when)
+        self._leave(former, when, "")
 
     def _pop_lease(self, service_id: ServiceId) -> Lease:
         lease = self.leases.pop(service_id)
         self.bytes -= lease.size_bytes
         self.substitutes.remove(lease.registration)
         self.results.drop(service_id)
+        self.bodies.pop(service_id, None)
         self.maintenance.pop(service_id, None)
         return lease
 
@@ -233,20 +358,18 @@ class State:
         self._leave(lease.registration, when, cause)
         return lease
 
-    def set_status(self, key: Key, status: Status, cause: str, when: When) -> None:
+    def set_status(self, slot: Slot, status: Status, cause: str, when: When) -> None:
         """Change the status of an instance, or only its cause."""
-        slot = Slot(key, self.slots[key].ids, status, cause, when.at_ms)
-        self.show(slot, when)
+        self.show(replace(slot, status=status, cause=cause, since_ms=when.at_ms), when)
 
     def refresh(self, key: Key, when: When, why: str = "") -> None:
-        """Update what readers see after a change of a drain, maintenance or check.
+        """Update all instances at an address after a change of its drain.
 
         ``why`` is for the history, if it differs from the cause that readers see.
         """
-        slot = self.slots.get(key)
-        if slot is None:
+        if key not in self.slots:
             self.changed.append(key)
-        else:
+        for slot in self.slots_at(key):
             self.show(slot, when, why)
 
     def open_service(self, name: ServiceName, index: int) -> Service:
@@ -256,28 +379,46 @@ class State:
         self.names.add(name)
         return service
 
-    def put_slot(
-        self, slot: Slot, service: Service
-    ) -> tuple[Instance | None, Instance]:
-        """Set an instance, and derive what readers see of it.
+    def put_slot(self, slot: Slot) -> tuple[Instance | None, Instance]:
+        """Set an instance, and derive what readers see of it. No listener is told.
 
-        Its leases must be set before. Returns what readers saw, and what they see now.
+        Its service and leases must be set before. Returns what readers saw, and what
+        they see now.
         """
-        key = slot.key
-        leases = self.leases
+        key, instance = slot.key, self._derived(slot)
+        if not key[0]:
+            return self.machines.put(slot, instance), instance
+        service, speaker = self.services[key[0]], self.slots.get(key)
+        crowd = service.crowds.get(key) if service.crowds else None
+        if speaker is None:
+            self.addresses.add_all((key,))
+        elif crowd is None and speaker.instance_key != slot.instance_key:
+            crowd = service.crowds[key] = Crowd()
+            crowd.put(speaker, service.shown[key])
+        if crowd is None:
+            former = self._speak(service, slot, instance)
+        else:
+            former = crowd.put(slot, instance)
+            self._speak(service, *crowd.speaker())
+        if former is None or former.registration is not instance.registration:
+            self.machines.follow(former, instance)
+        return former, instance
+
+    def _derived(self, slot: Slot) -> Instance:
+        key, leases = slot.key, self.leases
         newest = leases[slot.ids[-1]]
         heartbeat_ms = newest.heartbeat_ms
         if len(slot.ids) > 1:
             heartbeat_ms = max([leases[other].heartbeat_ms for other in slot.ids])
-        former = service.shown.get(key)
-        if former is None:
-            self.addresses.add_all((key,))
         status, cause, since_ms = slot.status, slot.cause, slot.since_ms
         registration, count = newest.registration, len(slot.ids)
         results: Results = ()
         if registration.checks:
             results = self.results.entries[registration.service_id]
             status, cause, since_ms = shown_status(slot, registration, results)
+        if self.machines.blocking.entries and key[0]:
+            verdict = self.machines.verdict(registration, status)
+            status, cause, since_ms = verdict or (status, cause, since_ms)
         if self.maintenance and (own := self.maintenance.get(registration.service_id)):
             status, cause, since_ms = Status.DRAINING, in_maintenance(own), own.at_ms
         drain = self.drains.get(key) if self.drains else None
@@ -285,19 +426,24 @@ class State:
             status, cause, since_ms = Status.DRAINING, drained(drain), drain.at_ms
             if drain.left_at:  # The instance is back.
                 self.drains[key] = replace(drain, left_at=0)
-        was_healthy = former is not None and former.status is Status.HEALTHY
-        change = (status is Status.HEALTHY) - was_healthy
-        self.healthy += change
-        service.healthy += change
-        self.slots[key] = slot
         breaker = self.breakers.get(key) if self.breakers else None
-        shown = service.shown[key] = Instance(
+        return Instance(
             registration, status, cause, heartbeat_ms, count, since_ms, breaker, results
         )
-        if breaker is not None:
+
+    def _speak(self, service: Service, slot: Slot, shown: Instance) -> Instance | None:
+        """Let an instance speak for its address; return the former speaker."""
+        key = slot.key
+        former = service.shown.get(key)
+        was_healthy = former is not None and former.status is Status.HEALTHY
+        change = (shown.status is Status.HEALTHY) - was_healthy
+        self.healthy += change
+        service.healthy += change
+        self.slots[key], service.shown[key] = slot, shown
+        if self.breakers:
             recount(service, former, shown)
         service.view = None
-        return former, shown
+        return former
 
     def show(self, slot: Slot, when: When, why: str = "") -> None:
         """Set an instance, and note the change that readers see.
@@ -305,13 +451,16 @@ class State:
         ``why``: see ``refresh``.
         """
         key = slot.key
+        if not key[0]:
+            self._show_machine(slot, when, *self.put_slot(slot))
+            return
         index = when.index
         service = self.services.get(key[0])
         if service is None:
             service = self.open_service(key[0], index)
         service.index = index
-        before, after = self.put_slot(slot, service)
-        self.changed.append(key)
+        before, after = self.put_slot(slot)
+        self.announce(slot)
         was, cause = "", why or after.cause
         if before is not None:
             if before.status is after.status and before.cause == after.cause:
@@ -322,18 +471,35 @@ class State:
         if was and was != now:
             self.events.add(STATUS, key[0], transition)
 
+    def announce(self, slot: Slot) -> None:
+        """Have the listeners told that an instance came, changed or went."""
+        self.changed.append(slot.key)
+        if type(slot) is SeparateSlot:
+            self.changed_separately.append(slot.instance_key)
+
+    def _show_machine(
+        self, slot: Slot, when: When, before: Instance | None, after: Instance | None
+    ) -> None:
+        """Update the instances that a record applied to, or applies to now."""
+        self.changed_separately.append(slot.instance_key)
+        records = [each.registration for each in (before, after) if each is not None]
+        for guest in self.slots_on({n for record in records for n in names_of(record)}):
+            if any(matches(record.tags, guest.key[0]) for record in records):
+                self.show(guest, when)
+
     def log_event(
         self, what: str, registration: Registration, when: When, cause: str = ""
     ) -> None:
-        """Add an event about a registration to the event log."""
+        """Add an event about a service's registration to the event log."""
+        if not registration.name:
+            return
         service_id, host = registration.service_id, registration.host
         position, at_ms, port = when.position, when.at_ms, registration.port
         transition = Transition(position, at_ms, service_id, host, port, "", "", cause)
         self.events.add(what, registration.name, transition)
 
     def _leave(self, registration: Registration, when: When, cause: str) -> None:
-        key = key_of(registration)
-        slot = self.slots[key]
+        slot = self.slot_of(registration)
         service_id = registration.service_id
         ids = tuple([other for other in slot.ids if other != service_id])
         if ids:
@@ -343,20 +509,48 @@ class State:
                 # Only expired ones are left. A passing check makes it healthy again.
                 status, cause = Status.UNHEALTHY, ALL_EXPIRED
                 since_ms = when.at_ms
-            self.show(Slot(key, ids, status, cause, since_ms), when)
+            self.show(Slot(slot.key, ids, status, cause, since_ms), when)
             return
-        self.take_away(key, service_id, when, cause)
+        self.take_away(slot, service_id, when, cause)
 
     def take_away(
-        self, key: Key, service_id: ServiceId, when: When, cause: str
+        self, slot: Slot, service_id: ServiceId, when: When, cause: str
     ) -> None:
-        """Remove an instance whose last registration, ``service_id``, has left."""
+        """Remove an instance whose last registration, ``service_id``, has left.
+
+        Without a ``cause`` the history does not show it.
+        """
+        key = slot.key
+        if not key[0]:
+            self._show_machine(
+                slot, when, self.machines.remove(slot.instance_key), None
+            )
+            return
+        service = self.services[key[0]]
+        crowd = service.crowds.get(key)
+        if crowd is None:
+            shown = self._vacate(service, key, when)
+        else:
+            _, shown = crowd.members.pop(slot.instance_key)
+            self._speak(service, *crowd.speaker())
+            if len(crowd.members) == 1:
+                del service.crowds[key]
+        self.machines.follow(shown, None)
+        service.view = None
+        service.index = when.index
+        if cause:
+            self.history.note(key, service_id, when, shown.status._value_, "", cause)
+        if not service.shown:
+            self._close_service(service, when.index)
+        self.announce(slot)
+
+    def _vacate(self, service: Service, key: Key, when: When) -> Instance:
+        """Remove an address with its only instance; return the instance."""
         del self.slots[key]
         self.addresses.remove(key)
         if key in self.drains:
             drain = self.drains[key]
             self.drains[key] = replace(drain, left_at=when.position)
-        service = self.services[key[0]]
         shown = service.shown.pop(key)
         if shown.status is Status.HEALTHY:
             self.healthy -= 1
@@ -364,13 +558,7 @@ class State:
         if shown.breaker is not None:
             self.breakers.drop(key)
             recount(service, shown, None)
-        service.view = None
-        service.index = when.index
-        before = shown.status._value_
-        self.history.note(key, service_id, when, before, "", cause)
-        if not service.shown:
-            self._close_service(service, when.index)
-        self.changed.append(key)
+        return shown
 
     def _close_service(self, service: Service, index: int) -> None:
         del self.services[service.name]
@@ -388,6 +576,7 @@ class State:
             self.gone.entries,
             self.ended.entries,
             self.drains,
+            self.bodies,
             self.maintenance,
             self.policies,
         )
@@ -404,7 +593,7 @@ class State:
                     entries.popitem()
         indexes = (
             self.addresses, self.breakers, self.history, self.names, self.events,
-            self.results, self.substitutes,
+            self.results, self.substitutes, self.machines,
         )  # fmt: skip
         for index in indexes:
             index.discard(count)
@@ -413,7 +602,15 @@ class State:
 
 
 def _show_renewal(service: Service, lease: Lease) -> None:
-    key = key_of(lease.registration)
+    registration = lease.registration
+    key = key_of(registration)
+    crowd = service.crowds.get(key) if service.crowds else None
+    if crowd is not None:
+        slot, member = crowd.members[instance_key(registration)]
+        if lease.heartbeat_ms > member.last_heartbeat_ms:
+            crowd.put(slot, replace(member, last_heartbeat_ms=lease.heartbeat_ms))
+            service.shown[key] = crowd.speaker()[1]
+        return
     former = service.shown.get(key)  # The id may belong to another service by now.
     if former is not None and lease.heartbeat_ms > former.last_heartbeat_ms:
         service.shown[key] = Instance(

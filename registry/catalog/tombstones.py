@@ -1,7 +1,7 @@
 """Tombstones: what the catalog remembers of registrations that ended. Pure.
 
-There are two lists. A heartbeat can revive those that expired. The others
-(deregistered, replaced, displaced) only answer questions, such as `registry why`. Both
+There are two lists. A heartbeat can revive those that expired or, since schema 9, lost
+their address. The others only answer questions, such as `registry why`. Both lists
 are bounded by number and bytes, and drop the oldest first. The leader ends them by age
 (``Forget``), since only its clock is monotonic.
 """
@@ -84,6 +84,8 @@ class GoneList:
 
     def remember(self, gone: Gone) -> None:
         """Add the newest tombstone, and remove the oldest if there are too many."""
+        if not gone.registration.name:
+            return  # A record of a machine leaves none.
         self.forget(gone.registration.service_id)
         self.add(gone)
         while len(self.entries) > self.max_count or self.size_bytes > self.max_bytes:

@@ -14,11 +14,13 @@ Nothing here has a clock, and where renewals are rare the lag would last until t
 one.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 
 from registry.addresses import canonical_host
-from registry.catalog.commands import Key
+from registry.catalog.commands import InstanceKey, Key
+from registry.catalog.indexes import host_value
+from registry.catalog.machines import names_of
 from registry.catalog.policy import DEFAULT, Policy
 from registry.catalog.records import (
     Lease,
@@ -26,13 +28,13 @@ from registry.catalog.records import (
     Service,
     ServiceView,
     Slot,
+    instance_key,
     is_forced_open,
-    last_resort,
+    view_of,
 )
-from registry.catalog.state import State
+from registry.catalog.state import Bodies, State
 from registry.catalog.tombstones import Gone
 from registry.model import (
-    CUT_OFF,
     BreakerState,
     CheckResult,
     Drain,
@@ -60,26 +62,18 @@ def is_listed(instance: Instance, *, is_panic: bool) -> bool:
 
 
 def build(service: Service) -> ServiceView:
-    """Build the view of a service as it is now, and store it in the service.
-
-    It lists the healthy instances that are not cut off. Breakers never empty a list:
-    if all healthy instances are cut off (panic), it lists them all the same, except
-    those that an operator forced open.
-    """
-    instances = tuple(service.shown.values())
-    healthy = instances
-    if service.healthy < len(instances):
-        healthy = tuple([i for i in instances if i.status is Status.HEALTHY])
-    listed, panics = healthy, False
-    if service.cut_off:
-        # ``is_cut_off`` written out, which takes a third of the time.
-        listed = tuple(
-            [i for i in healthy if i.breaker is None or i.breaker.state not in CUT_OFF]
-        )
-        if not listed:
-            listed = last_resort(healthy)
-            panics = bool(listed)
-    view = ServiceView(service.name, service.index, instances, healthy, listed, panics)
+    """Build the view of a service as it is now, and store it in the service."""
+    view = view_of(
+        service.name,
+        service.index,
+        tuple(service.shown.values()),
+        {
+            key: tuple([instance for _, instance in crowd.members.values()])
+            for key, crowd in service.crowds.items()
+        },
+        are_healthy=service.healthy == len(service.shown),
+        may_be_cut_off=service.cut_off > 0,
+    )
     service.view = view
     return view
 
@@ -112,13 +106,18 @@ class Catalog:
         return self._state.by_value
 
     @property
+    def separates(self) -> bool:
+        """True if separate instances, machines and bodies are stored (schema 9)."""
+        return self._state.separates
+
+    @property
     def instances(self) -> int:
-        """How many instances there are, whatever their status."""
+        """How many addresses the services have, whatever their status."""
         return len(self._state.slots)
 
     @property
     def healthy(self) -> int:
-        """How many instances are healthy."""
+        """How many of these addresses have a healthy instance."""
         return self._state.healthy
 
     @property
@@ -134,7 +133,7 @@ class Catalog:
     @property
     def registrations(self) -> int:
         """How many registrations stand behind the instances."""
-        return len(self._state.leases)
+        return len(self._state.leases) - len(self._state.machines.slots)
 
     def service(self, name: str) -> ServiceView | None:
         """Return the service; None if it has no instances."""
@@ -147,7 +146,7 @@ class Catalog:
         return build(service)
 
     def counts(self, name: str) -> tuple[int, int]:
-        """Return how many instances a service has, and how many of them are healthy."""
+        """Return how many addresses a service has, and how many of them are healthy."""
         service = self._state.services.get(ServiceName(name))
         return (0, 0) if service is None else (len(service.shown), service.healthy)
 
@@ -180,7 +179,7 @@ class Catalog:
         return self._state.names.all()
 
     def registration(self, service_id: str) -> Registration | None:
-        """Return the registration with this id."""
+        """Return the registration with this id, or the record of a machine."""
         lease = self._state.leases.get(ServiceId(service_id))
         return None if lease is None else lease.registration
 
@@ -196,6 +195,14 @@ class Catalog:
         """Return the results of a registration's named checks, in their order."""
         return self._state.results.entries.get(ServiceId(service_id), ())
 
+    def bodies(self, service_id: str) -> Bodies:
+        """Return how the answers to a registration's failing checks began.
+
+        Each pair is the id of a check (empty if it has none) and a text. The text
+        comes from the service: it belongs in no cause, event or log.
+        """
+        return self._state.bodies.get(ServiceId(service_id), ())
+
     def check_owners(self, check_id: str) -> Iterable[ServiceId]:
         """Return the registrations that have a check with this id; no copy."""
         return self._state.results.owners(check_id)
@@ -206,10 +213,25 @@ class Catalog:
 
     def instance(self, service_id: str) -> Instance | None:
         """Return the instance of the registration with this id."""
-        return self._state.instance(ServiceId(service_id))
+        lease = self._state.leases.get(ServiceId(service_id))
+        if lease is None:
+            return None
+        return self._state.instance(instance_key(lease.registration))
+
+    def instance_at(self, key: InstanceKey) -> Instance | None:
+        """Return the instance with this key; None also for a record of a machine."""
+        return self._state.instance(key)
+
+    def instances_at(self, key: Key) -> list[Instance]:
+        """Return all instances of a service at an address, oldest first."""
+        return self._instances(self._state.slots_at(key))
+
+    def _instances(self, slots: list[Slot]) -> list[Instance]:
+        found = (self._state.instance(slot.instance_key) for slot in slots)
+        return [instance for instance in found if instance is not None]
 
     def shown(self, key: Key) -> Instance | None:
-        """Return the instance with this key, as readers see it."""
+        """Return the instance that speaks for an address."""
         service = self._state.services.get(key[0])
         return None if service is None else self._state.shown(service, key)
 
@@ -222,21 +244,68 @@ class Catalog:
         keys = [key for key in self._state.addresses.at(host, port) if key[0] == name]
         return sorted(keys, key=lambda key: key[1] != host) if len(keys) > 1 else keys
 
-    def slot(self, key: Key) -> Slot | None:
+    def slot(self, key: InstanceKey) -> Slot | None:
         """Return an instance's own record, with the status under a drain."""
-        return self._state.slots.get(key)
+        slot = self._state.slots.get(key)  # type: ignore[arg-type]
+        return slot if type(slot) is Slot else self._state.slot(key)
 
-    def is_healthy_unprobed(self, key: Key) -> bool:
+    def slot_of(self, registration: Registration) -> Slot:
+        """Return the record of a present registration's instance."""
+        return self._state.slot_of(registration)
+
+    def slots_at(self, key: Key) -> list[Slot]:
+        """Return the records of all instances at an address, oldest first."""
+        return self._state.slots_at(key)
+
+    def is_healthy_unprobed(self, key: InstanceKey) -> bool:
         """True if an instance is healthy, and its newest registration has no check."""
-        slot = self._state.slots.get(key)
+        slot = self.slot(key)
         if slot is None or slot.status is not Status.HEALTHY:
             return False
         newest = self._state.leases[slot.ids[-1]].registration
         return not (newest.health_endpoint or newest.check or newest.checks)
 
     def keys(self) -> list[Key]:
-        """Return the keys of all instances; a copy."""
+        """Return the addresses of all services; a copy."""
         return list(self._state.slots)
+
+    def keys_of_host(self, host: str) -> list[Key]:
+        """Return the addresses of all services at a host, in any spelling; sorted."""
+        return sorted(self._state.addresses.of_host(host))
+
+    def instance_keys(self) -> Iterator[InstanceKey]:
+        """Yield the keys of all instances, and of all records of machines.
+
+        The caller may pause. A key that changes meanwhile may be missed, or be there
+        although its instance is gone.
+        """
+        for key in self.keys():
+            yield from [slot.instance_key for slot in self._state.slots_at(key)]
+        yield from list(self._state.machines.slots)
+
+    def machine_records(self, name: str | None = None) -> list[Instance]:
+        """Return the records that have a name or address; None: all records.
+
+        See ``catalog.machines``.
+        """
+        machines = self._state.machines
+        if name is None:
+            return list(machines.shown.values())
+        return [machines.shown[key] for key in machines.records.of([host_value(name)])]
+
+    def machine_record(self, key: InstanceKey) -> Instance | None:
+        """Return the record of a machine with this key."""
+        return self._state.machines.shown.get(key)
+
+    def machine_records_over(self, registration: Registration) -> list[Instance]:
+        """Return the records that apply to a registration's instance."""
+        machines = self._state.machines
+        return machines.over(registration) if machines.slots else []
+
+    def instances_on(self, machine: str | Registration) -> list[Instance]:
+        """Return the instances on a machine, by one name or by those of a record."""
+        names = [host_value(machine)] if isinstance(machine, str) else names_of(machine)
+        return self._instances(self._state.slots_on(names))
 
     def drain(self, key: Key) -> Drain | None:
         """Return the drain of an instance, which may be away."""

@@ -22,8 +22,10 @@ from registry.health.plan import CheckSettings
 from registry.health.scheduler import MAX_AT_ONCE
 from registry.health.second_opinion import OpinionGiver
 from registry.ports import Prober
+from registry.protocols.consul.annotations import machine_of
 from registry.replication.context import ReplicaContext
 from registry.replication.respelling import Respelling
+from registry.replication.separating import Separating
 
 AddDuty = Callable[[str, Callable[[], Awaitable[None]]], None]
 
@@ -49,6 +51,7 @@ class Duties(Listener):
         self.monitor = HealthMonitor(context, prober, settings, max_probes)
         self._opinions = OpinionGiver(context, prober, settings)
         self._respelling = Respelling(context)
+        self._separating = Separating(context, machine_of)
         context.listen(self)
 
     def applied(self, index: int, events: list[CatalogEvent]) -> None:
@@ -68,6 +71,7 @@ class Duties(Listener):
         add_duty("leases", self._end_leases)
         add_duty("health", self.monitor.run)
         add_duty("addresses", self._respelling.run)
+        add_duty("separating", self._separating.run)
 
     async def _end_leases(self) -> None:
         # First the lease clock must have seen that the leader changed.

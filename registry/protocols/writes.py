@@ -65,6 +65,13 @@ class Rights:
         """True if the client may register every service."""
         return self.covers(EVERY)
 
+    def services(self) -> tuple[str, ...]:
+        """Return the names, or prefixes with `*`, that the client may register."""
+        grant = judged_grant(self._request)
+        if grant is None or self.covers_all():
+            return (EVERY,)
+        return grant.services.get(Right.REGISTER, ())
+
     def confined(self, request: RegistrationRequest) -> RegistrationRequest:
         """Return a registration whose probes have no more rights than this client.
 

@@ -196,9 +196,14 @@ class Discovery:
         view = self._catalog.service(name)
         if view is None:
             return ServiceAnswer(name, self._catalog.removal_index(name), ())
-        listed = view.listed if wanted is HEALTHY else view.instances
-        if wanted.status is Status.HEALTHY and wanted is not HEALTHY:
+        if wanted is HEALTHY:
+            listed = view.listed
+        elif wanted is EVERY:
+            listed = view.instances
+        elif wanted.status is Status.HEALTHY:
             listed = view.listed_of(wanted.matches)
+        else:
+            listed = view.preferring(wanted.matches).instances
         return ServiceAnswer(name, view.index, listed)
 
     def name_of(self, service_id: str) -> str | None:

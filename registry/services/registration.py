@@ -28,7 +28,7 @@ from registry.catalog.commands import (
     SetStatus,
 )
 from registry.catalog.outcomes import Code
-from registry.catalog.records import Slot, key_of
+from registry.catalog.records import Slot
 from registry.catalog.views import Catalog
 from registry.errors import (
     AddressDenied,
@@ -315,7 +315,7 @@ class Registrar:
             at_ms=self._clock.wall_ms(),
             ttl_seconds=settings.ttl_seconds if ttl_s is None else ttl_s,
             initial_status=request.initial_status or status,
-            exclusive=settings.exclusive and may_replace,
+            exclusive=settings.exclusive and may_replace and bool(request.name),
             expected=request.expected,
         )
         return Prepared(with_schema(command), request.service_id is not None)
@@ -472,7 +472,7 @@ class Registrar:
         slot = None
         if registration is not None and name in ("", registration.name):
             # The slot has the instance's own status, which a drain only hides.
-            slot = self._catalog.slot(key_of(registration))
+            slot = self._catalog.slot_of(registration)
         if registration is None or slot is None:
             # The registration ended after its renewal.
             raise _unknown_id(service_id)

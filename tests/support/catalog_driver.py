@@ -65,8 +65,9 @@ def unlisten(machine: CatalogMachine, listener: Listener) -> None:
 class CatalogDriver:
     """A machine and a log that only grows; ``index`` is that of the last entry."""
 
-    def __init__(self, limits: Limits = LIMITS) -> None:
+    def __init__(self, limits: Limits = LIMITS, schema: int = 0) -> None:
         self.machine = CatalogMachine(limits)
+        self.machine.agreed(schema)
         self.catalog = self.machine.catalog
         self.index = 0
 
@@ -95,6 +96,7 @@ class CatalogDriver:
         tags: tuple[str, ...] = (),
         check: Check | None = None,
         exclusive: bool = False,
+        **more: object,
     ) -> Outcome:
         """Commit a Register."""
         command = Register(
@@ -108,6 +110,7 @@ class CatalogDriver:
             initial_status=initial_status,
             check=check,
             exclusive=exclusive,
+            **more,
         )
         return self.apply(msgspec.structs.replace(command, schema=needing(command)))
 

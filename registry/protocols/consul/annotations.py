@@ -7,6 +7,7 @@ the default.
 
 import orjson
 
+from registry.addresses import canonical_host
 from registry.model import InstanceDescription, Registration
 
 # The id as the client knows it, if it differs from ours.
@@ -54,3 +55,15 @@ def consul_id(registration: Registration) -> str:
 def node_name(described: InstanceDescription) -> str:
     """Return the node of an instance: its host, unless the client has named one."""
     return text(described, NODE) or described.host
+
+
+def machine_of(described: InstanceDescription) -> tuple[str, ...]:
+    """Return the field ``machine`` for a registration with these annotations.
+
+    A service of the catalog's paths is on its node. A service of the agent's paths is
+    on the machine of its client, and on that of its host, which is shown as its node.
+    """
+    if node := text(described, NODE):
+        return (node,)
+    origin, host = text(described, ORIGIN), canonical_host(described.host)
+    return (host, origin) if origin and origin != host else ()

@@ -85,7 +85,7 @@ class Listings:
         found = cached[1] if cached and cached[0] == stamp else None
         if found is None:
             views = filter(None, map(self._catalog.service, names))
-            distinct = {i.registration.tags for view in views for i in view.instances}
+            distinct = {i.registration.tags for view in views for i in view.every()}
             found = frozenset().union(*map(_in_lower_case, distinct))
             size_bytes = getsizeof(found) + sum(map(getsizeof, found))
             self._tags.put(names, (stamp, found), size_bytes)

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from registry.catalog.policy import Balancing, Subset, ZoneUse
 from registry.catalog.records import ServiceView, is_forced_open
 from registry.catalog.views import Catalog, is_listed
-from registry.model import Registration, Status
+from registry.model import Instance, Registration, Status
 from registry.pacer import Lane
 from registry.protocols.host_addresses import HostAddresses
 from registry.protocols.xds.resources import Client, Document, Kind, Resource
@@ -111,13 +111,16 @@ class Endpoints:
         listed: list[Registration] = []
         cut_off: list[Registration] = []
         expected: Counter[str] = Counter()
-        async for part in self._lane.slices(view.instances):
-            for instance in part:
+
+        def is_wanted(instance: Instance) -> bool:
+            each = instance.registration
+            if not each.port or (is_required and each.zone != zone):
+                return False
+            return subset is None or is_in(each, subset)
+
+        async for part in self._lane.slices(view.preferring(is_wanted).instances):
+            for instance in filter(is_wanted, part):
                 each = instance.registration
-                if not each.port or (is_required and each.zone != zone):
-                    continue
-                if subset is not None and not is_in(each, subset):
-                    continue
                 expected[each.zone] += bool(each.weight)
                 if is_listed(instance, is_panic=False):
                     listed.append(each)

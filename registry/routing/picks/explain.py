@@ -54,7 +54,8 @@ def verdicts(
     chosen = key_of(choice.instance.registration)
     subset = subset_of(service.policy.routes, choice.part)
     found = []
-    for number, instance in enumerate(service.instances):
+    instances = service.instances_for(choice.part, wanted.filters, wanted.zone)
+    for number, instance in enumerate(instances):
         key = key_of(instance.registration)
         if number >= MAX_EXPLAINED and key != chosen:
             continue
@@ -79,7 +80,7 @@ def reasons(
     """Return, for a service without a candidate, the number of instances by reason."""
     counts: Counter[str] = Counter()
     subsets = [subset_of(service.policy.routes, part) for part in parts]
-    for instance in service.instances:
+    for instance in service.instances_for(parts[0], wanted.filters, wanted.zone):
         reason = reason_in(service, subsets, instance, wanted)
         is_healthy = instance.status is Status.HEALTHY
         if is_healthy and address_of(key_of(instance.registration)) in excluded:

@@ -21,9 +21,9 @@ from functools import partial
 
 from registry.balancing import POLICIES
 from registry.balancing.policy import BalancingPolicy, Candidate, Pool
-from registry.catalog.commands import Key
+from registry.catalog.commands import InstanceKey, Key
 from registry.catalog.policy import DEFAULT, Policy, ZoneUse
-from registry.catalog.records import ServiceView, key_of
+from registry.catalog.records import ServiceView, instance_key, key_of
 from registry.catalog.views import Catalog
 from registry.model import Instance
 from registry.routing.picks.selection import (
@@ -156,7 +156,7 @@ class ServicePools:
         slow_start: SlowStart,
         random: Callable[[], float],
         load: Callable[[str], int],
-        shown: Callable[[Key], Instance | None],
+        shown: Callable[[InstanceKey], Instance | None],
         resized: Callable[[int, int], None],
     ) -> None:
         """``shown(key)``: the present state of an instance.
@@ -167,6 +167,7 @@ class ServicePools:
         self.index = -1
         self.policy = DEFAULT
         self.instances: tuple[Instance, ...] = ()
+        self._view: ServiceView | None = None
         self.load = load
         # The service has changed since, so each pick needs ``is_current``.
         self.is_stale = False
@@ -189,10 +190,11 @@ class ServicePools:
         if len(view.instances) > SMALL:
             self.rest_until_s = now_s + REST_S * len(view.instances)
         self.index, self.instances = view.index, view.instances
+        self._view = view
         self.policy = policy
         self._zones = set()
         if policy.balancing.zone is not ZoneUse.IGNORE:
-            self._zones = {i.registration.zone for i in view.instances}
+            self._zones = {i.registration.zone for i in view.every()}
 
     def clear(self) -> None:
         """Drop all pools."""
@@ -204,13 +206,33 @@ class ServicePools:
         """Return whether an instance is unchanged since the pool was made."""
         if not self.is_stale:
             return True
-        was, now = side.instances[place], self._shown(side.keys[place])
+        was = side.instances[place]
+        now = self._shown(instance_key(was.registration))
         return (
             now is not None
             and now.registration is was.registration
             and now.status is was.status
             and now.breaker == was.breaker
         )
+
+    def instances_for(
+        self, part: Part, filters: InstanceFilter, zone: str
+    ) -> tuple[Instance, ...]:
+        """Return one instance for each address: one that suits a pick, if any does."""
+        if self._view is None:
+            return ()
+        subset = subset_of(self.policy.routes, part)
+        is_required = bool(zone) and self.policy.balancing.zone is ZoneUse.REQUIRE
+
+        def suits(instance: Instance) -> bool:
+            registration = instance.registration
+            return (
+                (subset is None or is_in(registration, subset))
+                and filters.matches(instance)
+                and (not is_required or registration.zone == zone)
+            )
+
+        return self._view.preferring(suits).instances
 
     def released(self, address: str) -> None:
         """Tell the balancers that a call to an instance has ended."""
@@ -287,7 +309,7 @@ class ServicePools:
         balancing = self.policy.balancing
         subset = subset_of(self.policy.routes, part)
         matches = None if filters == EVERY else filters.matches
-        instances = self.instances
+        instances = self.instances_for(part, filters, zone)
         if zone and balancing.zone is ZoneUse.REQUIRE:
             instances = tuple([i for i in instances if i.registration.zone == zone])
         sifted = sift(instances, subset, matches, panic_pct=balancing.panic_pct)
@@ -391,7 +413,7 @@ class Pools:
                 slow_start=self._slow_start,
                 random=self._random,
                 load=partial(self._load, name),
-                shown=self._catalog.shown,
+                shown=self._catalog.instance_at,
                 resized=self._resize,
             )
         service.update(view, self._catalog.policy_in_force(name), now_s)

@@ -65,8 +65,10 @@ class TrialPermits(Listener):
             instance = self._instance(deal)
             if instance is None or now_s >= deal.until_s:
                 self._drop(deal.key)
-            elif instance.status is Status.HEALTHY and is_suitable(instance):
-                return deal, instance
+                continue
+            for each in (instance, *self._catalog.instances_at(deal.key)):
+                if each.status is Status.HEALTHY and is_suitable(each):
+                    return deal, each
         return None
 
     def use(self, deal: Deal) -> None:

@@ -2,6 +2,7 @@
 
 import time
 
+from registry.catalog.commands import SEPARATE_INSTANCES, Renew
 from registry.catalog.limits import Limits
 from registry.catalog.outcomes import Code
 from registry.model import ServiceName, Status
@@ -47,7 +48,7 @@ def test_an_exclusive_registration_takes_the_address_from_others() -> None:
     assert log.catalog.removal_index("web") == log.index
 
 
-def test_a_heartbeat_does_not_revive_a_replaced_registration() -> None:
+def test_before_schema_9_a_heartbeat_does_not_revive_a_replaced_registration() -> None:
     log = CatalogDriver()
     log.register("a", name="web")
     log.register("b", name="api", exclusive=True)
@@ -138,3 +139,27 @@ def test_a_refused_exclusive_registration_ends_no_others() -> None:
 
     assert taken.code is Code.SERVICE_ID_TAKEN
     assert names(log) == ("web",)
+
+
+def test_a_heartbeat_revives_a_replaced_registration_and_both_stay() -> None:
+    log = CatalogDriver(schema=SEPARATE_INSTANCES)
+    log.register("a", name="web", exclusive=True)
+    log.register("b", name="api", exclusive=True)
+    by_check = Renew(schema=2, service_ids=("a",), at_ms=0, by_check=True)
+    assert log.apply(by_check).items == (Code.UNKNOWN_SERVICE_ID,)
+    assert names(log) == ("api",)
+
+    assert log.renew("a") == (Code.REVIVED,)
+    log.register("b", name="api", exclusive=True)
+    log.register("a", name="web", exclusive=True)
+    assert names(log) == ("api", "web")
+
+
+def test_a_registration_that_shares_its_address_neither_ends_nor_is_ended() -> None:
+    log = CatalogDriver(schema=SEPARATE_INSTANCES)
+    log.register("a", name="web", exclusive=True)
+    log.register("b", name="api", exclusive=True, shares_address=True)
+    assert names(log) == ("web", "api")
+
+    log.register("c", name="db", exclusive=True)
+    assert names(log) == ("api", "db")

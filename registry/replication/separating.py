@@ -1,0 +1,68 @@
+"""After the upgrade to schema 9, the leader splits stored registrations by their ids.
+
+Those of Consul's and Eureka's clients shared one instance at each address before. New
+ones are separate from the start, so each leadership needs only one pass.
+"""
+
+import asyncio
+from collections.abc import Callable
+
+import structlog
+
+from registry.catalog.commands import Separate, Separation
+from registry.errors import RegistryError
+from registry.model import Registration
+from registry.replication.context import ReplicaContext
+
+# The registrations in one command, which takes a few milliseconds to apply.
+ITEMS_AT_ONCE = 100
+# The pause before the next look whether the upgrade is finalized, or after a failure.
+LOOK_EACH_S = 0.25
+
+# Returns ``machine`` of a registration that was stored without that field.
+MachineOf = Callable[[Registration], tuple[str, ...]]
+
+_log = structlog.stdlib.get_logger("registry")
+
+
+class Separating:
+    """A duty of the leader."""
+
+    def __init__(self, context: ReplicaContext, machine_of: MachineOf) -> None:
+        self._context = context
+        self._catalog = context.catalog
+        self._machine_of = machine_of
+
+    async def run(self) -> None:
+        """Split the registrations once the upgrade is finalized."""
+        while not self._catalog.separates or not await self._separate_all():
+            await asyncio.sleep(LOOK_EACH_S)
+        await asyncio.Event().wait()  # A duty lasts as long as the leadership.
+
+    async def _separate_all(self) -> bool:
+        """Return whether nothing is left to split."""
+        items = await self._items()
+        try:
+            for start in range(0, len(items), ITEMS_AT_ONCE):
+                some = tuple(items[start : start + ITEMS_AT_ONCE])
+                at_ms = self._context.clock.wall_ms()
+                await self._context.propose(Separate(items=some, at_ms=at_ms))
+        except RegistryError as error:
+            _log.info("Registrations are split by id later", reason=error.code)
+            return False
+        if items:
+            _log.info("Registrations split by id", registrations=len(items))
+        return True
+
+    async def _items(self) -> list[Separation]:
+        """Return those with annotations, which only these protocols write."""
+        catalog, lane = self._catalog, self._context.pacer.lane("separating")
+        found: list[Separation] = []
+        async for keys in lane.slices(catalog.keys()):
+            ids = (i for slot in map(catalog.slot, keys) if slot for i in slot.ids)
+            found += [
+                Separation(each.service_id, each.generation, self._machine_of(each))
+                for each in map(catalog.registration, ids)
+                if each is not None and each.annotations
+            ]
+        return found
