@@ -10,7 +10,7 @@ from cluster.state_machine import Withdrawn as Withdrawn
 from cluster.status import ClusterView as ClusterView
 from cluster.status import Condition as Condition
 from cluster.status import MemberView as MemberView
-from registry.model import Finding, NamedCheck
+from registry.model import NamedCheck
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,8 +164,8 @@ class Target:
     expected_status: int = 0
     # The named check that it is for, which has further options of the probe.
     check: NamedCheck | None = None
-    # More probes of the same instance, to be made at the same time. All must pass.
-    others: tuple["Target", ...] = ()
+    # The address that registered the check; empty if it is not known.
+    origin: str = ""
     # Another probe at the same time. It is enough if one of the two passes.
     alternative: "Target | None" = None
 
@@ -182,8 +182,8 @@ class ProbeResult:
     is_inconclusive: bool = False
     # It passed, but with a warning.
     is_warning: bool = False
-    # One for each named check among the target and its others.
-    findings: tuple[Finding, ...] = ()
+    # How the body of a failed answer began, if it may be kept. Never logged.
+    body: str = ""
 
 
 class Prober(Protocol):

@@ -4,16 +4,25 @@ Each class is a queue that belongs to one leadership.
 """
 
 import asyncio
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping, Sequence
 
 from registry.catalog.cause_texts import CHECK_FAILED
-from registry.catalog.commands import Key, Renew, SetStatus
+from registry.catalog.commands import InstanceKey, Renew, SetStatus
+from registry.catalog.limits import MAX_CAUSE_LENGTH
+from registry.catalog.named_checks import failing_probes, is_news
 from registry.catalog.records import Slot
+from registry.catalog.state import Bodies
+from registry.catalog.views import Catalog
 from registry.errors import RegistryError
-from registry.health.checked_instance import CheckedInstance
+from registry.health.running_check import (
+    Failing,
+    RunningCheck,
+    Verdict,
+    combined,
+    stored_verdict,
+)
 from registry.health.thresholds import FLAPPING
-from registry.model import CheckState, Finding, Status
+from registry.model import Registration, Status
 from registry.replication.context import ReplicaContext
 from registry.replication.work_queue import WorkQueue
 
@@ -38,9 +47,9 @@ class CheckRenewals:
 
     def __init__(self, context: ReplicaContext) -> None:
         self._context = context
-        self._queue: WorkQueue[CheckedInstance, CheckedInstance] = WorkQueue()
+        self._queue: WorkQueue[RunningCheck, RunningCheck] = WorkQueue()
 
-    def passed(self, checked: CheckedInstance) -> None:
+    def passed(self, checked: RunningCheck) -> None:
         """Take a proof of life. It goes into the log if the last one there is old."""
         plan = checked.plan
         if plan.lease_s == 0 or checked.judgement.is_expired:
@@ -51,7 +60,7 @@ class CheckRenewals:
             checked.renew_after_s = now_s + plan.lease_s / 3 - plan.interval_s
             self._put(checked)
 
-    def failed(self, checked: CheckedInstance) -> None:
+    def failed(self, checked: RunningCheck) -> None:
         """Put the last proof of life into the log, as no other may follow soon."""
         if checked.has_passed_since and not checked.judgement.is_expired:
             self._put(checked)
@@ -62,11 +71,11 @@ class CheckRenewals:
             self._propose, size=MAX_IDS, in_flight=MAX_RENEWALS, gather_s=GATHER_S
         )
 
-    def _put(self, checked: CheckedInstance) -> None:
+    def _put(self, checked: RunningCheck) -> None:
         checked.has_passed_since = False
         self._queue.put(checked, checked)
 
-    async def _propose(self, batch: list[CheckedInstance]) -> None:
+    async def _propose(self, batch: list[RunningCheck]) -> None:
         command = Renew(
             service_ids=tuple([checked.service_id for checked in batch]),
             at_ms=self._context.clock.wall_ms(),
@@ -80,83 +89,122 @@ class CheckRenewals:
                 checked.has_passed_since = True
 
 
-@dataclass(frozen=True, slots=True)
-class _Change:
-    checked: CheckedInstance
-    status: Status
-    cause: str
+def failing_of(catalog: Catalog, registration: Registration) -> Failing:
+    """Return the stored results of the probed checks that do not pass."""
+    if not registration.checks:
+        return {}
+    results = catalog.results(registration.service_id)
+    return {result.check_id: result for result in failing_probes(registration, results)}
 
 
 class StatusChanges:
-    """Proposes the status changes that checks ask for, at most one per instance.
+    """Proposes the verdicts of checks, with one command at a time for each instance.
 
-    The next probe can replace or withdraw a change that is still waiting. A change in
-    flight names its generation, so it cannot hit a later registration. A failed
-    proposal is not repeated here: the next probe asks for the change again.
+    So each command knows the results that the one before it has stored. The next probe
+    can replace or withdraw a verdict that is still waiting. A command in flight names
+    its generation, so it cannot hit a later registration. A failed proposal is not
+    repeated here: the next probe gives the verdict again.
     """
 
     def __init__(
-        self, context: ReplicaContext, *, failed: Callable[[CheckedInstance], None]
+        self,
+        context: ReplicaContext,
+        checks: Mapping[InstanceKey, Sequence[RunningCheck]],
+        *,
+        failed: Callable[[RunningCheck], None],
     ) -> None:
-        """``failed`` is called with an instance if its change was not committed."""
+        """``failed`` is called with a check if its verdict was not committed."""
         self._context = context
+        self._catalog = context.catalog
+        self._checks = checks
         self._failed = failed
-        self._queue: WorkQueue[Key, _Change] = WorkQueue()
+        self._queue: WorkQueue[InstanceKey, InstanceKey] = WorkQueue()
 
-    def put(self, checked: CheckedInstance, status: Status, cause: str) -> None:
-        """Propose a change soon, unless a change of this instance is in flight."""
-        if not self._queue.is_in_flight(checked.key):
-            self._queue.put(checked.key, _Change(checked, status, cause))
+    def put(self, checked: RunningCheck, status: Status, cause: str) -> None:
+        """Propose a verdict soon, unless one of this check is in flight."""
+        if not checked.is_in_flight:
+            checked.verdict = Verdict(status, cause[:MAX_CAUSE_LENGTH])
+            self._queue.put(checked.key, checked.key)
 
-    def withdraw(self, key: Key, *, but: Status | None = None) -> None:
-        """Drop the change that is waiting, unless it is to the status ``but``."""
-        change = self._queue.waiting(key)
-        if change is not None and change.status is not but:
-            self._queue.discard(key)
+    def withdraw(self, checked: RunningCheck, *, but: Status | None = None) -> None:
+        """Drop the verdict that is waiting, unless it is the status ``but``."""
+        if checked.verdict is not None and checked.verdict.status is not but:
+            checked.verdict = None
 
-    def is_pending(self, key: Key) -> bool:
-        """Tell if a change is waiting or in flight."""
-        return key in self._queue
+    def is_pending(self, checked: RunningCheck) -> bool:
+        """Tell if a verdict of a check is waiting or in flight."""
+        return checked.is_in_flight or checked.verdict is not None
 
     async def run(self) -> None:
         """Propose until cancelled."""
         await self._queue.run(self._propose, in_flight=MAX_STATUS_CHANGES)
 
-    async def _propose(self, change: _Change) -> None:
-        checked = change.checked
-        command = SetStatus(
-            service_id=checked.service_id,
-            generation=checked.generation,
-            status=change.status,
-            cause=change.cause,
-            at_ms=self._context.clock.wall_ms(),
-            by_check=True,
-            findings=_findings_for(change.status, checked.findings),
-        )
+    async def _propose(self, key: InstanceKey) -> None:
+        checks = self._checks.get(key, ())
+        judged = [checked for checked in checks if checked.verdict is not None]
+        command = self._command(checks) if judged else None
+        for checked in judged:
+            checked.verdict, checked.is_in_flight = None, command is not None
+        if command is None:
+            return
         try:
             await self._context.propose(command)
         except RegistryError:
-            self._failed(checked)
+            for checked in judged:
+                self._failed(checked)
+        finally:
+            for checked in judged:
+                checked.is_in_flight = False
 
+    def _command(self, checks: Sequence[RunningCheck]) -> SetStatus | None:
+        """Return the command for the waiting verdicts; None if it changes nothing."""
+        catalog, service_id = self._catalog, checks[0].service_id
+        lease = catalog.lease(service_id)
+        if lease is None or not checks[0].is_of(lease):
+            return None
+        slot = catalog.slot_of(lease.registration)
+        failing = failing_of(catalog, lease.registration)
+        status, cause = combined(checks, slot, failing)
+        stored = {result.check_id: result for result in catalog.results(service_id)}
+        found = (c.finding(c.verdict.status) for c in checks if c.verdict is not None)
+        findings = [f for f in found if f and is_news(f, stored[f.check_id])]
+        bodies = self._bodies(checks, slot, failing) if catalog.separates else ()
+        is_same = (status, cause) == (slot.status, slot.cause) and not findings
+        revives = lease.expired and status is Status.HEALTHY
+        if is_same and not revives and bodies == catalog.bodies(service_id):
+            return None
+        return SetStatus(
+            service_id=service_id,
+            generation=checks[0].generation,
+            status=status,
+            cause=cause,
+            at_ms=self._context.clock.wall_ms(),
+            by_check=True,
+            findings=tuple(findings),
+            bodies=bodies,
+        )
 
-def _findings_for(status: Status, findings: tuple[Finding, ...]) -> tuple[Finding, ...]:
-    """Return the findings to store with a status.
-
-    No probed check of a healthy instance is failing: if a check fails here, it has not
-    failed often enough yet, or the other replicas say that it passes.
-    """
-    if status is not Status.HEALTHY:
-        return findings
-    return tuple(
-        Finding(f.check_id, CheckState.PASSING) if f.state is CheckState.FAILING else f
-        for f in findings
-    )
+    def _bodies(
+        self, checks: Sequence[RunningCheck], slot: Slot, failing: Failing
+    ) -> Bodies:
+        """Return the last body of each check that is failing, or will be."""
+        stored = dict(self._catalog.bodies(checks[0].service_id))
+        bodies = []
+        for checked in checks:
+            check_id, result = checked.plan.check_id, checked.result
+            status = stored_verdict(check_id, slot, failing).status
+            body = stored.get(check_id)
+            if checked.verdict is not None:
+                status, body = checked.verdict.status, (result and result.body) or body
+            if body and status is Status.UNHEALTHY:
+                bodies.append((check_id, body))
+        return tuple(bodies)
 
 
 class StaleVerdicts:
     """Takes back the verdict of a check that no longer exists, as no probe would.
 
-    The check of the newest registration at an address speaks for all of them. If that
+    The check of an instance's newest registration speaks for all of them. If that
     registration leaves (a new version with a wrong path is rolled back), an older one
     without a check may be the newest again. It lives by its heartbeats, so the status
     that the check found no longer holds. The same goes for `starting` if only that
@@ -165,18 +213,18 @@ class StaleVerdicts:
 
     def __init__(self, context: ReplicaContext) -> None:
         self._context = context
-        self._queue: WorkQueue[Key, Key] = WorkQueue()
+        self._queue: WorkQueue[InstanceKey, InstanceKey] = WorkQueue()
 
     def look(self, slot: Slot) -> None:
         """Examine an instance without a check soon, if a check may have judged it."""
         if _is_by_check(slot):
-            self._queue.put(slot.key, slot.key)
+            self._queue.put(slot.instance_key, slot.instance_key)
 
     async def run(self) -> None:
         """Take back one verdict after the other, until cancelled."""
         await self._queue.run(self._take_back, in_flight=1)
 
-    async def _take_back(self, key: Key) -> None:
+    async def _take_back(self, key: InstanceKey) -> None:
         slot = self._context.catalog.slot(key)
         if slot is None or not _is_by_check(slot):
             return

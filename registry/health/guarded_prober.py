@@ -6,7 +6,6 @@
     still until after the time-out      been there while the process could not read it
 
 The leader's scheduler and the replicas that are asked for an opinion probe through one.
-It also makes the probes of an instance with several checks, and sums them up.
 """
 
 import asyncio
@@ -14,8 +13,7 @@ from dataclasses import replace
 
 import structlog
 
-from registry.catalog.limits import MAX_CAUSE_LENGTH, MAX_OUTPUT_LENGTH
-from registry.model import CheckState, Finding
+from registry.catalog.limits import MAX_CAUSE_LENGTH
 from registry.ports import Clock, Prober, ProbeResult, Target
 
 # A probe that exceeds its own time-out by this is stopped from outside.
@@ -42,14 +40,10 @@ class GuardedProber:
         self._logged_s = -LOGGED_EACH_S
 
     async def probe(self, target: Target) -> ProbeResult:
-        """Probe a target and its others, each once."""
+        """Probe a target once, and its alternative at the same time."""
         if target.alternative is not None:
             return await self._probe_either(target, target.alternative)
-        if target.check is None and not target.others:
-            return await self._probe_one(target)
-        targets = (target, *target.others)
-        results = await asyncio.gather(*map(self._probe_one, targets))
-        return _summed_up(list(zip(targets, results, strict=True)))
+        return await self._probe_one(target)
 
     async def _probe_either(self, own: Target, other: Target) -> ProbeResult:
         """Return the better result. A failure names both causes, the other's first."""
@@ -86,23 +80,3 @@ class GuardedProber:
             self._logged_s = now_s
             log.exception("Health check raised an exception", kind=target.kind)
         return DEFECT
-
-
-def _summed_up(probed: list[tuple[Target, ProbeResult]]) -> ProbeResult:
-    """Return the worst result: a sure failure, else an inconclusive one."""
-    findings = tuple(
-        Finding(target.check.id, _state_of(result), result.cause[:MAX_OUTPUT_LENGTH])
-        for target, result in probed
-        if target.check is not None and not result.is_inconclusive
-    )
-    target, worst = min(probed, key=lambda p: (p[1].passed, p[1].is_inconclusive))
-    cause = worst.cause
-    if target.check is not None and len(probed) > 1 and not worst.passed:
-        cause = f"{target.check.id[: MAX_CAUSE_LENGTH // 2]}: {cause}"
-    return replace(worst, cause=cause, findings=findings)
-
-
-def _state_of(result: ProbeResult) -> CheckState:
-    if not result.passed:
-        return CheckState.FAILING
-    return CheckState.WARNING if result.is_warning else CheckState.PASSING

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from math import inf
 
 from registry.catalog.records import Slot
-from registry.health.checked_instance import CheckedInstance
+from registry.health.running_check import RunningCheck
 from registry.model import ServiceId
 from registry.ports import Clock
 
@@ -20,7 +20,7 @@ SENDS_HEARTBEATS = "it sends heartbeats, which outrank its check"
 
 @dataclass(slots=True)
 class _Known:
-    checked: CheckedInstance
+    checked: RunningCheck
     # Heartbeats before this time are not known.
     since_s: float
     heartbeat_s: float | None = None
@@ -34,12 +34,12 @@ class LenientChecks:
         self._clock = clock
         self._known: dict[ServiceId, _Known] = {}
 
-    def follow(self, checked: CheckedInstance) -> None:
+    def follow(self, checked: RunningCheck) -> None:
         """Begin with a registration."""
         if checked.plan.is_lenient:
             self._known[checked.service_id] = _Known(checked, self._clock.now_s())
 
-    def forget(self, checked: CheckedInstance) -> None:
+    def forget(self, checked: RunningCheck) -> None:
         """End with it. Its id may have moved to another address meanwhile."""
         if self._of(checked) is not None:
             del self._known[checked.service_id]
@@ -50,19 +50,19 @@ class LenientChecks:
             for service_id in self._known.keys() & service_ids:
                 self._known[service_id].heartbeat_s = self._clock.now_s()
 
-    def passed(self, checked: CheckedInstance) -> None:
+    def passed(self, checked: RunningCheck) -> None:
         """Note that a check has passed."""
         if (known := self._of(checked)) is not None:
             known.has_passed = True
 
-    def has_heartbeats(self, checked: CheckedInstance) -> bool:
+    def has_heartbeats(self, checked: RunningCheck) -> bool:
         """True if its check is lenient, and a heartbeat came within the last TTL."""
         known = self._of(checked)
         if known is None or known.heartbeat_s is None:
             return False
         return self._clock.now_s() - known.heartbeat_s < (checked.plan.lease_s or inf)
 
-    def may_delist(self, checked: CheckedInstance, slot: Slot) -> bool:
+    def may_delist(self, checked: RunningCheck, slot: Slot) -> bool:
         """True if failures of its check may make the instance unhealthy."""
         if not checked.plan.is_lenient:
             return True
@@ -76,6 +76,6 @@ class LenientChecks:
         is_watched = self._clock.now_s() - known.since_s >= checked.plan.lease_s
         return is_watched and not self.has_heartbeats(checked)
 
-    def _of(self, checked: CheckedInstance) -> _Known | None:
+    def _of(self, checked: RunningCheck) -> _Known | None:
         known = self._known.get(checked.service_id)
         return known if known is not None and known.checked is checked else None

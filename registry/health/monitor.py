@@ -1,4 +1,4 @@
-"""The leader's health monitor: which instances are probed, and what follows from it.
+"""The leader's health monitor: which checks are probed, and what follows from it.
 
     catalog changes -> reconcile -> scheduler -> prober -> result -> judgement
 
@@ -6,6 +6,9 @@
     PASS, HOLD       status changes -> SetStatus
     SUSPECT          the other replicas are asked -> most agree: SetStatus unhealthy
                                                   -> else: "unreachable from a only"
+
+Each check has its own schedule, judgement and second opinion; ``running_check`` says
+what several mean for their instance. Records of machines are checked like instances.
 
 The status in the catalog is the only one, and a judgement follows it, whatever changed
 it. Each leadership begins with nothing but the catalog: counts are at zero, no status
@@ -18,6 +21,8 @@ Heartbeats outrank a lenient check: see ``lenient_checks``.
 
 import asyncio
 from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
 from heapq import heapify, heappop
 from itertools import islice
 
@@ -25,18 +30,29 @@ import structlog
 
 from registry.addresses import host_port
 from registry.catalog.cause_texts import CHECK_FAILED, CHECK_PASSED
-from registry.catalog.commands import Key, Opinion, Renew, Suspect
+from registry.catalog.commands import InstanceKey, Key, Opinion, Renew, Suspect
 from registry.catalog.machine import Listener
 from registry.catalog.named_checks import is_news
 from registry.catalog.records import Lease, Slot
-from registry.health.check_writes import CheckRenewals, StaleVerdicts, StatusChanges
-from registry.health.checked_instance import CheckedInstance
+from registry.health.check_writes import (
+    CheckRenewals,
+    StaleVerdicts,
+    StatusChanges,
+    failing_of,
+)
 from registry.health.lenient_checks import SENDS_HEARTBEATS, LenientChecks
-from registry.health.plan import CheckSettings, Plan, plan_of
+from registry.health.plan import CheckSettings, Plan, plans_of
+from registry.health.running_check import (
+    REPORTED_UNHEALTHY,
+    RunningCheck,
+    Verdict,
+    named,
+    stored_verdict,
+)
 from registry.health.scheduler import MAX_AT_ONCE, Scheduler
 from registry.health.second_opinion import SecondOpinion
 from registry.health.supervise import supervise
-from registry.health.thresholds import FLAPPING, Action, Judgement
+from registry.health.thresholds import FLAPPING, SOON_S, Action, Judgement, Step
 from registry.model import Status
 from registry.ports import (
     PartlyReachable,
@@ -56,8 +72,9 @@ LATE_S = 5.0
 # As in COMPLAINTS of ``registry.services.advice``.
 CHECKS_LATE = "checks_late"
 CHECKS_INCONCLUSIVE = "checks_inconclusive"
-REPORTED = "reported unhealthy"
 UNREACHABLE = "unreachable from "
+# A failing check stores another body at most so often: many bodies hold the time.
+BODY_EACH_S = 60.0
 
 log = structlog.get_logger()
 
@@ -81,7 +98,7 @@ class HealthMonitor(Listener):
         self._leadership: Leadership | None = None
         context.listen(self)
 
-    def changed(self, keys: list[Key]) -> None:
+    def instances_changed(self, keys: list[InstanceKey]) -> None:
         if self._leadership is not None:
             self._leadership.changed(keys)
 
@@ -101,7 +118,7 @@ class HealthMonitor(Listener):
             self._leadership.opinions.opined(command)
 
     def check_soon(self, key: Key) -> None:
-        """Check an instance at once if this replica leads and there is a check."""
+        """Check an address at once if this replica leads and there is a check."""
         if self._leadership is not None:
             self._leadership.check_soon(key)
 
@@ -159,43 +176,45 @@ class Leadership:
         self._clock = context.clock
         self._lane = context.pacer.lane("health monitor")
         self._monitor = monitor
-        self._checked: dict[Key, CheckedInstance] = {}
-        self._changed: WorkQueue[Key, None] = WorkQueue()
-        # Instances that fail here, but are healthy because most other replicas reach
-        # them.
-        self.partly: dict[Key, PartlyReachable] = {}
-        # Instances whose last checks failed for reasons of the registry itself, so that
-        # their status may be wrong. After one such check an instance is only `_missed`.
-        self.unseen: set[Key] = set()
-        self._missed: set[Key] = set()
+        self._checks: dict[InstanceKey, tuple[RunningCheck, ...]] = {}
+        self._changed: WorkQueue[InstanceKey, None] = WorkQueue()
+        # Checks that fail here, but pass at most other replicas.
+        self.partly: dict[RunningCheck, PartlyReachable] = {}
+        # Checks whose last probes failed for reasons of the registry itself, so that
+        # their status may be wrong. After one such probe a check is only `_missed`.
+        self.unseen: set[RunningCheck] = set()
+        self._missed: set[RunningCheck] = set()
         self.lenient = LenientChecks(self._clock)
-        self.scheduler = Scheduler(
+        self.scheduler: Scheduler[RunningCheck] = Scheduler(
             self, monitor.prober, self._clock, monitor.max_probes
         )
         self.opinions = SecondOpinion(context, self)
-        self._status_changes = StatusChanges(context, failed=self.undecided)
+        self._verdicts = StatusChanges(context, self._checks, failed=self.undecided)
         self._renewals = CheckRenewals(context)
         self._stale_verdicts = StaleVerdicts(context)
 
-    def changed(self, keys: list[Key]) -> None:
+    def changed(self, keys: list[InstanceKey]) -> None:
         """Reconcile these instances with the catalog soon."""
         # Most need nothing: they had no check, have none, and are healthy.
-        is_plain, checked = self._catalog.is_healthy_unprobed, self._checked
+        is_plain, checks = self._catalog.is_healthy_unprobed, self._checks
         for key in keys:
-            if key in checked or not is_plain(key):
+            if key in checks or not is_plain(key):
                 self._changed.put(key, None)
 
     def check_soon(self, key: Key) -> None:
-        """Check an instance at once, or let a check in progress finish."""
-        checked = self._checked.get(key)
-        if checked is not None:
-            now_s, is_ailing = self._clock.now_s(), checked.judgement.is_ailing
-            self.scheduler.probe_by(key, now_s, is_ailing=is_ailing)
+        """Probe an address at once, or let a probe in progress finish.
+
+        Strict checks keep their schedule.
+        """
+        for slot in self._catalog.slots_at(key):
+            for checked in self._checks.get(slot.instance_key, ()):
+                if not checked.plan.is_strict:
+                    self._probe_within(checked, 0.0)
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as group:
             group.create_task(self.scheduler.run())
-            group.create_task(self._status_changes.run())
+            group.create_task(self._verdicts.run())
             group.create_task(self._renewals.run())
             group.create_task(self._stale_verdicts.run())
             group.create_task(self.opinions.run())
@@ -211,8 +230,8 @@ class Leadership:
         In a random order, some could miss their check under one leader after the other
         until their leases end, if each leads for less than an interval.
         """
-        waiting: list[tuple[int, int, Key]] = []
-        async for key in self._lane.paced(self._catalog.keys()):
+        waiting: list[tuple[int, int, InstanceKey]] = []
+        async for key in self._lane.paced(self._catalog.instance_keys()):
             if (slot := self._catalog.slot(key)) is not None:
                 renewed_at = self._catalog.newest_lease(slot).renewed_at
                 waiting.append((renewed_at, len(waiting), key))
@@ -222,75 +241,93 @@ class Leadership:
             key = heappop(waiting)[-1]
             self._enter_known(key, (rank + self._context.random()) / count)
 
-    def _enter_known(self, key: Key, share: float) -> None:
+    def _enter_known(self, key: InstanceKey, share: float) -> None:
         """Enter an instance that was registered before this leadership."""
         slot = self._catalog.slot(key)
-        if slot is None or key in self._checked:
+        if slot is None or key in self._checks:
             return
-        lease = self._catalog.newest_lease(slot)
-        plan = plan_of(lease.registration, self._monitor.settings)
-        if plan is None:
-            self._stale_verdicts.look(slot)
-            return
-        expired, now_s = lease.expired, self._clock.now_s()
-        judgement = Judgement(plan, slot.status, is_expired=expired, begun_s=now_s)
-        self._add(key, lease, plan, judgement)
-        self._enter(key, share * plan.interval_s)
+        now_s = self._clock.now_s()
+        for checked in self._begin(slot, partial(Judgement, begun_s=now_s)):
+            plan = checked.plan
+            # It may have never been probed, and its interval may be an hour.
+            is_waiting = plan.is_strict and checked.judgement.status is Status.STARTING
+            self._enter(checked, share * (SOON_S if is_waiting else plan.interval_s))
 
-    def _reconcile(self, key: Key) -> None:
+    def _reconcile(self, key: InstanceKey) -> None:
         """Follow what the catalog shows of an instance."""
-        slot = self._catalog.slot(key)
-        lease = None if slot is None else self._catalog.newest_lease(slot)
-        checked, plan = self._checked.get(key), None
-        if slot is not None and lease is not None:
-            if checked is not None and checked.is_of(lease):
-                judgement, now_s = checked.judgement, self._clock.now_s()
-                expired = lease.expired
-                if judgement.follow(slot.status, is_expired=expired, now_s=now_s):
-                    self._probe_soon(checked)
+        slot, checks = self._catalog.slot(key), self._checks.get(key, ())
+        if slot is not None and checks:
+            lease = self._catalog.newest_lease(slot)
+            if checks[0].is_of(lease):
+                self._follow(checks, slot, lease)
                 return
-            plan = plan_of(lease.registration, self._monitor.settings)
-        self.partly.pop(key, None)
-        self._seen(key)
-        if checked is not None:  # What is in progress concerns the former registration.
-            self.opinions.withdraw(key)
-            self._status_changes.withdraw(key)
+        # What is in progress concerns the former registration.
+        for checked in self._checks.pop(key, ()):
+            self.partly.pop(checked, None)
+            self._seen(checked)
+            self.opinions.withdraw(checked)
             self.lenient.forget(checked)
-        if lease is None or slot is None or plan is None:
-            if checked is not None:
-                del self._checked[key]
-                self.scheduler.drop(key)
-            if slot is not None:
-                self._stale_verdicts.look(slot)
+            self.scheduler.drop(checked)
+        if slot is None:
             return
-        former = None if checked is None else checked.judgement
-        now_s = self._clock.now_s()
-        judgement = Judgement.of_new(plan, slot.status, now_s=now_s, former=former)
-        judgement.is_expired = lease.expired
-        self._add(key, lease, plan, judgement)
-        self._enter(key, 0.0)
+        formers, now_s = (
+            {c.plan.check_id: c.judgement for c in checks},
+            self._clock.now_s(),
+        )
 
-    def _add(self, key: Key, lease: Lease, plan: Plan, judgement: Judgement) -> None:
+        def judge(plan: Plan, status: Status) -> Judgement:
+            former = formers.get(plan.check_id)
+            return Judgement.of_new(plan, status, now_s=now_s, former=former)
+
+        for checked in self._begin(slot, judge):
+            self._enter(checked, 0.0)
+
+    def _follow(
+        self, checks: tuple[RunningCheck, ...], slot: Slot, lease: Lease
+    ) -> None:
+        failing = failing_of(self._catalog, lease.registration)
+        now_s = self._clock.now_s()
+        for checked in checks:
+            status = stored_verdict(checked.plan.check_id, slot, failing).status
+            judgement = checked.judgement
+            if judgement.follow(status, is_expired=lease.expired, now_s=now_s):
+                self._probe_within(checked, judgement.soon_s)
+
+    def _begin(
+        self, slot: Slot, judge: Callable[[Plan, Status], Judgement]
+    ) -> tuple[RunningCheck, ...]:
+        """Follow the checks of an instance's newest registration, and return them."""
+        lease, key = self._catalog.newest_lease(slot), slot.instance_key
         own = lease.registration
-        checked = CheckedInstance(key, own.service_id, own.generation, plan, judgement)
-        self._checked[key] = checked
-        self.lenient.follow(checked)
+        failing = failing_of(self._catalog, own)
+        checks = []
+        for plan in plans_of(own, self._monitor.settings):
+            judgement = judge(plan, stored_verdict(plan.check_id, slot, failing).status)
+            judgement.is_expired = lease.expired
+            checked = RunningCheck(key, own.service_id, own.generation, plan, judgement)
+            self.lenient.follow(checked)
+            checks.append(checked)
+        if not checks:
+            self._stale_verdicts.look(slot)
+            return ()
+        self._checks[key] = tuple(checks)
+        return self._checks[key]
 
-    def target(self, key: Key) -> Target | None:
-        checked = self._checked.get(key)
-        return None if checked is None else checked.plan.target
+    def target(self, checked: RunningCheck) -> Target | None:
+        return checked.plan.target
 
-    def probed(self, key: Key, result: ProbeResult, started_s: float) -> None:
+    def probed(
+        self, checked: RunningCheck, result: ProbeResult, started_s: float
+    ) -> None:
         """Act on the result of a probe, and schedule the next one."""
-        checked = self._checked.get(key)
-        slot = self._catalog.slot(key)
-        if checked is None or slot is None:
-            return  # The instance is gone, and `_reconcile` is about to follow.
-        now_s = self._clock.now_s()
+        slot = self._catalog.slot(checked.key)
+        if slot is None:
+            # The instance is gone, and `_reconcile` is about to follow.
+            self._enter(checked, checked.plan.interval_s)
+            return
+        plan, now_s = checked.plan, self._clock.now_s()
         self._context.observer.observe_check(
-            kind=checked.plan.kind,
-            passed=result.passed,
-            latency_s=now_s - started_s,
+            kind=plan.kind, passed=result.passed, latency_s=now_s - started_s
         )
         if result.passed:
             self.lenient.passed(checked)
@@ -298,142 +335,162 @@ class Leadership:
             self._overlook_failure(checked, slot, started_s)
             return
         if result.is_inconclusive:
-            self._not_seen(key, result.cause)
+            self._not_seen(checked, result.cause)
         else:
-            self._seen(key)
-        checked.findings = result.findings
+            self._seen(checked)
+        checked.result = result if plan.check_id or not result.passed else None
+        if plan.check_id and len(self._checks[checked.key]) > 1:
+            result = replace(result, cause=named(plan.check_id, result.cause))
         step = checked.judgement.observe(result, now_s)
+        self._enter(checked, started_s + self._delay_s(checked, step) - now_s)
+        if result.passed:
+            self.partly.pop(checked, None)
+            self.opinions.withdraw(checked)
+            self._verdicts.withdraw(checked)
+            self._prove_life(checked)
+            self._passed(checked, slot, step)
+            self._store_news(checked, slot, Status.HEALTHY)
+            self._monitor.on_passed(slot.key)
+            return
+        self._renewals.failed(checked)
+        self._verdicts.withdraw(checked, but=Status.UNHEALTHY)
+        if step.action is Action.SUSPECT and self._may_ask(checked):
+            checked.unhealthy_cause = step.cause
+            self.opinions.ask(checked)
+        if not result.is_inconclusive:
+            self._store_news(checked, slot, Status.UNHEALTHY)
+
+    def _delay_s(self, checked: RunningCheck, step: Step) -> float:
+        if checked.plan.is_strict:
+            return step.delay_s
         share = self._context.random()
         if step.is_first:
             # Instances that were registered together are not always probed together.
-            delay_s = max(checked.judgement.soon_s, step.delay_s * share)
-        else:
-            delay_s = step.delay_s * (1 - JITTER * share)
-        self._enter(key, started_s + delay_s - now_s)
-        if result.passed:
-            self.partly.pop(key, None)
-            self.opinions.withdraw(key)
-            self._status_changes.withdraw(key)
+            return max(checked.judgement.soon_s, step.delay_s * share)
+        return step.delay_s * (1 - JITTER * share)
+
+    def _prove_life(self, checked: RunningCheck) -> None:
+        """Renew the lease, unless another check of the instance is failing."""
+        if not any(
+            other is not checked and other.fails_here and other not in self.partly
+            for other in self._checks[checked.key]
+        ):
             self._renewals.passed(checked)
-            self._passed(checked, slot, step.action, step.cause)
-            self._store_findings(checked, slot, Status.HEALTHY)
-            self._monitor.on_passed(key)
-            return
-        self._renewals.failed(checked)
-        self._status_changes.withdraw(key, but=Status.UNHEALTHY)
-        if step.action is Action.SUSPECT and self._may_ask(slot):
-            checked.failure, checked.unhealthy_cause = result.cause, step.cause
-            checked.fails_here = not result.is_inconclusive
-            self.opinions.ask(checked)
-        self._store_findings(checked, slot, Status.UNHEALTHY)
 
     def _overlook_failure(
-        self, checked: CheckedInstance, slot: Slot, started_s: float
+        self, checked: RunningCheck, slot: Slot, started_s: float
     ) -> None:
         """Let a failed probe count for nothing, and take back what earlier ones did."""
-        self._seen(checked.key)
-        self._enter(
-            checked.key, started_s + checked.plan.interval_s - self._clock.now_s()
-        )
+        self._seen(checked)
+        self._enter(checked, started_s + checked.plan.interval_s - self._clock.now_s())
         if slot.cause.startswith((CHECK_FAILED, FLAPPING)):
-            self._status_changes.put(checked, Status.HEALTHY, SENDS_HEARTBEATS)
+            self._verdicts.put(checked, Status.HEALTHY, SENDS_HEARTBEATS)
 
-    def _store_findings(
-        self, checked: CheckedInstance, slot: Slot, found: Status
-    ) -> None:
-        """Store a new state of a named check that leaves the status as it is.
+    def _store_news(self, checked: RunningCheck, slot: Slot, found: Status) -> None:
+        """Store what leaves a check's status as it is: a warning, or another body.
 
-        Examples: a warning, or a second check that fails. ``found`` is the status that
-        the probe speaks for.
+        ``found`` is the status that the probe speaks for.
         """
-        if not checked.findings or slot.status is not found:
+        result = checked.result
+        if result is None or self._verdicts.is_pending(checked):
             return
-        if self._status_changes.is_pending(checked.key):
+        status, cause = self._stored(checked, slot)
+        if status is not found:
             return
-        stored = {r.check_id: r for r in self._catalog.results(checked.service_id)}
-        if any(
-            f.check_id in stored and is_news(f, stored[f.check_id])
-            for f in checked.findings
-        ):
-            self._status_changes.put(checked, slot.status, slot.cause)
+        finding, now_s = checked.finding(found), self._clock.now_s()
+        has_news = finding is not None and any(
+            stored.check_id == finding.check_id and is_news(finding, stored)
+            for stored in self._catalog.results(checked.service_id)
+        )
+        if result.body and now_s >= checked.body_after_s:
+            checked.body_after_s = now_s + BODY_EACH_S
+            has_news = True
+        if has_news:
+            self._verdicts.put(checked, status, cause)
 
-    def _seen(self, key: Key) -> None:
-        self._missed.discard(key)
-        self.unseen.discard(key)
+    def _stored(self, checked: RunningCheck, slot: Slot) -> Verdict:
+        """The judgement follows the catalog a moment later, so it may not know this."""
+        own = self._catalog.newest_lease(slot).registration
+        failing = failing_of(self._catalog, own)
+        return stored_verdict(checked.plan.check_id, slot, failing)
 
-    def _not_seen(self, key: Key, cause: str) -> None:
-        if key not in self._missed:
-            self._missed.add(key)
+    def _seen(self, checked: RunningCheck) -> None:
+        self._missed.discard(checked)
+        self.unseen.discard(checked)
+
+    def _not_seen(self, checked: RunningCheck, cause: str) -> None:
+        if checked not in self._missed:
+            self._missed.add(checked)
             return
         if not self.unseen:
-            name, host, port = key
+            name, host, port = checked.key[:3]
             log.warning(
                 "Health checks cannot tell how instances are",
                 reason=cause,
                 service_name=name,
                 address=host_port(host, port),
             )
-        self.unseen.add(key)
+        self.unseen.add(checked)
 
-    def _may_ask(self, slot: Slot) -> bool:
-        if slot.status is Status.UNHEALTHY and not self.opinions.has_room:
+    def _may_ask(self, checked: RunningCheck) -> bool:
+        if checked.judgement.status is Status.UNHEALTHY and not self.opinions.has_room:
             return False  # Questions about listed instances come first.
-        return not self._status_changes.is_pending(slot.key)
+        return not self._verdicts.is_pending(checked)
 
-    def _passed(
-        self, checked: CheckedInstance, slot: Slot, action: Action, cause: str
-    ) -> None:
-        is_reported = slot.cause.startswith(REPORTED)
-        if action is Action.PASS and not is_reported:
-            self._status_changes.put(checked, Status.HEALTHY, cause)
-        elif action is Action.HOLD and not (
-            is_reported or slot.cause.startswith(FLAPPING)
-        ):
-            self._status_changes.put(checked, slot.status, cause)
-        elif action is Action.NOTHING and slot.cause.startswith(UNREACHABLE):
-            self._status_changes.put(checked, slot.status, CHECK_PASSED)
+    def _passed(self, checked: RunningCheck, slot: Slot, step: Step) -> None:
+        if slot.cause.startswith(REPORTED_UNHEALTHY):
+            if step.action is Action.PASS and checked.plan.check_id:
+                # Only its result is stored.
+                self._verdicts.put(checked, Status.HEALTHY, step.cause)
+        elif step.action is Action.PASS:
+            self._verdicts.put(checked, Status.HEALTHY, step.cause)
+        elif step.action is Action.HOLD:
+            if not slot.cause.startswith(FLAPPING):
+                self._verdicts.put(checked, Status.UNHEALTHY, step.cause)
+        elif slot.cause.startswith(UNREACHABLE) and not self._is_partly(checked.key):
+            self._verdicts.put(checked, slot.status, CHECK_PASSED)
+
+    def _is_partly(self, key: InstanceKey) -> bool:
+        return any(checked in self.partly for checked in self._checks[key])
 
     def decided(
-        self, checked: CheckedInstance, *, failed: tuple[str, ...], dead: bool
+        self, checked: RunningCheck, *, failed: tuple[str, ...], dead: bool
     ) -> None:
-        """Act on what most replicas say about an instance that fails here."""
-        slot = self._catalog.slot(checked.key)
-        if slot is None or self._checked.get(checked.key) is not checked:
+        """Act on what most replicas say about a check that fails here."""
+        slot, result = self._catalog.slot(checked.key), checked.result
+        if slot is None or checked not in self._checks.get(checked.key, ()):
             return
-        is_reported = slot.cause.startswith(REPORTED)
-        if slot.status is Status.UNHEALTHY and (dead or is_reported):
+        status = self._stored(checked, slot).status
+        is_unhealthy = status is Status.UNHEALTHY
+        if is_unhealthy and (dead or slot.cause.startswith(REPORTED_UNHEALTHY)):
             return
         if dead:
-            self.partly.pop(checked.key, None)
+            self.partly.pop(checked, None)
             if self.lenient.may_delist(checked, slot):
-                cause = checked.unhealthy_cause
-                self._status_changes.put(checked, Status.UNHEALTHY, cause)
+                self._verdicts.put(checked, Status.UNHEALTHY, checked.unhealthy_cause)
             return
         checked.judgement.others_disagreed(self._clock.now_s())
-        self._renewals.passed(checked)  # The probes of the others are a proof of life.
+        self._prove_life(checked)  # The probes of the others are a proof of life.
         self.lenient.passed(checked)
-        if not checked.fails_here:
+        if result is None or not checked.fails_here:
             return  # Then there is no cause to show for the replicas that failed.
         only = " only" if len(failed) == 1 else ""
         unreachable = f"{UNREACHABLE}{', '.join(failed)}{only}: "
-        name, host, port = checked.key
-        cause = unreachable + checked.failure
-        self.partly[checked.key] = PartlyReachable(name, host, port, cause)
-        # An instance that was not healthy has passed now: most replicas reached it.
-        if slot.status is not Status.HEALTHY or not slot.cause.startswith(unreachable):
-            self._status_changes.put(checked, Status.HEALTHY, cause)
+        name, host, port = checked.key[:3]
+        cause = unreachable + result.cause
+        self.partly[checked] = PartlyReachable(name or "machine", host, port, cause)
+        # A check that was not healthy has passed now: most replicas reached it.
+        if status is not Status.HEALTHY or not slot.cause.startswith(unreachable):
+            self._verdicts.put(checked, Status.HEALTHY, cause)
 
-    def undecided(self, checked: CheckedInstance) -> None:
-        """Probe again soon, as a question or a status change was not committed."""
-        if self._checked.get(checked.key) is checked:
-            self._probe_soon(checked)
+    def undecided(self, checked: RunningCheck) -> None:
+        """Probe again soon, as a question or a verdict was not committed."""
+        self._probe_within(checked, min(SOON_S, checked.plan.interval_s))
 
-    def _probe_soon(self, checked: CheckedInstance) -> None:
-        due_s = self._clock.now_s() + checked.judgement.soon_s
-        is_ailing = checked.judgement.is_ailing
-        self.scheduler.probe_by(checked.key, due_s, is_ailing=is_ailing)
+    def _probe_within(self, checked: RunningCheck, delay_s: float) -> None:
+        due_s, is_ailing = self._clock.now_s() + delay_s, checked.judgement.is_ailing
+        self.scheduler.probe_by(checked, due_s, is_ailing=is_ailing)
 
-    def _enter(self, key: Key, delay_s: float) -> None:
-        is_ailing = self._checked[key].judgement.is_ailing
+    def _enter(self, checked: RunningCheck, delay_s: float) -> None:
         due_s = self._clock.now_s() + max(0.0, delay_s)
-        self.scheduler.enter(key, due_s, is_ailing=is_ailing)
+        self.scheduler.enter(checked, due_s, is_ailing=checked.judgement.is_ailing)

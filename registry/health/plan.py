@@ -1,4 +1,4 @@
-"""How an instance is probed, and how long its lease lasts.
+"""How each check of an instance is probed, and how long its lease lasts.
 
 What the registration asks for comes first, then the registry's settings.
 """
@@ -33,9 +33,9 @@ class CheckSettings:
 
 
 class Plan(msgspec.Struct, frozen=True, gc=False):
-    """One registration's checks with every value resolved.
+    """One probed check of a registration, with every value resolved.
 
-    Invariant: 0 < ``timeout_s`` <= ``interval_s``; ``failures`` and ``successes`` >= 1.
+    Invariant: the times are above 0; ``failures`` and ``successes`` are at least 1.
     """
 
     kind: str
@@ -44,22 +44,41 @@ class Plan(msgspec.Struct, frozen=True, gc=False):
     # http: never empty; grpc: a service name, empty for the server as a whole.
     path: str
     interval_s: float
+    # It may be longer than the interval: then the next probe waits for this one.
     timeout_s: float
     failures: int
     successes: int
     expected_status: int
     # See ``lease_s``; 0 means a permanent registration.
     lease_s: float
-    # With named checks: the probes of all checks. The fields above describe the first.
-    targets: tuple[Target, ...] = ()
-    # See ``Check``.
-    is_lenient: bool = False
-    other: OtherProbe | None = None
+    check: Check | None = None
+    origin: str = ""
+
+    @property
+    def named(self) -> NamedCheck | None:
+        """Its check, if that has an id and a stored result."""
+        return self.check if isinstance(self.check, NamedCheck) else None
+
+    @property
+    def check_id(self) -> str:
+        """Empty for the field ``check``, and for a ``health_endpoint``."""
+        return self.check.id if isinstance(self.check, NamedCheck) else ""
+
+    @property
+    def is_strict(self) -> bool:
+        """True if it is probed at its interval, and no sooner whatever it finds."""
+        return isinstance(self.check, NamedCheck) and self.check.interval_seconds > 0
+
+    @property
+    def is_lenient(self) -> bool:
+        return self.check is not None and self.check.is_lenient
+
+    @property
+    def other(self) -> OtherProbe | None:
+        return None if self.check is None else self.check.other
 
     @property
     def target(self) -> Target:
-        if self.targets:
-            return replace(self.targets[0], others=self.targets[1:])
         own = Target(
             kind=self.kind,
             host=self.host,
@@ -67,6 +86,8 @@ class Plan(msgspec.Struct, frozen=True, gc=False):
             path=self.path,
             timeout_s=self.timeout_s,
             expected_status=self.expected_status,
+            check=self.named,
+            origin=self.origin,
         )
         if (other := self.other) is None:
             return own
@@ -74,49 +95,41 @@ class Plan(msgspec.Struct, frozen=True, gc=False):
         return replace(own, alternative=there)
 
 
-def plan_of(registration: Registration, settings: CheckSettings) -> Plan | None:
-    """Return how the registration is probed; None if it has no check."""
+def plans_of(registration: Registration, settings: CheckSettings) -> list[Plan]:
+    """Return how each check of a registration is probed."""
     checks = _probed_checks(registration)
-    if not checks:
-        return None
-    targets = tuple([_target(registration, check, settings) for check in checks])
-    first = targets[0]
-    interval_s, timeout_s = _pace_s(checks, settings)
-    is_lenient = checks[0].is_lenient
-    if is_lenient and registration.ttl_seconds:
-        interval_s = min(interval_s, registration.ttl_seconds / LENIENT_PROBES_PER_TTL)
-        timeout_s = min(timeout_s, interval_s)
-    return Plan(
-        kind=first.kind,
-        host=first.host,
-        port=first.port,
-        path=first.path,
-        interval_s=interval_s,
-        timeout_s=timeout_s,
-        failures=_failures(checks, settings),
-        successes=max(1, *[c.successes or settings.successes for c in checks]),
-        expected_status=first.expected_status,
-        lease_s=lease_s(registration, settings),
-        targets=targets if registration.checks and not is_lenient else (),
-        is_lenient=is_lenient,
-        other=checks[0].other,
-    )
+    lasts_s = _lease_s(registration, checks, settings)
+    return [_plan(registration, check, settings, lasts_s) for check in checks]
+
+
+def plan_of(registration: Registration, settings: CheckSettings) -> Plan | None:
+    """Return the first of ``plans_of``; None if no check is probed."""
+    return next(iter(plans_of(registration, settings)), None)
 
 
 def lease_s(registration: Registration, settings: CheckSettings) -> float:
     """Return how long one proof of life lasts; 0 means a permanent registration.
 
-    With a check it is at least the time of a whole verdict: all failures, then the
+    With checks it is at least the time of the slowest verdict: all failures, then the
     opinions of the other replicas. Their answer may be the only proof of life of an
     instance that the leader cannot reach. A lenient check never lengthens it.
     """
+    return _lease_s(registration, _probed_checks(registration), settings)
+
+
+def _lease_s(
+    registration: Registration, checks: list[Check], settings: CheckSettings
+) -> float:
     ttl_s = registration.ttl_seconds
-    checks = _probed_checks(registration)
     if not checks or ttl_s == 0 or checks[0].is_lenient:
         return ttl_s
-    interval_s, timeout_s = _pace_s(checks, settings)
-    failures = max(2, _failures(checks, settings))
-    return max(ttl_s, failures * interval_s + 2 * timeout_s + OPINIONS_S)
+    return max(ttl_s, *[_verdict_s(check, settings) for check in checks])
+
+
+def _verdict_s(check: Check, settings: CheckSettings) -> float:
+    interval_s, timeout_s = _pace_s(check, settings)
+    failures = max(2, check.failures or settings.failures)
+    return failures * max(interval_s, timeout_s) + 2 * timeout_s + OPINIONS_S
 
 
 def _probed_checks(registration: Registration) -> list[Check]:
@@ -129,43 +142,35 @@ def _probed_checks(registration: Registration) -> list[Check]:
     return (checks[1:] or checks) if first.is_lenient else checks
 
 
-def _target(
-    registration: Registration, check: Check, settings: CheckSettings
-) -> Target:
+def _plan(
+    registration: Registration, check: Check, settings: CheckSettings, lasts_s: float
+) -> Plan:
     named = check if isinstance(check, NamedCheck) else None
     path = check.path
     if check.kind == "http" and not path:
         path = registration.health_endpoint or "/"
-    return Target(
+    interval_s, timeout_s = _pace_s(check, settings)
+    if check.is_lenient and registration.ttl_seconds:
+        interval_s = min(interval_s, registration.ttl_seconds / LENIENT_PROBES_PER_TTL)
+        timeout_s = min(timeout_s, interval_s)
+    return Plan(
         kind=check.kind,
         host=(named and named.host) or registration.host,
         port=(named and named.port) or registration.port,
         path=path,
-        timeout_s=_timeout_s(check, settings),
+        interval_s=interval_s,
+        timeout_s=timeout_s,
+        failures=max(1, check.failures or settings.failures),
+        successes=max(1, check.successes or settings.successes),
         expected_status=check.expected_status,
-        check=named,
+        lease_s=lasts_s,
+        # The check of a ``health_endpoint`` is made up, and need not stay in memory.
+        check=named or registration.check,
+        origin=registration.origin,
     )
 
 
-def _pace_s(checks: list[Check], settings: CheckSettings) -> tuple[float, float]:
-    """Return the interval and the time-out of all probes of an instance together.
-
-    They are made at the shortest interval, but each has its own time-out in full.
-    """
-    timeout_s = max([_timeout_s(check, settings) for check in checks])
-    interval_s = min([_interval_s(check, settings) for check in checks])
-    return max(interval_s, timeout_s), timeout_s
-
-
-def _failures(checks: list[Check], settings: CheckSettings) -> int:
-    return max(1, min([check.failures or settings.failures for check in checks]))
-
-
-def _interval_s(check: Check, settings: CheckSettings) -> float:
-    return max(MIN_INTERVAL_S, check.interval_seconds or settings.interval_s)
-
-
-def _timeout_s(check: Check, settings: CheckSettings) -> float:
-    # A probe ends before the next one of the same instance is due.
-    wanted_s = check.timeout_seconds or settings.timeout_s
-    return min(_interval_s(check, settings), wanted_s)
+def _pace_s(check: Check, settings: CheckSettings) -> tuple[float, float]:
+    """Return the interval and the time-out. Only a default is cut to the interval."""
+    interval_s = max(MIN_INTERVAL_S, check.interval_seconds or settings.interval_s)
+    return interval_s, check.timeout_seconds or min(interval_s, settings.timeout_s)

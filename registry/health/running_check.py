@@ -1,32 +1,55 @@
-"""An instance with a check, as the leader follows it."""
+"""A check as the leader follows it, and the status that follows from several. Pure.
 
+Each check of an instance has a status of its own, which the catalog shows in its
+result. The instance has the worst of them. The field ``check`` and a
+``health_endpoint`` have no result, so their status is the instance's.
+"""
+
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from typing import NamedTuple
 
-from registry.catalog.commands import Key
-from registry.catalog.records import Lease
+from registry.catalog import cause_texts
+from registry.catalog.commands import InstanceKey
+from registry.catalog.limits import MAX_CAUSE_LENGTH, MAX_OUTPUT_LENGTH
+from registry.catalog.named_checks import NOT_PROBED
+from registry.catalog.records import Lease, Slot
 from registry.health.plan import Plan
 from registry.health.thresholds import Judgement
-from registry.model import Finding, ServiceId
+from registry.model import CheckResult, CheckState, Finding, ServiceId, Status
+from registry.ports import ProbeResult
+
+REPORTED_UNHEALTHY = "reported unhealthy"
+
+# The results of an instance's probed checks that fail or have not passed yet, by id.
+Failing = Mapping[str, CheckResult]
+
+
+class Verdict(NamedTuple):
+    """The status of one check, and the cause that it would give to its instance."""
+
+    status: Status
+    cause: str
 
 
 @dataclass(slots=True, eq=False)
-class CheckedInstance:
-    """Belongs to the instance's newest registration; the next one gets a new object."""
+class RunningCheck:
+    """Belongs to an instance's newest registration; the next one gets new objects."""
 
-    key: Key
+    key: InstanceKey
     service_id: ServiceId
     generation: int
     plan: Plan
     judgement: Judgement
-    # The cause of the last failed probe that led to a question to the other replicas.
-    failure: str = ""
-    # False if the registry itself kept that probe from an answer. Then only the votes
-    # of the other replicas count.
-    fails_here: bool = True
-    # What the last probe found of the instance's named checks.
-    findings: tuple[Finding, ...] = ()
-    # The cause to store if the instance turns unhealthy.
+    # The last probe. It is not kept if it passed and the check has no result to store.
+    result: ProbeResult | None = None
+    # The cause to store if the other replicas agree that the check fails.
     unhealthy_cause: str = ""
+    # A verdict that waits to be proposed, and whether one is on its way.
+    verdict: Verdict | None = None
+    is_in_flight: bool = False
+    # From this time on, another body of its answer is put into the log.
+    body_after_s: float = 0.0
     # From this time on, the next proof of life is put into the log.
     renew_after_s: float = 0.0
     # True if there was a proof of life after the last one in the log.
@@ -39,3 +62,84 @@ class CheckedInstance:
             registration.generation == self.generation
             and registration.service_id == self.service_id
         )
+
+    @property
+    def fails_here(self) -> bool:
+        """False also if the registry itself kept the last probe from an answer."""
+        result = self.result
+        return result is not None and not result.passed and not result.is_inconclusive
+
+    def finding(self, status: Status) -> Finding | None:
+        """Return the result to store when the check gets this status; None: keep it."""
+        check_id, result = self.plan.check_id, self.result
+        if not check_id or result is None:
+            return None
+        output = result.cause[:MAX_OUTPUT_LENGTH]
+        if status is Status.HEALTHY:
+            state = CheckState.WARNING if result.is_warning else CheckState.PASSING
+            # If it failed here, the other replicas have said that it passes.
+            return Finding(check_id, state, output if result.passed else "")
+        if result.passed:
+            return None
+        output = output if self.fails_here else "it fails at the other replicas"
+        return Finding(check_id, CheckState.FAILING, output)
+
+
+def stored_verdict(check_id: str, slot: Slot, failing: Failing) -> Verdict:
+    """Return the status of one check and its cause, as the catalog shows them."""
+    if not check_id or not failing or slot.status is Status.HEALTHY:
+        return Verdict(slot.status, slot.cause)
+    verdict = _stored(check_id, slot, failing)
+    # The cause names the check only if there are several.
+    is_only = verdict.status is slot.status and len(failing) == 1
+    return Verdict(slot.status, slot.cause) if is_only else verdict
+
+
+def combined(checks: Sequence[RunningCheck], slot: Slot, failing: Failing) -> Verdict:
+    """Return the status of an instance, after the verdicts that wait in its checks."""
+    now = Verdict(slot.status, slot.cause)
+    if slot.cause.startswith(REPORTED_UNHEALTHY):
+        return now  # The service's own report outranks its checks.
+    new = [check.verdict for check in checks if check.verdict is not None]
+    if slot.status is not Status.HEALTHY:
+        new += [_unchanged(c, slot, failing) for c in checks if c.verdict is None]
+    for status in (Status.UNHEALTHY, Status.STARTING, Status.HEALTHY):
+        if worst := [verdict for verdict in new if verdict.status is status]:
+            # While the check that gave the cause still fails, cause and time stay.
+            return now if now in worst else worst[0]
+    return now
+
+
+def _unchanged(check: RunningCheck, slot: Slot, failing: Failing) -> Verdict:
+    if check_id := check.plan.check_id:
+        return _stored(check_id, slot, failing)
+    # Without a stored result, only this leader's own probes can tell.
+    judgement, result = check.judgement, check.result
+    if judgement.passes >= check.plan.successes:
+        return Verdict(Status.HEALTHY, cause_texts.CHECK_PASSED)
+    is_of_other = any(_names(slot.cause, other) for other in failing)
+    if is_of_other and result is not None:
+        return Verdict(slot.status, f"{cause_texts.CHECK_FAILED}: {result.cause}")
+    return Verdict(slot.status, slot.cause)
+
+
+def _stored(check_id: str, slot: Slot, failing: Failing) -> Verdict:
+    result = failing.get(check_id)
+    if result is None:
+        return Verdict(Status.HEALTHY, cause_texts.CHECK_PASSED)
+    if result.output == NOT_PROBED:
+        return Verdict(Status.STARTING, cause_texts.REGISTERED)
+    if _names(slot.cause, check_id):
+        return Verdict(Status.UNHEALTHY, slot.cause)
+    cause = cause_texts.of_check(cause_texts.CHECK_FAILED, result)
+    return Verdict(Status.UNHEALTHY, cause)
+
+
+def named(check_id: str, cause: str) -> str:
+    """Return the cause of a probe with the id of its check, one among several."""
+    return f"{check_id[: MAX_CAUSE_LENGTH // 2]}: {cause}"
+
+
+def _names(cause: str, check_id: str) -> bool:
+    beginning = f"{cause_texts.CHECK_FAILED}: {named(check_id, '')}"
+    return cause.startswith(beginning)

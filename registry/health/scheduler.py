@@ -1,68 +1,73 @@
-"""Decides when each instance is probed, and limits how many probes run at once.
+"""Decides when each check is probed, and limits how many probes run at once.
 
     enter --> bucket --due--> lane --room--> in flight --> Owner.probed --> enter
 
-Instances wait in buckets of 5 ms. So entering, moving and dropping one costs the same
+Checks wait in buckets of 5 ms. So entering, moving and dropping one costs the same
 however many there are, and few probes begin at once: with buckets of 20 ms the p99 of
-reads was 1.7 times that of a replica without checks. (Rejected: a heap of instances, in
+reads was 1.7 times that of a replica without checks. (Rejected: a heap of checks, in
 which moved ones would stay until their time comes.)
 
-There are two lanes. Ailing instances get at most seven eighths of the room, so
+There are two lanes. Ailing checks get at most seven eighths of the room, so
 thousands of targets that hang until their time-outs delay each other, but not the
-checks of the rest. (Rejected: half. A leader that reaches nothing has ailing instances
+rest. (Rejected: half. A leader that reaches nothing has ailing checks
 only, and must have probed them all before their leases end.) Each lane keeps the order
-in which instances fell due. An instance is in one place only, so everything here is
+in which checks fell due. A check is in one place only, so everything here is
 bounded by their number.
 """
 
 import asyncio
 from collections import OrderedDict
+from collections.abc import Hashable
 from heapq import heappop, heappush
-from typing import Protocol
+from typing import Generic, Protocol, TypeVar
 
-from registry.catalog.commands import Key
 from registry.health.guarded_prober import GuardedProber
 from registry.ports import Clock, Prober, ProbeResult, Target
 
 TICKS_PER_S = 200
 MAX_AT_ONCE = 1_024
 # Probes started in one turn of the loop. They do their work in later turns, where the
-# pacer cannot time it. Four times as many instances are moved to a lane.
+# pacer cannot time it. Four times as many checks are moved to a lane.
 MAX_STARTS = 16
-# Empty buckets are removed once there are more than these, and two per instance.
+# Empty buckets are removed once there are more than these, and two per check.
 SPARE_BUCKETS = 1_000
 
 
-class Owner(Protocol):
-    """Knows the instances."""
-
-    def target(self, key: Key) -> Target | None:
-        """Return what to probe now, or None to skip the instance."""
-
-    def probed(self, key: Key, result: ProbeResult, started_s: float) -> None:
-        """Take a result, and enter the instance again."""
+# Names a check.
+Key = TypeVar("Key", bound=Hashable)
+OwnKey = TypeVar("OwnKey", bound=Hashable, contravariant=True)
 
 
-class Scheduler:
-    """Probes each entered instance once, when it is due.
+class Owner(Protocol[OwnKey]):
+    """Knows the checks."""
+
+    def target(self, key: OwnKey) -> Target | None:
+        """Return what to probe now, or None to skip the check."""
+
+    def probed(self, key: OwnKey, result: ProbeResult, started_s: float) -> None:
+        """Take a result, and enter the check again."""
+
+
+class Scheduler(Generic[Key]):
+    """Probes each entered check once, when it is due.
 
     Invariant: a key is in one bucket, in one lane, in flight, or not here at all.
     """
 
     def __init__(
-        self, owner: Owner, prober: Prober, clock: Clock, max_at_once: int
+        self, owner: Owner[Key], prober: Prober, clock: Clock, max_at_once: int
     ) -> None:
         self._owner = owner
         self._prober = GuardedProber(prober, clock)
         self._clock = clock
         self._max_at_once = max_at_once
         self._max_ailing = max(1, max_at_once * 7 // 8)
-        # Tick -> instances due then, and whether they are ailing.
+        # Tick -> checks due then, and whether they are ailing.
         self._buckets: dict[int, dict[Key, bool]] = {}
         # A heap of the ticks that have a bucket, each once.
         self._ticks: list[int] = []
         self._tick_of: dict[Key, int] = {}
-        # The instances that are due, with their ticks: the others, and the ailing ones.
+        # The checks that are due, with their ticks: the others, and the ailing ones.
         self._lanes: tuple[OrderedDict[Key, int], OrderedDict[Key, int]] = (
             OrderedDict(),
             OrderedDict(),
@@ -75,7 +80,7 @@ class Scheduler:
         self._wakes_at_tick: float = 0
 
     def enter(self, key: Key, due_s: float, *, is_ailing: bool) -> None:
-        """Probe an instance at ``due_s``, and no longer at the time given before.
+        """Probe a check at ``due_s``, and no longer at the time given before.
 
         A probe in flight is cancelled, as it belongs to another registration.
         """
@@ -103,13 +108,13 @@ class Scheduler:
         return len(self._buckets)
 
     def probe_by(self, key: Key, due_s: float, *, is_ailing: bool) -> None:
-        """Probe an instance earlier than planned, unless a probe is in flight."""
+        """Probe a check earlier than planned, unless a probe is in flight."""
         tick = self._tick_of.get(key)
         if tick is not None and tick > self._tick(due_s):
             self.enter(key, due_s, is_ailing=is_ailing)
 
     def drop(self, key: Key) -> None:
-        """Stop probing an instance."""
+        """Stop probing a check."""
         tick = self._tick_of.pop(key, None)
         if tick is not None:
             del self._buckets[tick][key]
@@ -122,7 +127,7 @@ class Scheduler:
 
     @property
     def lag_s(self) -> float:
-        """How long the instance that waits longest has been due."""
+        """How long the check that waits longest has been due."""
         waiting = [next(iter(lane.values())) for lane in self._lanes if lane]
         if not waiting:
             return 0.0
@@ -165,7 +170,7 @@ class Scheduler:
                 handle.cancel()
 
     def _collect_due(self) -> bool:
-        """Move due instances to their lanes; False if there are more."""
+        """Move due checks to their lanes; False if there are more."""
         # A tick divided and multiplied again may come out slightly lower.
         now_tick = self._clock.now_s() * TICKS_PER_S + 0.001
         budget = 4 * MAX_STARTS

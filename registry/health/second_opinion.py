@@ -1,4 +1,4 @@
-"""Second opinion: is the instance down, or only the leader's own way to it?
+"""Second opinion: does the check fail, or only the leader's own way to it?
 
     leader    suspects --20 ms, <= 64--> Suspect in the log, counts Opinions --> verdict
     others    Suspect applied --> probe once --20 ms, <= 64--> Opinion in the log
@@ -11,10 +11,13 @@ decides nothing, unless it is the only member: it may be cut off itself. What is
 dead ends with its lease, and a permanent registration is asked about until there is an
 answer.
 
-At most 256 questions are open, as many as a replica answers at once: more would be
-answered too late. The rest waits, once per instance.
+Each check of an instance has a question of its own. Version 0.2.0 asks and answers for
+all checks of an instance together, and such an answer counts for each of them.
 
-**The other replicas** probe each suspected instance once, at most 256 at a time.
+At most 256 questions are open, as many as a replica answers at once: more would be
+answered too late. The rest waits, once per check.
+
+**The other replicas** probe each suspected check once, at most 256 at a time.
 Verdicts are sent 20 ms after the first one, so a target that hangs does not delay the
 others. A question is skipped if the answer would come too late, or if its leader no
 longer leads. This side runs on every replica all the time, since a leader ignores its
@@ -28,14 +31,13 @@ from typing import Protocol
 
 import structlog
 
-from registry.catalog.commands import Key, Opinion, Suspect, Suspicion, Verdict
+from registry.catalog.commands import Opinion, Suspect, Suspicion, Verdict
 from registry.catalog.machine import Listener
 from registry.errors import RegistryError
-from registry.health.checked_instance import CheckedInstance
 from registry.health.guarded_prober import GuardedProber
-from registry.health.plan import CheckSettings, plan_of
+from registry.health.plan import CheckSettings, plans_of
+from registry.health.running_check import RunningCheck
 from registry.health.supervise import supervise
-from registry.model import ServiceId
 from registry.ports import Prober, Target
 from registry.replication.context import ReplicaContext
 from registry.replication.work_queue import WorkQueue
@@ -62,9 +64,9 @@ log = structlog.get_logger()
 
 @dataclass(slots=True, eq=False)
 class Question:
-    """One suspected instance, and the votes about it by replica."""
+    """One suspected check, and the votes about it by replica."""
 
-    checked: CheckedInstance
+    checked: RunningCheck
     # The leader, if its own vote counts.
     own: tuple[str, ...]
     # The votes of the other replicas.
@@ -93,7 +95,7 @@ class Round:
     """The questions of one Suspect that are not decided yet."""
 
     others: frozenset[str]
-    questions: dict[tuple[ServiceId, int], Question]
+    questions: list[Question]
     answered: asyncio.Event
 
 
@@ -101,11 +103,11 @@ class Asker(Protocol):
     """Gets the verdicts."""
 
     def decided(
-        self, checked: CheckedInstance, *, failed: tuple[str, ...], dead: bool
+        self, checked: RunningCheck, *, failed: tuple[str, ...], dead: bool
     ) -> None:
         """Take the verdict, and the replicas that could not reach the instance."""
 
-    def undecided(self, checked: CheckedInstance) -> None:
+    def undecided(self, checked: RunningCheck) -> None:
         """Called if the question did not get into the log, or got no answer."""
 
 
@@ -118,8 +120,8 @@ class SecondOpinion:
         self._asker = asker
         # Not a WorkQueue: each verdict makes room for a question, not the end of a
         # task.
-        self._waiting: OrderedDict[Key, CheckedInstance] = OrderedDict()
-        self._open: dict[Key, Question] = {}
+        self._waiting: OrderedDict[RunningCheck, None] = OrderedDict()
+        self._open: dict[RunningCheck, Question] = {}
         self._wake = asyncio.Event()
         # By the time and items of a Suspect in flight.
         self._proposed: dict[tuple[int, tuple[Suspicion, ...]], Round] = {}
@@ -132,16 +134,16 @@ class SecondOpinion:
         """True if less urgent questions would not delay others."""
         return len(self._open) + len(self._waiting) < MAX_ITEMS
 
-    def ask(self, checked: CheckedInstance) -> None:
-        """Ask soon, unless a question about the instance is open."""
-        if checked.key not in self._open:
-            self._waiting[checked.key] = checked
+    def ask(self, checked: RunningCheck) -> None:
+        """Ask soon, unless a question about the check is open."""
+        if checked not in self._open:
+            self._waiting[checked] = None
             self._wake.set()
 
-    def withdraw(self, key: Key) -> None:
-        """Drop the question: the instance passed, is gone or was registered again."""
-        self._waiting.pop(key, None)
-        if self._open.pop(key, None) is not None:
+    def withdraw(self, checked: RunningCheck) -> None:
+        """Drop the question: the check passed, is gone or was registered again."""
+        self._waiting.pop(checked, None)
+        if self._open.pop(checked, None) is not None:
             self._wake.set()
 
     def suspected(self, position: int, command: Suspect) -> None:
@@ -155,9 +157,12 @@ class SecondOpinion:
         asked = self._rounds.get(command.suspect)
         if asked is None or command.replica not in asked.others:
             return
-        for item in command.items:
-            question = asked.questions.get((item.service_id, item.generation))
-            if question is None or command.replica in question.failed + question.passed:
+        items = {(i.service_id, i.generation, i.check_id): i for i in command.items}
+        for question in asked.questions:
+            own = (question.checked.service_id, question.checked.generation)
+            item = items.get((*own, question.checked.plan.check_id))
+            item = item or items.get((*own, None))
+            if item is None or command.replica in question.failed + question.passed:
                 continue
             votes = question.passed if item.passed else question.failed
             votes.append(command.replica)
@@ -183,9 +188,9 @@ class SecondOpinion:
         count = min(MAX_ITEMS, MAX_OPEN - len(self._open), len(self._waiting))
         questions = []
         for _ in range(count):
-            key, checked = self._waiting.popitem(last=False)
+            checked, _ = self._waiting.popitem(last=False)
             own = (me,) if checked.fails_here else ()
-            self._open[key] = question = Question(checked, own)
+            self._open[checked] = question = Question(checked, own)
             questions.append(question)
         return questions
 
@@ -194,20 +199,18 @@ class SecondOpinion:
         others = frozenset(
             m.node_id for m in view.members if m.connected and m.node_id != view.node_id
         )
-        instances = [question.checked for question in questions]
-        asked = Round(
-            others,
-            {(q.checked.service_id, q.checked.generation): q for q in questions},
-            asyncio.Event(),
+        checks = [question.checked for question in questions]
+        asked = Round(others, list(questions), asyncio.Event())
+        items = tuple(
+            [Suspicion(c.service_id, c.generation, c.plan.check_id) for c in checks]
         )
-        items = tuple([Suspicion(i.service_id, i.generation) for i in instances])
         try:
             if others:
                 await self._propose(items, asked, view.node_id)
-                wait_s = max(i.plan.timeout_s for i in instances) + ANSWER_S
+                wait_s = max(c.plan.timeout_s for c in checks) + ANSWER_S
                 await self._count_votes(asked, wait_s)
             is_alone = len(view.voters) <= 1
-            for question in list(asked.questions.values()):
+            for question in list(asked.questions):
                 if is_alone or question.is_answered:
                     self._decide(asked, question)
                 elif self._close(question):
@@ -244,7 +247,7 @@ class SecondOpinion:
             async with asyncio.timeout(wait_s):
                 while True:
                     asked.answered.clear()
-                    for question in list(asked.questions.values()):
+                    for question in list(asked.questions):
                         if question.is_decided(len(asked.others)):
                             self._decide(asked, question)
                     if not asked.questions:
@@ -255,17 +258,16 @@ class SecondOpinion:
 
     def _decide(self, asked: Round, question: Question) -> None:
         checked = question.checked
-        del asked.questions[(checked.service_id, checked.generation)]
+        asked.questions.remove(question)
         if self._close(question):
             failed = (*question.own, *sorted(question.failed))
             self._asker.decided(checked, failed=failed, dead=question.is_dead)
 
     def _close(self, question: Question) -> bool:
         """Close a question; return False if it was withdrawn or closed before."""
-        key = question.checked.key
-        if self._open.get(key) is not question:
+        if self._open.get(question.checked) is not question:
             return False
-        del self._open[key]
+        del self._open[question.checked]
         if self._waiting:
             self._wake.set()
         return True
@@ -325,32 +327,36 @@ class OpinionGiver(Listener):
             group.create_task(self._questions.run(self._probe, in_flight=MAX_PROBES))
 
     async def _probe(self, asked: _Asked) -> None:
-        target = self._target(asked)
-        if target is None:
-            return
-        result = await self._prober.probe(target)
-        if result.is_inconclusive:
+        results = await asyncio.gather(*map(self._prober.probe, self._targets(asked)))
+        result = min(results, key=lambda r: (r.passed, r.is_inconclusive), default=None)
+        if result is None or result.is_inconclusive:
             return  # The probe says nothing about the instance.
         suspicion = asked.suspicion
         verdict = Verdict(
-            suspicion.service_id, suspicion.generation, result.passed, result.cause
+            suspicion.service_id,
+            suspicion.generation,
+            result.passed,
+            result.cause,
+            suspicion.check_id,
         )
         self._verdicts.put((asked.position, suspicion), (asked.position, verdict))
 
-    def _target(self, asked: _Asked) -> Target | None:
-        """Return what to probe, or None if the answer would be useless."""
+    def _targets(self, asked: _Asked) -> list[Target]:
+        """Return what to probe, or nothing if the answer would be useless."""
         view = self._context.view()
         if not view.caught_up or view.leader != asked.leader:
-            return None
+            return []
         if self._clock.now_s() - asked.at_s > WORTH_S:
-            return None
+            return []
         registration = self._context.catalog.registration(asked.suspicion.service_id)
         if registration is None:
-            return None
+            return []
         if registration.generation != asked.suspicion.generation:
-            return None
-        plan = plan_of(registration, self._settings)
-        return None if plan is None else plan.target
+            return []
+        plans = plans_of(registration, self._settings)
+        return [
+            p.target for p in plans if asked.suspicion.check_id in (None, p.check_id)
+        ]
 
     async def _send(self, verdicts: list[tuple[int, Verdict]]) -> None:
         """Propose one Opinion for each Suspect, which has at most ``MAX_ITEMS``."""

@@ -1,4 +1,4 @@
-"""Judges one instance: what follows from a probe, and when the next one is due.
+"""Judges one check: what follows from a probe, and when the next one is due.
 
 Pure. The status is always the catalog's (``follow``). A judgement only says what should
 be proposed, and repeats it with each probe until the catalog shows it, so a lost
@@ -15,8 +15,10 @@ Time from the start of one probe to the start of the next:
     healthy, unreachable         1 s for the rest of `failures`, as they fail at once
     otherwise failed or passed   the interval
     unhealthy                    1, 2, 4 ... s up to the interval
-    expired                      again from 1, 2, 4 ... s, up to 300 s
     passed, but not yet enough   1 s; held as flapping: 1, 1, 2, 4 ... s
+
+A strict check (``Plan.is_strict``) has none of these quicker paces, and is never held
+as flapping: its client has asked for exactly its numbers.
 
 After `failures` the interval applies again, so that a leader that is cut off does not
 probe every second what the others reach.
@@ -43,8 +45,6 @@ OURS_PACE_S = 10.0
 # A question usually takes so long beside the time-out of the probes. A lease allows
 # ``plan.OPINIONS_S`` for it.
 ANSWERED_S = 2.0
-# The slowest pace for an expired instance.
-EXPIRED_PACE_S = 300.0
 # How often the others are asked about an unhealthy instance. It may have recovered, and
 # only the leader cannot reach it.
 ASKED_AGAIN_S = 300.0
@@ -97,7 +97,7 @@ class Step:
 
 
 class Judgement:
-    """What is known of one registration under this leader.
+    """What is known of one check under this leader.
 
     ``failures`` and ``passes`` count those in a row, so at least one of them is 0.
     """
@@ -170,8 +170,6 @@ class Judgement:
 
     def follow(self, status: Status, *, is_expired: bool, now_s: float) -> bool:
         """Take over the status in the catalog; True if it has just turned unhealthy."""
-        if is_expired and not self.is_expired:
-            self._backoff = 0  # A new back-off begins, with another slowest pace.
         self.is_expired = is_expired
         if status is self.status:
             return False
@@ -216,7 +214,8 @@ class Judgement:
     @property
     def soon_s(self) -> float:
         """The quick pace."""
-        return min(SOON_S, self._plan.interval_s)
+        plan = self._plan
+        return plan.interval_s if plan.is_strict else min(SOON_S, plan.interval_s)
 
     def _passed(self, now_s: float) -> Step:
         interval_s = self._plan.interval_s
@@ -260,11 +259,8 @@ class Judgement:
         self.failures += 1
         is_warm = now_s < self._warm_until_s
         if self.status is Status.UNHEALTHY:
-            slowest_s = plan.interval_s
-            if self.is_expired:
-                slowest_s = max(slowest_s, EXPIRED_PACE_S)
             self._backoff = min(self._backoff + (not is_warm), 20)
-            delay_s = min(slowest_s, self.soon_s * 2**self._backoff)
+            delay_s = min(plan.interval_s, self.soon_s * 2**self._backoff)
             if now_s < self._asked_s + ASKED_AGAIN_S:
                 return Step(Action.NOTHING, "", delay_s)
             self._asked_s = now_s
@@ -289,5 +285,7 @@ class Judgement:
         self._changes_s = (*self._changes_s, now_s)[-_REMEMBERED_CHANGES:]
 
     def _recent_changes(self, now_s: float) -> int:
+        if self._plan.is_strict:
+            return 0
         since_s = now_s - FLAPPING_INTERVALS * self._plan.interval_s
         return sum(1 for change_s in self._changes_s if change_s >= since_s)

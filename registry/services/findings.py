@@ -9,7 +9,7 @@ import msgspec
 from registry.addresses import host_port, is_loopback
 from registry.catalog import cause_texts
 from registry.catalog.named_checks import NOT_PROBED, NOT_REPORTED, no_report_for
-from registry.health.plan import CheckSettings, plan_of
+from registry.health.plan import CheckSettings, plan_of, plans_of
 from registry.model import (
     BreakerState,
     CheckResult,
@@ -213,10 +213,10 @@ def _is_cause(instance: Instance, check: NamedCheck, result: CheckResult) -> boo
     if check.is_reported or result.state is CheckState.WARNING:
         return instance.cause == cause_texts.of_check(beginning, result)
     # The monitor wrote this cause, and names the check only if it probes several.
-    plan = plan_of(instance.registration, CheckSettings())
-    if beginning != cause_texts.CHECK_FAILED or plan is None:
+    plans = plans_of(instance.registration, CheckSettings())
+    if beginning != cause_texts.CHECK_FAILED:
         return False
-    return len(plan.targets) == 1 or f": {check.id}: " in instance.cause
+    return len(plans) == 1 or f": {check.id}: " in instance.cause
 
 
 def _advice_on_check(
@@ -233,8 +233,7 @@ def _advice_on_check(
         }.get(result.output, "reported_failing")
         return ADVICE[code].format(ttl_s=check.ttl_seconds)
     codes = (code for phrase, code in OUTPUTS if phrase in result.output)
-    plan = plan_of(r, settings)
-    target = next((t for t in plan.targets if t.check is check), None) if plan else None
+    target = next((p.target for p in plans_of(r, settings) if p.check is check), None)
     return _filled(next(codes, "check_failed"), r, target, settings)
 
 

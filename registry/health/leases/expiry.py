@@ -23,6 +23,7 @@ from registry.catalog.commands import (
     ExpireChecks,
     Expiry,
     Forget,
+    InstanceKey,
     Key,
     Undrain,
 )
@@ -142,7 +143,7 @@ class LeaseExpiry(Listener):
         self._settings = settings
         # Instances that changed since the last look; None while this replica does not
         # lead.
-        self._changed: dict[Key, None] | None = None
+        self._changed: dict[InstanceKey, None] | None = None
         # Not a WorkQueue: deadlines decide what comes next, and while all commands are
         # in flight no more is taken from them.
         self._room = asyncio.Semaphore(MAX_IN_FLIGHT)
@@ -156,12 +157,12 @@ class LeaseExpiry(Listener):
         )
         self._drains: Deadlines[Key] = Deadlines()
         # The leases that were entered, by instance; the catalog's own tuples.
-        self._ids: dict[Key, tuple[ServiceId, ...]] = {}
+        self._ids: dict[InstanceKey, tuple[ServiceId, ...]] = {}
 
     def restored(self) -> None:
         """Only followers get snapshots, and each leadership reads the catalog again."""
 
-    def changed(self, keys: list[Key]) -> None:
+    def instances_changed(self, keys: list[InstanceKey]) -> None:
         if self._changed is not None:
             self._changed.update(dict.fromkeys(keys))
 
@@ -187,7 +188,7 @@ class LeaseExpiry(Listener):
         self._reset()
         self._changed = {}
         try:
-            await self._enter_all(self._catalog.keys())
+            await self._enter_all(self._catalog.instance_keys())
             drained = [key for key, _drain in self._catalog.drains()]
             async for key in self._lane.paced(drained):
                 self._enter_drain(key)
@@ -205,11 +206,11 @@ class LeaseExpiry(Listener):
             self._changed = None
             self._reset()
 
-    async def _enter_all(self, keys: Iterable[Key]) -> None:
+    async def _enter_all(self, keys: Iterable[InstanceKey]) -> None:
         async for some in self._lane.slices(keys):
             self._enter_instances(some)
 
-    def _enter_instances(self, keys: list[Key]) -> None:
+    def _enter_instances(self, keys: list[InstanceKey]) -> None:
         slot_of, entered = self._catalog.slot, self._ids
         service_ids: list[ServiceId] = []
         for key in keys:
@@ -224,7 +225,7 @@ class LeaseExpiry(Listener):
         self._leases.enter_all(service_ids, self._now_s())
         if self._drains or self._catalog.drained:
             for key in keys:
-                self._enter_drain(key)
+                self._enter_drain(key[:3])
 
     def _enter_drain(self, key: Key) -> None:
         drain = self._catalog.drain(key)

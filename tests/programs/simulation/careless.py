@@ -26,9 +26,9 @@ from registry.catalog.policy import BreakerSettings
 from registry.catalog.records import Lease
 from registry.catalog.state import State
 from registry.health.check_writes import CheckRenewals
-from registry.health.checked_instance import CheckedInstance
 from registry.health.leases.clock import LeaseClock
 from registry.health.leases.expiry_queue import ExpiryQueue, Term
+from registry.health.running_check import RunningCheck
 from registry.health.second_opinion import SecondOpinion
 from registry.model import Breaker
 from registry.replication.respelling import Respelling
@@ -94,7 +94,7 @@ def _counts_stalls() -> None:
 def _asks_no_other() -> None:
     """A monitor that believes its own probes alone."""
 
-    def ask(self: SecondOpinion, checked: CheckedInstance) -> None:
+    def ask(self: SecondOpinion, checked: RunningCheck) -> None:
         self._asker.decided(checked, failed=("me",), dead=True)
 
     _replace(SecondOpinion, "ask", ask)
@@ -103,7 +103,7 @@ def _asks_no_other() -> None:
 def _checks_prove_nothing() -> None:
     """A monitor for which a passing check is no proof of life."""
 
-    def passed(_: CheckRenewals, checked: CheckedInstance) -> None:
+    def passed(_: CheckRenewals, checked: RunningCheck) -> None:
         """Forget it."""
 
     _replace(CheckRenewals, "passed", passed)

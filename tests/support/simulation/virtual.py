@@ -8,14 +8,14 @@ from typing import Any
 from tests.support.simulation.loop import SimLoop
 
 
-def virtually(test: Callable[[], Coroutine[Any, Any, None]]) -> Callable[[], None]:
+def virtually(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., None]:
     """Make ``test`` an ordinary function that runs on a loop in virtual time."""
 
     @functools.wraps(test)
-    def run() -> None:
+    def run(**parameters: Any) -> None:
         loop = SimLoop()
         try:
-            loop.run_until_complete(test())
+            loop.run_until_complete(test(**parameters))
         finally:
             loop.run_until_complete(_end_all())
             loop.close()

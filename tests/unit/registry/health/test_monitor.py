@@ -3,7 +3,7 @@
 import asyncio
 import itertools
 
-from registry.catalog.commands import SetStatus
+from registry.catalog.commands import SEPARATE_INSTANCES, SetStatus
 from registry.errors import NoLeader
 from registry.health.plan import CheckSettings
 from registry.model import Check, ServiceId, Status
@@ -142,21 +142,22 @@ async def test_one_status_change_per_instance_is_in_flight() -> None:
 
 
 @virtually
-async def test_expired_instance_comes_back_when_it_passes() -> None:
+async def test_instance_that_fails_for_long_keeps_its_cause_and_is_back_soon() -> None:
     world = World()
+    world.machine.agreed(SEPARATE_INSTANCES)
     world.prober.answers[80] = REFUSED
     async with world.leading():
         await world.register()
         await asyncio.sleep(60.0)
+        before = world.instance()
+        await asyncio.sleep(240.0)
         await world.expire()
-        assert world.shown()[1].startswith("lease_expired")
-        await asyncio.sleep(1000.0)
-        world.prober.asked.clear()
-        await asyncio.sleep(900.0)
-        assert len(world.prober.asked) == 3
+        await asyncio.sleep(2000.0)
+        assert world.shown() == (UNHEALTHY, before.cause)
+        assert world.instance().since_ms == before.since_ms
         assert world.commands("renew") == 0
         world.prober.answers[80] = PASSED
-        await asyncio.sleep(310.0)
+        await asyncio.sleep(31.0)
 
     assert world.shown() == (HEALTHY, "check_passed")
     lease = world.machine.catalog.lease("id-80")

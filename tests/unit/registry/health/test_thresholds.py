@@ -157,20 +157,11 @@ def test_unhealthy_instance_is_probed_with_back_off_up_to_the_interval() -> None
     assert _delays(judgement, REFUSED, 6) == [2.0, 4.0, 8.0, 16.0, 30.0, 30.0]
 
 
-def test_expired_instance_is_probed_with_back_off_up_to_five_minutes() -> None:
+def test_expired_instance_is_still_probed_at_its_interval() -> None:
     judgement = Judgement(_plan(), HEALTHY)
     judgement.follow(UNHEALTHY, is_expired=True, now_s=0.0)
 
-    assert _delays(judgement, REFUSED, 10)[-3:] == [256.0, 300.0, 300.0]
-
-
-def test_back_off_restarts_when_the_lease_expires() -> None:
-    judgement = Judgement(_plan(), UNHEALTHY)
-    _delays(judgement, BROKEN, 40)
-    judgement.follow(UNHEALTHY, is_expired=True, now_s=1e6)
-    judgement.follow(UNHEALTHY, is_expired=True, now_s=1e6)
-
-    assert _delays(judgement, BROKEN, 4) == [2.0, 4.0, 8.0, 16.0]
+    assert _delays(judgement, REFUSED, 10)[-3:] == [30.0, 30.0, 30.0]
 
 
 def test_new_leader_probes_an_unhealthy_instance_at_the_interval() -> None:
