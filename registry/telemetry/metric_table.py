@@ -186,17 +186,17 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_health_check_failures_total": (COUNTER, "Failed health checks"),
         "registry_health_check_duration_seconds": (HISTOGRAM, "Duration of health"
             " checks, failed ones included", "kind"),
-        "registry_health_checks_scheduled": (GAUGE, "Instances that this replica checks"
+        "registry_health_checks_scheduled": (GAUGE, "Checks that this replica runs"
             " as the leader"),
         "registry_health_checks_under_way": (GAUGE, "Health checks in progress"),
         "registry_health_check_lag_seconds": (GAUGE, "How late the last health check"
             " began"),
-        "registry_health_checks_inconclusive": (GAUGE, "Instances whose status may be"
-            " wrong, because a problem on the leader keeps it from checking them"),
+        "registry_health_checks_inconclusive": (GAUGE, "Checks whose status may be"
+            " wrong, because a problem on the leader keeps it from running them"),
         "registry_opinions_total": (COUNTER, "Second opinions of other replicas on a"
             " failed check: given, agreed, disagreed", "result"),
-        "registry_partly_reachable": (GAUGE, "Instances that the leader cannot reach,"
-            " but most other replicas can"),
+        "registry_partly_reachable": (GAUGE, "Checks that fail at the leader,"
+            " but pass at most other replicas"),
     },
     "Picks and breakers": {
         "registry_route_picks_total": (COUNTER, "Instances picked by `GET /route`;"
