@@ -2,7 +2,7 @@
 
 import msgspec
 
-from registry.catalog.commands import Key
+from registry.catalog.commands import InstanceKey
 from registry.catalog.views import Catalog, is_listed
 from registry.model import Instance, Registration, Status
 from registry.protocols.eureka.stored import (
@@ -69,16 +69,16 @@ class Mirrored(msgspec.Struct, gc=False):
     xml: bytes = b""
 
 
-def sighting_at(catalog: Catalog, key: Key) -> Sighting | None:
+def sighting_at(catalog: Catalog, key: InstanceKey) -> Sighting | None:
     """Return an instance as it is now; None if there is none."""
-    instance = catalog.shown(key)
+    instance = catalog.instance_at(key)
     if instance is None:
         return None
     if instance.status is not Status.DRAINING:
         is_panic = instance.is_cut_off and catalog.is_panic(key[0])
         return Sighting(instance, is_listed(instance, is_panic=is_panic))
     override = override_of(catalog.maintenance(instance.registration.service_id))
-    return Sighting(instance, False, catalog.drain(key) is not None, override)
+    return Sighting(instance, False, catalog.drain(key[:3]) is not None, override)
 
 
 def entry_of(

@@ -12,7 +12,7 @@ from operator import attrgetter
 from typing import TypeVar
 
 from registry.catalog.indexes import stands_for
-from registry.protocols.eureka.reading.entries import Identity, Mirrored
+from registry.protocols.eureka.reading.entries import Address, Identity, Mirrored
 from registry.protocols.eureka.reading.mirror import State
 
 # The instances to handle between two yields.
@@ -101,6 +101,10 @@ def replacing_delta(state: State, may_read: MayRead) -> Steps[Listing]:
     again, knows instances by address, and keeps a MODIFIED one that is DOWN. And it
     modifies or deletes the first instance of an application instead of the one that it
     found. So all lists are sorted by address, which makes that one the first.
+
+    Of several instances at one address it adds the first that is UP. Its lists by VIP
+    address mix applications, so a deletion may hit an instance of another application
+    at that address. Such instances are added again.
     """
     shown, hidden = yield from _shown(state.entries, may_read)
     hashcode = yield from _hashcode(shown)
@@ -115,6 +119,14 @@ def replacing_delta(state: State, may_read: MayRead) -> Steps[Listing]:
         ):
             added[app] = entries
             former[app] = former[app] + entries if app in former else entries
+        yield
+    vacated: set[Address] = set()
+    for part in chain.from_iterable(map(parts, former.values())):
+        vacated.update([entry.names.address for entry in part])
+        yield
+    for app in [app for app in present if app not in added]:
+        if neighbours := [e for e in present[app] if e.names.address in vacated]:
+            added[app] = neighbours
         yield
     applications = chain(_sorted(Action.DELETED, former), _sorted(Action.ADDED, added))
     return Listing(state.version, hashcode, applications)

@@ -14,7 +14,7 @@ from math import inf
 
 from msgspec.structs import replace
 
-from registry.catalog.commands import Key
+from registry.catalog.commands import InstanceKey
 from registry.catalog.machine import Listener
 from registry.catalog.records import key_of
 from registry.catalog.views import Catalog
@@ -81,20 +81,21 @@ class Mirror(Listener):
         self._lane = pacer.lane("Eureka mirror")
         self._max_deleted = max_deleted
         self._is_used = False
-        self._entries: dict[Key, Mirrored] = {}
+        self._entries: dict[InstanceKey, Mirrored] = {}
         # The entries by term and revision, the oldest first. With a tuple as the key,
         # the garbage collector would visit all these maps.
         self._found: dict[Term, dict[int, Mirrored]] = {}
-        # Deleted entries by their names, oldest first. An instance may have new names.
+        # Deleted entries by their names, oldest first. An instance may have new names,
+        # or the same names under a new key: lists go by names, not by keys.
         self._deleted: OrderedDict[Names, Mirrored] = OrderedDict()
         # By service in lower case: how many listed instances have a weight, and which
         # have none. As in DNS, those without a weight are a reserve.
         self._weighted: dict[str, int] = {}
-        self._reserves: dict[str, set[Key]] = {}
+        self._reserves: dict[str, set[InstanceKey]] = {}
         # The work that is left, in the order in which it is done.
-        self._waiting: deque[tuple[Key, Sighting | None]] = deque()
+        self._waiting: deque[tuple[InstanceKey, Sighting | None]] = deque()
         self._scan: Iterator[None] | None = None
-        self._reserves_due: set[Key] = set()
+        self._reserves_due: set[InstanceKey] = set()
         self._has_work = asyncio.Event()
         self._is_settled = asyncio.Event()
         # Changes before this time may be unknown.
@@ -138,16 +139,19 @@ class Mirror(Listener):
         since_s = self._clock.now_s() - DELTA_S
         return State(entries, self._version, deleted, since_s, self.is_complete)
 
-    def changed(self, keys: list[Key]) -> None:
+    def instances_changed(self, keys: list[InstanceKey]) -> None:
         if not self._is_used:
             return
+        # Records of machines have no service.
+        distinct = [key for key in dict.fromkeys(keys) if key[0]]
+        if not distinct:
+            return
         catalog = self._catalog
-        if len(keys) > MAX_CHANGES_AT_ONCE or len(self._waiting) > MAX_WAITING:
+        if len(distinct) > MAX_CHANGES_AT_ONCE or len(self._waiting) > MAX_WAITING:
             self.restored()
             return
-        distinct = dict.fromkeys(keys)
         self._waiting.extend([(key, sighting_at(catalog, key)) for key in distinct])
-        indexes = map(catalog.service_index, {key[0] for key in keys})
+        indexes = map(catalog.service_index, {key[0] for key in distinct})
         self._version = max(self._version, *indexes)
         if self._is_settled.is_set():
             self._work(self._lane.grace())
@@ -193,7 +197,7 @@ class Mirror(Listener):
             if catalog.slot(key) is None:
                 self._put(key, None, self._clock.now_s())
             yield
-        for key in catalog.keys():  # noqa: SIM118
+        for key in (key for key in catalog.instance_keys() if key[0]):
             sighting = sighting_at(catalog, key)
             self._put(key, sighting, self._changed_s(sighting))
             self._version = max(self._version, catalog.service_index(key[0]))
@@ -227,7 +231,9 @@ class Mirror(Listener):
             )
         return Sighting(Instance(registration, Status.UNHEALTHY, line.cause, 0, 1))
 
-    def _put(self, key: Key, sighting: Sighting | None, changed_s: float) -> None:
+    def _put(
+        self, key: InstanceKey, sighting: Sighting | None, changed_s: float
+    ) -> None:
         former = self._entries.get(key)
         if former is None and sighting is None:
             return
@@ -251,12 +257,12 @@ class Mirror(Listener):
         if had_weighted != (service in self._weighted):
             self._reserves_due.update(self._reserves.get(service, ()))
 
-    def _add(self, key: Key, entry: Mirrored) -> None:
+    def _add(self, key: InstanceKey, entry: Mirrored) -> None:
         self._entries[key] = entry
         for term in _terms(entry.names):
             self._found.setdefault(term, {})[entry.revision] = entry
 
-    def _remove(self, key: Key, entry: Mirrored) -> None:
+    def _remove(self, key: InstanceKey, entry: Mirrored) -> None:
         if self._entries[key] is entry:
             del self._entries[key]
         for term in _terms(entry.names):
@@ -264,7 +270,7 @@ class Mirror(Listener):
             if not self._found[term]:
                 del self._found[term]
 
-    def _count(self, key: Key, entry: Mirrored, change: int) -> None:
+    def _count(self, key: InstanceKey, entry: Mirrored, change: int) -> None:
         """Count an entry as weighted or as a reserve (1), or no longer (-1)."""
         service = key[0].lower()
         if _is_reserve(entry.sighting):

@@ -8,7 +8,7 @@ from functools import partial
 
 from aiohttp import web
 
-from registry.catalog.records import key_of
+from registry.catalog.records import instance_key
 from registry.errors import NotFound, Overloaded
 from registry.http.access.grants import EVERY, Right
 from registry.http.access.rules import KNOWN
@@ -119,7 +119,8 @@ class Reads:
         found = [entry for entry in found if entry.names.identity[1] == wanted] or found
         own = [e for e in found if may(request, Right.REGISTER, e.names.service)]
         entry = max(own or found, key=lists.rank_of)
-        now = self._context.catalog.shown(key_of(entry.sighting.instance.registration))
+        key = instance_key(entry.sighting.instance.registration)
+        now = self._context.catalog.instance_at(key)
         assert now is not None
         body = documents.instance_document(_form(request), entry, now.last_heartbeat_ms)
         return web.Response(body=body)

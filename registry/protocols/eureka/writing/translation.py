@@ -43,6 +43,7 @@ def request_of(sent: SentInstance) -> RegistrationRequest:
         weight=_weight(metadata.get("weight")),
         checks=(*status_checks(original.status), *probes),
         annotations=_annotations(original),
+        is_separate=True,
         service_id=stored.service_id_of(original.app, original.instance_id),
         ttl_seconds=sent.lease_s,
         # A healthy instance stays healthy. A failed instance must pass its probe again.

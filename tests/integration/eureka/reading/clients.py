@@ -87,7 +87,8 @@ class JsClient:
         vips = instance["vipAddress"].split(",")
         for known in (*[self.vips.setdefault(vip, []) for vip in vips], of_app):
             addresses = [address_of(each) for each in known]
-            if address_of(instance) not in addresses:
+            # Only the full list can bring an address twice.
+            if address_of(instance) not in addresses or not self._path:
                 if action != "DELETED" and instance["status"] == "UP":
                     known.append(instance)
             elif action != "ADDED":

@@ -6,10 +6,12 @@ from typing import Any
 
 import pytest
 
+from registry.catalog.commands import SEPARATE_INSTANCES, Separate, Separation
 from registry.errors import Overloaded
 from registry.protocols.eureka.reading import answers, mirror
 from registry.protocols.eureka.reading.mirror import DELTA_S, By, term_of
 from registry.protocols.eureka.stored import Original, as_annotation
+from tests.integration.eureka.reading.clients import JsClient
 from tests.integration.eureka.reading.replicas import (
     DELTA,
     JS_DELTA,
@@ -118,6 +120,60 @@ async def test_identity_that_two_apis_registered_counts_once() -> None:
         assert (actions(delta), delta["apps__hashcode"]) == (["ADDED a newer"], "UP_1_")
         world.deregister("web~a")
         assert actions(await replica.read(DELTA)) == ["MODIFIED a older"]
+
+
+def announce(world: Cluster, own: str, app: str = "WEB") -> None:
+    said = Original(app=app, instance_id=own, host_name="route", vip_address="web")
+    world.register(own, "web", "route", annotations=(as_annotation(said),))
+
+
+async def test_split_by_id_deletes_no_instance() -> None:
+    async with cluster() as world:
+        for own in "ab":
+            announce(world, own)
+        replica = await following(world)
+        assert actions(await replica.read(WHOLE)) == ["ADDED b route"]
+
+        world.machine.agreed(SEPARATE_INSTANCES)
+        found = filter(None, map(world.catalog.registration, "ab"))
+        items = [Separation(each.service_id, each.generation, ()) for each in found]
+        world.driver.apply(Separate(items=tuple(items), at_ms=0))
+        delta = await replica.read(DELTA)
+        assert actions(delta) == ["MODIFIED a route", "MODIFIED b route"]
+        assert delta["apps__hashcode"] == "UP_2_"
+
+
+@pytest.mark.parametrize("other_app", ["WEB", "ADMIN"])
+async def test_client_that_goes_by_address_keeps_it_while_an_instance_is_there(
+    other_app: str,
+) -> None:
+    async def known() -> list[str]:
+        await js.refresh(lambda path: replica.read(JS_DELTA if path else WHOLE))
+        return [each["instanceId"] for each in js.vips["web"]]
+
+    async with cluster() as world:
+        world.machine.agreed(SEPARATE_INSTANCES)
+        announce(world, "stays", other_app)
+        js, replica = JsClient(), await following(world)
+        assert await known() == ["stays"]
+        announce(world, "goes")
+        assert len(await known()) == 1
+        world.deregister("goes")
+        assert await known() == ["stays"]
+        world.deregister("stays")
+        assert await known() == []
+
+
+async def test_change_at_a_crowded_address_touches_only_that_instance() -> None:
+    async with cluster() as world:
+        world.machine.agreed(SEPARATE_INSTANCES)
+        for number in range(300):
+            announce(world, str(number))
+        replica = await following(world)
+        announce(world, "7")
+        delta = await replica.read(DELTA)
+        assert actions(delta) == ["MODIFIED 7 route"]
+        assert delta["apps__hashcode"] == "UP_300_"
 
 
 async def test_requests_share_a_rendering_until_what_they_ask_for_changes() -> None:

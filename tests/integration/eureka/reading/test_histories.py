@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from registry.catalog.commands import SEPARATE_INSTANCES, Separate, Separation
 from registry.catalog.records import key_of
 from registry.model import BreakerState, Status
 from registry.protocols.eureka.reading.answers import Query
@@ -16,6 +17,7 @@ from tests.integration.eureka.reading.clients import (
     JavaClient,
     JsClient,
     PythonClient,
+    address_of,
 )
 from tests.integration.eureka.reading.replicas import (
     DELTA,
@@ -71,17 +73,36 @@ def register(world: Cluster, random: Random, own: str) -> None:
     world.register(own, name, host, weight=choice((0, 1, 1)), **more)
 
 
+def split_one(world: Cluster, random: Random) -> None:
+    """Do a part of what follows `upgrade finalize`."""
+    world.machine.agreed(SEPARATE_INSTANCES)
+    found = world.catalog.registration(f"id-{random.randrange(8)}")
+    if found is not None and found.annotations:
+        item = Separation(found.service_id, found.generation, ())
+        world.driver.apply(Separate(items=(item,), at_ms=world.clock.wall_ms()))
+
+
 def callable_ones(world: Cluster, names: tuple[str, ...]) -> set[tuple[str, str]]:
     """Return what our own lists have, without an idle reserve."""
     found: set[tuple[str, str]] = set()
     for view in filter(None, map(world.catalog.service, names)):
-        listed = [instance.registration for instance in view.listed]
+        addresses = {key_of(instance.registration) for instance in view.listed}
+        listed = [
+            each.registration
+            for each in view.every()
+            if each.status is Status.HEALTHY and key_of(each.registration) in addresses
+        ]
         found.update(map(identity_of, [r for r in listed if r.weight] or listed))
     return found
 
 
 def content(instances: list[Instance]) -> list[str]:
     return sorted(repr({**instance, "actionType": ""}) for instance in instances)
+
+
+def assert_has_each_address(known: list[Instance], up: list[Instance]) -> None:
+    assert set(content(known)) <= set(content(up))
+    assert set(map(address_of, known)) == set(map(address_of, up))
 
 
 async def fetch(replica: Replica, delta: Query, path: str) -> Any:
@@ -95,12 +116,11 @@ def disturb(world: Cluster, replicas: list[Replica], random: Random) -> None:
     at = random.randrange(2)
     unlisten(world.machine, replicas[at].mirror)
     for own in random.sample(range(8), 2):
-        if (gone := world.catalog.registration(f"id-{own}")) is not None:
-            slot = world.catalog.slot(key_of(gone))
-            if slot is not None and len(slot.ids) == 1:
-                world.deregister(gone.service_id)
-                new = f"{gone.name}-{world.driver.index}"
-                world.register(gone.service_id, gone.name, new)
+        gone = world.catalog.registration(f"id-{own}")
+        if gone is not None and len(world.catalog.slot_of(gone).ids) == 1:
+            world.deregister(gone.service_id)
+            new = f"{gone.name}-{world.driver.index}"
+            world.register(gone.service_id, gone.name, new)
     world.machine.listen(replicas[at].mirror)
     replicas[at].mirror.restored()
 
@@ -123,7 +143,9 @@ async def test_clients_that_switch_replicas_always_have_the_full_list(
         replicas = [world.replica(), world.replica()]
         for replica in replicas:
             await replica.read(WHOLE)
-        for _ in range(ROUNDS):
+        for turn in range(ROUNDS):
+            if turn > ROUNDS / 3:
+                split_one(world, random)
             for _ in range(random.randrange(6)):
                 change(world, random)
             if random.random() < 0.04:
@@ -149,8 +171,10 @@ async def test_clients_that_switch_replicas_always_have_the_full_list(
             assert identities == callable_ones(world, names)
             assert content(java.instances()) == content(wanted)
             assert content(python.instances()) == content(wanted)
-            assert content([i for app in js.apps.values() for i in app]) == content(up)
+            for app in {*js.apps, *[each["app"] for each in up]}:
+                of_app = [each for each in up if each["app"] == app]
+                assert_has_each_address(js.apps.get(app, []), of_app)
             for vip, known in js.vips.items():
                 with_vip = [i for i in up if vip in i["vipAddress"].split(",")]
-                assert content(known) == content(with_vip)
+                assert_has_each_address(known, with_vip)
     assert by_delta_alone > ROUNDS / 2
