@@ -2,10 +2,11 @@
 
 from msgspec.structs import replace
 
-from registry.catalog.commands import Key
+from registry.catalog.commands import InstanceKey, Key
 from registry.catalog.machine import CatalogMachine, Listener
 from registry.catalog.views import is_listed, is_panic
-from registry.model import CheckState, ServiceName
+from registry.model import CheckState, Instance, ServiceName
+from tests.support.oracles.catalog_invariants import all_slots
 
 
 class CatalogCopy(Listener):
@@ -18,21 +19,35 @@ class CatalogCopy(Listener):
 
     def restored(self) -> None:
         self._known = self._everything()
+        self._instances = self._all_instances()
         self._index = self._machine.state.index
 
     def policy_changed(self, name: ServiceName) -> None:
-        self._known[name] = self._machine.state.policies.get(name)
+        _put(self._known, name, self._machine.state.policies.get(name))
 
     def changed(self, keys: list[Key]) -> None:
-        self._known.update({key: self._facts(key) for key in keys})
+        for key in keys:
+            _put(self._known, key, self._facts(key))
+
+    def instances_changed(self, keys: list[InstanceKey]) -> None:
+        for key in keys:
+            _put(self._instances, key, self._instance(key))
 
     def applied(self, index: int, events: object) -> None:
         self._index = index
 
     def missed(self) -> list[object]:
         """Return the keys, names of policies and index that were not announced."""
-        known, now = self._known, self._everything()
-        missed: list[object] = [k for k in known | now if known.get(k) != now.get(k)]
+        missed: list[object] = [
+            key
+            for known, now in (
+                (self._known, self._everything()),
+                (self._instances, self._all_instances()),
+            )
+            if known != now
+            for key in known | now
+            if known.get(key) != now.get(key)
+        ]
         if self._index != self._machine.state.index:
             missed.append(self._machine.state.index)
         return missed
@@ -51,13 +66,45 @@ class CatalogCopy(Listener):
         if key not in state.slots:
             return drain and drain.position
         service = state.services[key[0]]
-        instance = service.shown[key]
-        results = tuple(
-            (r.check_id, r.state, r.since_ms, r.state is CheckState.PASSING or r.output)
-            for r in instance.results
-        )
+        crowd = service.crowds.get(key)
+        others = crowd and {k: self._seen(m[1]) for k, m in crowd.members.items()}
+        return self._seen(service.shown[key]), others
+
+    def _all_instances(self) -> dict[InstanceKey, object]:
+        return {key: self._instance(key) for key in all_slots(self._machine.state)}
+
+    def _instance(self, key: InstanceKey) -> object:
+        """Return one instance or record, with its own status; None if it is absent."""
+        state = self._machine.state
+        slot = state.slot(key)
+        if slot is None:
+            return None
+        if not key[0]:
+            return slot, self._seen(state.machines.shown[key])
+        service = state.services[key[0]]
+        crowd = service.crowds.get(slot.key)
+        instance = service.shown[slot.key] if crowd is None else crowd.members[key][1]
+        return slot, self._seen(instance)
+
+    def _seen(self, instance: Instance) -> object:
+        service = self._machine.state.services.get(instance.registration.name)
         return (
-            replace(instance, last_heartbeat_ms=0, results=()),
-            results,
-            is_listed(instance, is_panic=is_panic(service)),
+            announced(instance),
+            service is not None and is_listed(instance, is_panic=is_panic(service)),
         )
+
+
+def announced(instance: Instance) -> object:
+    """Return an instance without what may change unannounced."""
+    results = [
+        (r.check_id, r.state, r.since_ms, r.state is CheckState.PASSING or r.output)
+        for r in instance.results
+    ]
+    return replace(instance, last_heartbeat_ms=0, results=()), results
+
+
+def _put(known: dict, key: object, value: object) -> None:
+    if value is None:
+        known.pop(key, None)
+    else:
+        known[key] = value

@@ -1,24 +1,28 @@
 """Every derived index equals the one rebuilt from the registrations (I8).
 
 Tests and simulations call ``check`` after commands. It trusts the maps that decide
-(leases, slots, tombstones, drains, breakers), and rebuilds everything else.
+(leases, slots, tombstones, drains, breakers), and rebuilds everything else. It does not
+change the state.
 """
+
+from fnmatch import fnmatchcase
 
 from msgspec.structs import replace
 
 from registry.addresses import canonical_host
-from registry.catalog.cause_texts import in_maintenance
-from registry.catalog.commands import Key
+from registry.catalog.cause_texts import in_maintenance, of_machine
+from registry.catalog.commands import InstanceKey, Key
 from registry.catalog.event_log import NEVER_SHIPPED
 from registry.catalog.indexes import stands_for
 from registry.catalog.named_checks import shown_status
-from registry.catalog.records import POSITION_BITS, Service, key_of
+from registry.catalog.records import POSITION_BITS, SeparateSlot, Service, Slot
 from registry.catalog.state import State
 from registry.catalog.views import Catalog
 from registry.model import (
     CUT_OFF,
     BreakerState,
     Instance,
+    Registration,
     ServiceId,
     ServiceName,
     Status,
@@ -35,6 +39,7 @@ def check(state: State) -> None:
     _check_leases(state)
     _check_results(state)
     _check_slots(state)
+    _check_machines(state)
     _check_services(state)
     _check_counters(state)
     _check_breakers(state)
@@ -74,15 +79,41 @@ def _check_results(state: State) -> None:
         _demand(list(state.results.owners(check_id)) == ids, "other owners", check_id)
     for service_id in state.maintenance:
         _demand(service_id in state.leases, "maintenance of no registration")
+    _demand(len(state.bodies) <= state.limits.bodies, "too many bodies")
+    for service_id, bodies in state.bodies.items():
+        _demand(service_id in state.leases, "bodies of no registration", service_id)
+        _demand(bool(bodies), "an empty entry of bodies", service_id)
+
+
+def all_slots(state: State) -> dict[InstanceKey, Slot]:
+    """Return the slots of all instances, and of all records of machines."""
+    found = dict(state.machines.slots)
+    for key, slot in state.slots.items():
+        service = state.services.get(key[0])
+        if service is not None and key in service.crowds:
+            found.update({k: m[0] for k, m in service.crowds[key].members.items()})
+        else:
+            found[(*key, slot.ids[0]) if type(slot) is SeparateSlot else key] = slot
+    return found
+
+
+def _key_of(registration: Registration) -> InstanceKey:
+    key = (registration.name, registration.host, registration.port)
+    return (*key, registration.service_id) if registration.is_separate else key
 
 
 def _check_slots(state: State) -> None:
-    behind: dict[Key, set[ServiceId]] = {}
+    behind: dict[InstanceKey, set[ServiceId]] = {}
     for service_id, lease in state.leases.items():
-        behind.setdefault(key_of(lease.registration), set()).add(service_id)
-    _demand(behind.keys() == state.slots.keys(), "instances and registrations differ")
-    for key, slot in state.slots.items():
-        _demand(slot.key == key, "slot under a wrong key", slot)
+        behind.setdefault(_key_of(lease.registration), set()).add(service_id)
+    slots = all_slots(state)
+    _demand(behind.keys() == slots.keys(), "instances and registrations differ")
+    for key, slot in slots.items():
+        _demand(slot.key == key[:3], "slot under a wrong key", slot)
+        is_separate = key != slot.key
+        _demand((type(slot) is SeparateSlot) == is_separate, "wrong kind of slot", slot)
+        is_record = key in state.machines.slots
+        _demand(is_record == (not key[0]), "a record among the instances", slot)
         _demand(set(slot.ids) == behind[key], "slot with other registrations", slot)
         _demand(len(slot.ids) == len(behind[key]), "slot with an id twice", slot)
         generations = [state.leases[i].registration.generation for i in slot.ids]
@@ -95,36 +126,101 @@ def _check_slots(state: State) -> None:
         _demand(bool(slot.cause), "status without a cause", slot)
 
 
+def _value(host: str) -> str:
+    return canonical_host(host).lower()
+
+
+def _names(registration: Registration) -> set[str]:
+    return {_value(name) for name in registration.machine or [registration.host]}
+
+
+def _check_machines(state: State) -> None:
+    machines = state.machines
+    shown = machines.shown
+    _demand(shown.keys() == machines.slots.keys(), "records and their slots differ")
+    for key, slot in machines.slots.items():
+        # Nobody reads the time of a record's heartbeat.
+        heartbeat_ms = shown[key].last_heartbeat_ms
+        right = replace(_shown(state, slot), last_heartbeat_ms=heartbeat_ms)
+        _demand(shown[key] == right, "record differs", shown[key], right)
+    newest = (state.leases[s.ids[-1]].registration for s in all_slots(state).values())
+    ill = [i for i in shown.values() if i.status is not Status.HEALTHY]
+    for what, registrations in (
+        ("records", [i.registration for i in shown.values()]),
+        ("blocking", [i.registration for i in ill]),
+        ("guests", [each for each in newest if each.name and each.machine]),
+    ):
+        expected: dict[str, set[InstanceKey]] = {}
+        for registration in registrations:
+            for name in _names(registration):
+                expected.setdefault(name, set()).add(_key_of(registration))
+        found = {n: set(keys) for n, keys in getattr(machines, what).entries.items()}
+        _demand(found == expected, f"other {what} of machines", found, expected)
+
+
 def _check_services(state: State) -> None:
-    expected: dict[ServiceName, dict[Key, Instance]] = {}
-    for key in state.slots:
-        expected.setdefault(key[0], {})[key] = _shown(state, key)
+    expected: dict[ServiceName, dict[Key, dict[InstanceKey, Slot]]] = {}
+    for key, slot in all_slots(state).items():
+        if key[0]:
+            expected.setdefault(key[0], {}).setdefault(slot.key, {})[key] = slot
     _demand(expected.keys() == state.services.keys(), "services and instances differ")
     for name, service in state.services.items():
-        shown = expected[name]
+        addresses = expected[name]
         _demand(service.name == name, "service under a wrong name", name)
-        # A copy, so that the next command finds the renewals as a replica would.
-        read = replace(service, shown={**service.shown}, renewed={*service.renewed})
-        state.show_renewals(read)
-        _demand(read.shown == shown, "shown differs", name, read.shown, shown)
-        _demand(list(service.shown) == list(shown), "shown in another order", name)
+        _demand(list(service.shown) == list(addresses), "shown in another order", name)
+        crowded = {key for key, slots in addresses.items() if len(slots) > 1}
+        _demand(service.crowds.keys() == crowded, "other crowds", name)
+        speakers, crowds = [], {}
+        for key, slots in addresses.items():
+            instances = {k: _shown(state, slot) for k, slot in slots.items()}
+            speaker = _speaker(instances)
+            _demand(state.slots[key] == slots[speaker], "another speaker", key)
+            found = service.shown[key]
+            _compare(service, slots[speaker], found, instances[speaker])
+            speakers.append(instances[speaker])
+            if key in crowded:
+                crowds[key] = tuple(instances.values())
+                members = service.crowds[key].members
+                _demand(found == members[speaker][1], "an outdated speaker", key)
+                for each, (slot, instance) in members.items():
+                    _compare(service, slot, instance, instances[each])
         _check_index(state, service)
-        _check_view(service, tuple(shown.values()))
+        _check_view(service, tuple(speakers), crowds)
     names, shown_names = tuple(sorted(state.services)), state.names.all()
     _demand(shown_names == names, "names differ", shown_names, names)
     _demand(len(names) <= state.limits.services, "too many services")
 
 
+def _speaker(instances: dict[InstanceKey, Instance]) -> InstanceKey:
+    """The newest healthy instance speaks, or else the newest; then the lowest key."""
+    healthy = [key for key, i in instances.items() if i.status is Status.HEALTHY]
+    keys = sorted(healthy or instances)
+    return max(keys, key=lambda key: instances[key].registration.generation)
+
+
+def _compare(service: Service, slot: Slot, found: Instance, right: Instance) -> None:
+    """The time of a heartbeat may lag while the next reader is bound to update it."""
+    if not service.renewed.isdisjoint(slot.ids):
+        heartbeat_ms = max(found.last_heartbeat_ms, right.last_heartbeat_ms)
+        found = replace(found, last_heartbeat_ms=heartbeat_ms)
+    _demand(found == right, "shown differs", found, right)
+
+
 def _check_index(state: State, service: Service) -> None:
     newest = max(
-        state.leases[service_id].registration.generation >> POSITION_BITS
+        lease.registration.generation >> POSITION_BITS
         for key in service.shown
-        for service_id in state.slots[key].ids
+        for slot in state.slots_at(key)
+        for lease in map(state.leases.__getitem__, slot.ids)
     )
     _demand(service.index >= newest, "index behind a registration", service.name)
 
 
-def _check_view(service: Service, instances: tuple[Instance, ...]) -> None:
+def _check_view(
+    service: Service,
+    instances: tuple[Instance, ...],
+    crowds: dict[Key, tuple[Instance, ...]],
+) -> None:
     view = service.view
     if view is None:
         return
@@ -132,6 +228,7 @@ def _check_view(service: Service, instances: tuple[Instance, ...]) -> None:
     _demand(view.name == service.name, "view of another service", service.name)
     _demand(view.index == service.index, "view of another index", service.name)
     _demand(view.instances == instances, "view differs", service.name)
+    _demand(view.crowds == crowds, "view's crowds differ", service.name)
     _demand(view.healthy == healthy, "view's healthy differ", service.name)
     listed = tuple(i for i in healthy if _state_of(i) not in CUT_OFF)
     if not listed:
@@ -145,13 +242,29 @@ def _state_of(instance: Instance) -> BreakerState:
     return BreakerState.CLOSED if instance.breaker is None else instance.breaker.state
 
 
-def _shown(state: State, key: Key) -> Instance:
-    slot = state.slots[key]
+def _taken_off_by(state: State, guest: Registration, own: Status) -> Instance | None:
+    """Return the record of a machine that decides the status of an instance."""
+    records = [
+        record
+        for _, record in sorted(state.machines.shown.items())
+        if record.status is not Status.HEALTHY
+        and _names(record.registration) & _names(guest)
+        and any(fnmatchcase(guest.name, p) for p in record.registration.tags)
+    ]
+    resting = [record for record in records if record.status is Status.DRAINING]
+    return next(iter(resting or (records if own is Status.HEALTHY else ())), None)
+
+
+def _shown(state: State, slot: Slot) -> Instance:
+    key = slot.key
     leases = [state.leases[service_id] for service_id in slot.ids]
     status, cause, since_ms = slot.status, slot.cause, slot.since_ms
     results = state.results.entries.get(slot.ids[-1], ())
     if results:
         status, cause, since_ms = shown_status(slot, leases[-1].registration, results)
+    if key[0] and (record := _taken_off_by(state, leases[-1].registration, status)):
+        cause = of_machine(record.registration.machine[0], record.cause)
+        status, since_ms = record.status, record.since_ms
     if (own := state.maintenance.get(slot.ids[-1])) is not None:
         status, cause, since_ms = Status.DRAINING, in_maintenance(own), own.at_ms
     drain = state.drains.get(key)
@@ -172,7 +285,7 @@ def _shown(state: State, key: Key) -> Instance:
 
 def _check_counters(state: State) -> None:
     catalog = Catalog(state)
-    healthy = sum(_shown(state, k).status is Status.HEALTHY for k in state.slots)
+    healthy = sum(service.healthy for service in state.services.values())
     _demand(catalog.healthy == healthy, "healthy miscounted", catalog.healthy, healthy)
     for service in state.services.values():
         count = sum(i.status is Status.HEALTHY for i in service.shown.values())
@@ -210,6 +323,7 @@ def _check_gone(state: State) -> None:
         for service_id, gone in remembered.entries.items():
             is_right = gone.registration.service_id == service_id
             _demand(is_right, "gone under a wrong id", gone)
+            _demand(bool(gone.registration.name), "a tombstone of a record", gone)
     both = state.gone.entries.keys() & state.ended.entries.keys()
     _demand(not both, "expired and ended at once", both)
     _demand(len(state.drains) <= state.limits.drains, "too many drains")
@@ -251,11 +365,17 @@ def _check_history(state: State) -> None:
 def _check_addresses(state: State) -> None:
     at: dict[tuple[str, int], list[Key]] = {}
     for key in state.slots:
-        at.setdefault((canonical_host(key[1]), key[2]), []).append(key)
+        at.setdefault((_value(key[1]), key[2]), []).append(key)
     for (host, port), keys in at.items():
         found = state.addresses.at(host, port)
         _demand(list(found) == keys, "other instances at an address", host, port)
-    _demand(len(state.addresses) == len(at), "an address without an instance")
+    of_host: dict[str, list[Key]] = {}
+    for (host, _), keys in at.items():
+        of_host.setdefault(host, []).extend(keys)
+    for host, keys in of_host.items():
+        found = sorted(state.addresses.of_host(host))
+        _demand(found == sorted(keys), "other addresses of a host", host)
+    _demand(len(state.addresses) == len(of_host), "a host without an instance")
     shared = sum(len(keys) > 1 for keys in at.values())
     _demand(state.addresses.shared == shared, "shared addresses miscounted")
 

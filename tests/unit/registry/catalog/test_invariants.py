@@ -5,6 +5,7 @@ from collections.abc import Callable
 import msgspec
 import pytest
 
+from registry.catalog.commands import SEPARATE_INSTANCES
 from registry.catalog.policy import Policy
 from registry.catalog.records import ServiceView, key_of
 from registry.catalog.state import State
@@ -12,10 +13,12 @@ from registry.model import BreakerState, ServiceName, Status
 from tests.support.catalog_driver import CatalogDriver
 from tests.support.oracles.catalog_invariants import InvariantError, check
 
+CROWDED = (ServiceName("web"), "web-4", 8500)
+
 
 def sound() -> State:
     """Return a state with at least one record of each kind."""
-    log = CatalogDriver()
+    log = CatalogDriver(schema=SEPARATE_INSTANCES)
     log.register("a")
     log.register("b")
     log.register("c", name="api")
@@ -27,6 +30,12 @@ def sound() -> State:
     log.drain((ServiceName("web"), "web-2", 8500))
     log.register("g", host="web-3")
     log.set_breaker((ServiceName("web"), "web-3", 8500), BreakerState.OPEN)
+    for service_id in ("h", "i"):
+        log.register(service_id, *CROWDED, is_separate=True, machine=("node",))
+    log.register(
+        "machine/1", "", "", 0, tags=("*",), is_separate=True, machine=("node",),
+        initial_status=Status.STARTING,
+    )  # fmt: skip
     log.set_policy("web", Policy())
     log.catalog.service("web")
     return log.machine.state
@@ -215,6 +224,40 @@ def transition_of_another_service(state: State) -> None:
 def wrong_order_of_history(state: State) -> None:
     number = next(iter(state.history.entries))
     state.history.entries[number] = state.history.entries.pop(number)
+
+
+@damage
+def wrong_speaker(state: State) -> None:
+    service = state.services[CROWDED[0]]
+    oldest = service.crowds[CROWDED].members[*CROWDED, "h"]
+    state.slots[CROWDED], service.shown[CROWDED] = oldest
+    service.view = None
+
+
+@damage
+def missing_member_of_a_crowd(state: State) -> None:
+    del state.services[CROWDED[0]].crowds[CROWDED].members[*CROWDED, "h"]
+
+
+@damage
+def missing_guest(state: State) -> None:
+    state.machines.guests.remove(state.leases["h"].registration)
+
+
+@damage
+def record_that_does_not_block(state: State) -> None:
+    state.machines.blocking.entries.clear()
+
+
+@damage
+def verdict_of_a_removed_record(state: State) -> None:
+    state.bytes -= state.leases.pop("machine/1").size_bytes
+    state.machines.remove(next(iter(state.machines.slots)))
+
+
+@damage
+def bodies_without_registration(state: State) -> None:
+    state.bodies["absent"] = (("", "text"),)
 
 
 def test_a_sound_state_passes() -> None:

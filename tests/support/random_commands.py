@@ -1,0 +1,253 @@
+"""Seeded random commands of every kind, mostly about what a catalog holds just now.
+
+There are few ids and addresses, so that the rules meet each other all the time.
+"""
+
+from random import Random
+
+from msgspec.structs import replace
+
+from registry.catalog import commands
+from registry.catalog.commands import AnyCommand, Key, needing
+from registry.catalog.limits import Limits
+from registry.catalog.machine import CatalogMachine
+from registry.catalog.policy import Policy
+from registry.model import (
+    REPORTED_KIND,
+    BreakerState,
+    Check,
+    CheckState,
+    Finding,
+    NamedCheck,
+    Status,
+)
+
+LIMITS = Limits(
+    registrations=18,
+    registrations_per_instance=3,
+    gone=5,
+    ended=5,
+    cleared=3,
+    drains=3,
+    bodies=3,
+    history=30,
+    history_of_service=12,
+)
+NAMES = ("web", "web-admin", "db")
+IDS = tuple(f"id-{number}" for number in range(14))
+RECORDS = ("machine/1", "machine/2", "machine/3")
+HOSTS = ("fd00::a", "fd00::a", "[FD00:0::A]", "node-1", "node-1", "Node-1", "10.0.0.7")
+MACHINES = (("node-1",), ("NODE-2", "fd00::a"), ("node-2", "10.0.0.7"))
+CHECKS = (
+    NamedCheck(REPORTED_KIND, id="ttl", ttl_seconds=10.0, remove_after_seconds=60.0),
+    NamedCheck(REPORTED_KIND, id="told", initial_state=CheckState.PASSING),
+    NamedCheck("http", "/health", id="api", remove_after_seconds=60.0),
+    NamedCheck("tcp", id="port", initial_state=CheckState.PASSING),
+)
+OWN_STATUSES = (Status.HEALTHY, Status.HEALTHY, Status.STARTING, Status.UNHEALTHY)
+
+
+class RandomCommands:
+    """Draws commands that the agreed schema allows, also with fields that it drops."""
+
+    def __init__(self, machine: CatalogMachine, random: Random) -> None:
+        self._machine = machine
+        self._random = random
+        self._pick = random.choice
+        self._at_ms = 0
+        self._kinds = {
+            self._register: 8,
+            self._register_new: 3,
+            self._record: 1.5,
+            self._deregister: 2,
+            self._renew: 3,
+            self._set_status: 5,
+            self._expire: 2.5,
+            self._report: 2,
+            self._expire_checks: 1,
+            self._maintenance: 1,
+            self._drain: 1.5,
+            self._breaker: 2,
+            self._respell: 0.7,
+            self._separate: 1.5,
+            self._ask: 0.5,
+            self._tidy: 0.3,
+        }
+
+    def draw(self, schema: int) -> AnyCommand:
+        """Return the next command."""
+        while True:
+            (kind,) = self._random.choices([*self._kinds], [*self._kinds.values()])
+            self._at_ms += self._pick((-1, 1, 2, 3))
+            command = kind()
+            if (needed := needing(command)) <= schema:
+                return replace(command, schema=needed, at_ms=self._at_ms)
+
+    def _chance(self, share: float) -> bool:
+        return self._random.random() < share
+
+    def _id(self) -> str:
+        state = self._machine.state
+        return self._pick([*state.leases, *state.gone.entries, self._pick(IDS)])
+
+    def _generation(self, service_id: str) -> int:
+        lease = self._machine.state.leases.get(service_id)
+        return lease.registration.generation - self._chance(0.05) if lease else 0
+
+    def _key(self) -> Key:
+        absent = (self._pick(NAMES), self._pick(HOSTS), 1)
+        state = self._machine.state
+        return self._pick([*state.slots, *state.drains, absent])
+
+    def _checks(self) -> tuple[NamedCheck, ...]:
+        return tuple(self._random.sample(CHECKS, self._pick((0, 0, 1, 2, 3))))
+
+    def _register_new(self) -> commands.Register:
+        """Most of these take the way of ``new_instances``."""
+        return commands.Register(
+            self._pick(NAMES),
+            self._pick(HOSTS),
+            self._pick((1, 2, 3, 4)),
+            service_id=f"new-{self._at_ms}",
+            at_ms=0,
+            ttl_seconds=30.0,
+            check=self._pick((None, Check(path="/health"))),
+            initial_status=self._pick(OWN_STATUSES[:3]),
+            origin=self._pick(("", "10.0.0.7")),
+        )
+
+    def _register(self) -> commands.Register:
+        number, pick = self._random.randrange(len(IDS)), self._pick
+        name = pick(NAMES) if self._chance(0.1) else NAMES[number % 5 % 3]
+        return replace(
+            self._register_new(),
+            service_id=IDS[number],
+            name=name,
+            port=pick((1, 1, 1, 2)),
+            check=Check(path="/health") if self._chance(0.2) else None,
+            checks=self._checks(),
+            annotations=pick(((), (), (("given.by", "a client"),))),
+            exclusive=self._chance(0.2),
+            is_separate=self._chance(0.4),
+            shares_address=self._chance(0.2),
+            machine=pick(MACHINES) if self._chance(0.3) else (),
+        )
+
+    def _record(self) -> commands.Register:
+        checks = self._checks()
+        is_probed = not all(check.is_reported for check in checks)
+        return commands.Register(
+            "",
+            self._pick(("", "10.0.0.7")),
+            0,
+            tags=self._pick((("*",), ("web*",), ("db", "web"))),
+            checks=checks,
+            is_separate=True,
+            machine=self._pick(MACHINES),
+            service_id=self._pick(RECORDS),
+            at_ms=0,
+            ttl_seconds=0.0,
+            initial_status=Status.STARTING if is_probed else Status.HEALTHY,
+        )
+
+    def _deregister(self) -> AnyCommand:
+        return commands.Deregister(service_id=self._id(), at_ms=0)
+
+    def _renew(self) -> AnyCommand:
+        ids = tuple(self._id() for _ in range(self._pick((1, 2, 4))))
+        return commands.Renew(service_ids=ids, at_ms=0, by_check=self._chance(0.2))
+
+    def _finding(self) -> Finding:
+        pick = self._pick
+        return Finding(pick(CHECKS).id, pick(list(CheckState)), pick(("", "503")))
+
+    def _set_status(self) -> AnyCommand:
+        service_id, status = self._id(), self._pick(OWN_STATUSES)
+        command = commands.SetStatus(
+            service_id=service_id,
+            generation=self._generation(service_id),
+            status=status,
+            cause=f"reported {status}",
+            at_ms=0,
+            by_service=True,
+        )
+        if self._chance(0.3):
+            return command
+        return replace(
+            command,
+            cause="check_passed" if status is Status.HEALTHY else "check_failed: 503",
+            by_service=False,
+            by_check=True,
+            findings=self._pick(((), (self._finding(),))),
+            bodies=self._pick(((), (("api", "pool exhausted"),))),
+        )
+
+    def _expire(self) -> AnyCommand:
+        leases = map(self._machine.state.leases.get, (self._id(), self._id()))
+        items = tuple(
+            commands.Expiry(r.service_id, r.generation, lease.renewed_at, 30.0)
+            for lease in leases
+            if lease is not None and (r := lease.registration).ttl_seconds
+        )
+        return commands.Expire(items=items, at_ms=0)
+
+    def _report(self) -> AnyCommand:
+        finding = self._finding()
+        return commands.ReportCheck(service_id=self._id(), finding=finding, at_ms=0)
+
+    def _expire_checks(self) -> AnyCommand:
+        service_id = self._id()
+        items = tuple(
+            commands.CheckExpiry(service_id, result.check_id, result.position)
+            for result in self._machine.state.results.entries.get(service_id, ())
+        )
+        return commands.ExpireChecks(items=items[:2], at_ms=0)
+
+    def _maintenance(self) -> AnyCommand:
+        service_id = self._pick((self._id(), self._pick(RECORDS)))
+        is_on = self._chance(0.5)
+        return commands.SetMaintenance(service_id=service_id, is_on=is_on, at_ms=0)
+
+    def _drain(self) -> AnyCommand:
+        if self._chance(0.35):
+            return commands.Drain(keys=(self._key(),), reason="repair", at_ms=0)
+        return commands.Undrain(keys=(self._key(),), cause="undrained", at_ms=0)
+
+    def _breaker(self) -> AnyCommand:
+        key, state = self._key(), self._machine.state
+        slot, breaker = state.slots.get(key), state.breakers.get(key)
+        return commands.SetBreaker(
+            key=key,
+            generation=self._generation(slot.ids[-1]) if slot else 0,
+            epoch=breaker.epoch if breaker else 0,
+            state=self._pick(list(BreakerState)),
+            cause="calls failed",
+            at_ms=0,
+        )
+
+    def _respell(self) -> AnyCommand:
+        return commands.Respell(keys=(self._key(), self._key()), at_ms=0)
+
+    def _separate(self) -> AnyCommand:
+        slot = self._machine.state.slots.get(self._key())
+        machine = self._pick(((), *MACHINES))
+        items = tuple(
+            commands.Separation(service_id, self._generation(service_id), machine)
+            for service_id in (slot.ids if slot else ())
+            if self._chance(0.8)
+        )
+        return commands.Separate(items=items, at_ms=0)
+
+    def _ask(self) -> AnyCommand:
+        service_id, check_id = self._id(), self._pick((None, "", "api"))
+        if self._chance(0.5):
+            suspicion = commands.Suspicion(service_id, 1, check_id)
+            return commands.Suspect(items=(suspicion,), replica="a", at_ms=0)
+        verdict = commands.Verdict(service_id, 1, False, "503", check_id)
+        return commands.Opinion(items=(verdict,), replica="b", suspect=1, at_ms=0)
+
+    def _tidy(self) -> AnyCommand:
+        if self._chance(0.5):
+            return commands.Forget(before=self._machine.state.index << 7, at_ms=0)
+        policy = self._pick((None, Policy()))
+        return commands.SetPolicy(name=self._pick(NAMES), policy=policy, at_ms=0)

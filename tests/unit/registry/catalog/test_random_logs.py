@@ -1,0 +1,111 @@
+"""Random logs through the upgrades to schema 9, on three replicas that must agree.
+
+One applies each entry as a batch, one gives each command to its handler, and one is
+restored from snapshots now and then.
+"""
+
+from random import Random
+
+import msgspec
+import pytest
+
+from registry.catalog.commands import SCHEMA, Register, Renew
+from registry.catalog.machine import CatalogMachine
+from registry.model import Status
+from tests.support.oracles import catalog_invariants
+from tests.support.oracles.catalog_copy import CatalogCopy, announced
+from tests.support.random_commands import LIMITS, RandomCommands
+
+ENTRIES = 150
+
+
+def restore(machine, chunks, schema):
+    list(machine.restore(iter(chunks)))
+    machine.agreed(schema)
+
+
+def seen(catalog):
+    """Return each service's index, and all that may only change with it."""
+    views = map(catalog.service, catalog.names())
+    return {v.name: (v.index, list(map(announced, v.every()))) for v in views}
+
+
+def own_slots(state):
+    slots = catalog_invariants.all_slots(state)
+    return {key: slot for key, slot in slots.items() if key != slot.key}
+
+
+def named_by(command):
+    if isinstance(command, Renew):
+        return set(command.service_ids)
+    items = getattr(command, "items", (command,))
+    return {getattr(item, "service_id", None) for item in items}
+
+
+def assert_others_stay(command, before, after):
+    """Only a command that names a separate registration changes its own status."""
+    may_end = isinstance(command, Register) and command.exclusive
+    for key, slot in before.items():
+        if key[3] not in named_by(command):
+            is_replaced = (
+                may_end and key not in after and key[0] not in ("", command.name)
+            )
+            assert is_replaced or after.get(key) == slot, command
+
+
+def assert_readers_agree(catalog, state):
+    for key, slot in catalog_invariants.all_slots(state).items():
+        if key[0]:
+            instance = catalog.instance(slot.ids[0])
+            assert instance in catalog.service(key[0]).every()
+            assert instance.registration.service_id == slot.ids[-1]
+            if instance.status is Status.HEALTHY:
+                assert catalog.shown(slot.key).status is Status.HEALTHY
+
+
+def run(seed):
+    random = Random(seed)
+    machines = batched, single, restored = [CatalogMachine(LIMITS) for _ in range(3)]
+    copies = [CatalogCopy(machine) for machine in machines]
+    commands = RandomCommands(single, random)
+    upgrades = {1: 5, random.randrange(1, 40): 8, random.randrange(1, 70): SCHEMA}
+    schema = 0
+    for index in range(1, ENTRIES):
+        schema = max(schema, upgrades.get(index, 0))
+        for machine in machines:
+            machine.agreed(schema)
+        was = seen(single.catalog)
+        entry, outcomes = [], []
+        for place in range(random.choice((1, 1, 2, 5))):
+            command, before = commands.draw(schema), own_slots(single.state)
+            entry.append(msgspec.msgpack.encode(command))
+            outcomes.append(single.apply((index << 8) + place, entry[-1]))
+            catalog_invariants.check(single.state)
+            assert_others_stay(command, before, own_slots(single.state))
+        for machine in (batched, restored):
+            answered = []
+            machine.apply_all(index << 8, entry, answered)
+            assert answered == outcomes
+        for machine, copy in zip(machines, copies, strict=True):
+            machine.applied(index)
+            assert copy.missed() == []
+        for name, (service_index, instances) in seen(single.catalog).items():
+            assert service_index == index or instances == was[name][1]
+        chunks = list(single.snapshot())
+        assert list(batched.snapshot()) == list(restored.snapshot()) == chunks
+        if random.random() < 0.1:
+            restore(restored, chunks, schema)
+            assert list(restored.snapshot()) == chunks
+            catalog_invariants.check(restored.state)
+        # Seldom, as reading brings the times of heartbeats up to date.
+        if random.random() < 0.15:
+            catalog_invariants.check(batched.state)
+            assert_readers_agree(batched.catalog, batched.state)
+            for name in single.catalog.names():
+                views = [machine.catalog.service(name) for machine in machines]
+                assert views[0] == views[1] == views[2]
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_replicas_agree_and_keep_every_invariant(seed):
+    run(seed)
