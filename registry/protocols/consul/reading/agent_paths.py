@@ -13,7 +13,7 @@ from hashlib import blake2b
 import orjson
 from aiohttp import web
 
-from registry.catalog.records import key_of
+from registry.catalog.records import instance_key
 from registry.errors import Overloaded, UnknownService, UnknownServiceId
 from registry.http.access.grants import Right
 from registry.http.access.rules import KNOWN
@@ -225,8 +225,8 @@ class AgentPaths:
 
     def _ids(self, name: str) -> Iterator[str]:
         view = self._catalog.service(name)
-        for instance in () if view is None else view.instances:
-            slot = self._catalog.slot(key_of(instance.registration))
+        for instance in () if view is None else view.every():
+            slot = self._catalog.slot(instance_key(instance.registration))
             yield from () if slot is None else slot.ids
 
     @asynccontextmanager

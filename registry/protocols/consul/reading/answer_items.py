@@ -9,7 +9,7 @@ from hashlib import blake2b
 import msgspec
 import orjson
 
-from registry.catalog.commands import Key
+from registry.catalog.commands import InstanceKey
 from registry.catalog.records import POSITION_BITS, is_forced_open
 from registry.model import Instance, Status
 from registry.protocols.consul.reading.checks import PASSING
@@ -41,13 +41,13 @@ class AnswerItems:
         self._query = query
         self._items: dict[Identity, _Rendered] = {}
         self._order: list[Identity] = []
-        self._of_instance: dict[Key, tuple[Identity, ...]] = {}
+        self._of_instance: dict[InstanceKey, tuple[Identity, ...]] = {}
         # The outputs of the named checks of each shown instance, as they were rendered.
-        self.outputs: dict[Key, tuple[str, ...]] = {}
+        self.outputs: dict[InstanceKey, tuple[str, ...]] = {}
         # If the query has a last resort: the wanted instances that are healthy and not
         # cut off, and the wanted instances that a breaker has ejected.
-        self._callable: set[Key] = set()
-        self._ejected: dict[Key, ServiceEntry] = {}
+        self._callable: set[InstanceKey] = set()
+        self._ejected: dict[InstanceKey, ServiceEntry] = {}
         self._item_bytes = 0
         # Rises with each change that must wake a watcher.
         self.changes = 0
@@ -60,7 +60,7 @@ class AnswerItems:
         notes = len(self._of_instance) + len(self._callable) + len(self._ejected)
         return 2 * self._item_bytes + (len(self._items) + notes) * OVERHEAD_BYTES
 
-    def put(self, key: Key, entry: ServiceEntry | None) -> Iterator[None]:
+    def put(self, key: InstanceKey, entry: ServiceEntry | None) -> Iterator[None]:
         """Set an instance, or remove it. Yields after each one that was rendered."""
         if self._query.has_last_resort:
             had_choice = bool(self._callable)
@@ -80,7 +80,7 @@ class AnswerItems:
                 last = identity[0]
                 yield last, self._items[identity].text
 
-    def _classify(self, key: Key, entry: ServiceEntry | None) -> None:
+    def _classify(self, key: InstanceKey, entry: ServiceEntry | None) -> None:
         self._callable.discard(key)
         self._ejected.pop(key, None)
         if entry is None or entry.instance.status is not Status.HEALTHY:
@@ -92,7 +92,7 @@ class AnswerItems:
         else:
             self._callable.add(key)
 
-    def _show(self, key: Key, entry: ServiceEntry | None) -> None:
+    def _show(self, key: InstanceKey, entry: ServiceEntry | None) -> None:
         former = self._of_instance.pop(key, ())
         self.outputs.pop(key, None)
         if entry is not None:

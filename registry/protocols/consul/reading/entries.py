@@ -3,8 +3,8 @@
 import msgspec
 
 from registry.catalog import cause_texts, named_checks
-from registry.catalog.commands import Key
-from registry.catalog.records import key_of
+from registry.catalog.commands import InstanceKey
+from registry.catalog.records import instance_key
 from registry.catalog.views import Catalog, is_listed
 from registry.model import Drain, Instance, Registration, Status
 
@@ -19,24 +19,23 @@ class ServiceEntry(msgspec.Struct, frozen=True, gc=False):
     index: int
 
 
-def entry_at(catalog: Catalog, key: Key) -> ServiceEntry | None:
+def entry_at(catalog: Catalog, key: InstanceKey) -> ServiceEntry | None:
     """Return an instance as readers see it now; None if there is none."""
-    instance = catalog.shown(key)
+    instance = catalog.instance_at(key)
     return None if instance is None else _entry(catalog, instance)
 
 
 def entry_of(catalog: Catalog, registration: Registration) -> ServiceEntry:
     """Return a present registration as if it were the newest one of its instance."""
-    key, service_id = key_of(registration), registration.service_id
-    instance, slot = catalog.shown(key), catalog.slot(key)
+    key, service_id = instance_key(registration), registration.service_id
+    instance, slot = catalog.instance_at(key), catalog.slot_of(registration)
     assert instance is not None
-    assert slot is not None
     if instance.registration.service_id == service_id:
         return _entry(catalog, instance)
     status, cause = slot.status, slot.cause
     if results := catalog.results(service_id):
         status, cause, _ = named_checks.shown_status(slot, registration, results)
-    if (drain := catalog.drain(key)) is not None:
+    if (drain := catalog.drain(slot.key)) is not None:
         status, cause = Status.DRAINING, cause_texts.drained(drain)
     elif (maintenance := catalog.maintenance(service_id)) is not None:
         status, cause = Status.DRAINING, cause_texts.in_maintenance(maintenance)

@@ -24,8 +24,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import islice
 
-from registry.catalog.commands import Key
-from registry.catalog.records import key_of
+from registry.catalog.commands import InstanceKey
+from registry.catalog.records import instance_key
 from registry.catalog.views import Catalog
 from registry.ports import Clock
 from registry.protocols.consul.reading.answer_items import AnswerItems, outputs_of
@@ -46,7 +46,7 @@ OUTPUTS_EACH_S = 60.0
 # the pacer cannot time it.
 MAX_WOKEN = 200
 
-Change = tuple[Key, ServiceEntry | None]
+Change = tuple[InstanceKey, ServiceEntry | None]
 # Work in small steps. True: end this turn of the loop.
 Steps = Iterator[bool | None]
 
@@ -164,8 +164,8 @@ class LiveQuery:
         for name in catalog.names() if self.names is None else self.names:
             self._ceiling = max(self._ceiling, catalog.service_index(name))
             view = catalog.service(name) if self.query.may_see(name) else None
-            for instance in () if view is None else view.instances:
-                key = key_of(instance.registration)
+            for instance in () if view is None else view.every():
+                key = instance_key(instance.registration)
                 yield from self._items.put(key, entry_at(catalog, key))
             yield None
         self._index = self._raise_ceiling()
@@ -189,7 +189,7 @@ class LiveQuery:
         for key in list(outputs):
             if self._pending:  # The catalog is ahead of the items.
                 return
-            instance = catalog.shown(key)
+            instance = catalog.instance_at(key)
             if instance is not None and outputs_of(instance) != outputs.get(key):
                 yield from self._items.put(key, entry_at(catalog, key))
             yield None

@@ -158,7 +158,7 @@ def _node_services(query: Query, entry: ServiceEntry) -> list[Item]:
     items: list[Item] = [((), documents.node(registration, query.datacenter))]
     service = documents.node_service(registration)
     if query.matches(service):
-        items.append(((service["ID"],), service))
+        items.append(((service["ID"], registration.service_id), service))
     return items
 
 
@@ -189,8 +189,12 @@ def _node_with_services(texts: Texts) -> Iterator[bytes]:
         yield b"null"
         return
     yield b'{"Node":' + first[1] + b',"Services":{'
-    for number, (place, text) in enumerate(rest):
-        yield (b"," if number else b"") + orjson.dumps(place[0]) + b":" + text
+    last = None
+    for (consul_id, service_id), text in rest:
+        # Several clients or tokens may have one id on a node. Our ids tell them apart.
+        key = service_id if consul_id == last else consul_id
+        yield (b"" if last is None else b",") + orjson.dumps(key) + b":" + text
+        last = consul_id
     yield b"}}"
 
 

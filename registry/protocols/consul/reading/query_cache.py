@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 
-from registry.catalog.commands import Key
+from registry.catalog.commands import InstanceKey
 from registry.catalog.machine import Listener
 from registry.catalog.views import Catalog
 from registry.errors import Overloaded
@@ -137,18 +137,19 @@ class QueryCache(Listener):
         finally:
             live.readers.pop(reader, None)
 
-    def changed(self, keys: list[Key]) -> None:
+    def instances_changed(self, keys: list[InstanceKey]) -> None:
         self._covered.changed(key[0] for key in keys)
         scopes, catalog = self._scopes, self._catalog
         if not scopes:
             return
+        keys = list(dict.fromkeys(keys))
         if len(keys) > MAX_PENDING:  # Too many for one turn of the loop.
             self.restored()
             return
         index = catalog.index
         by_scope: dict[str, list[Change]] = {}
-        for key in dict.fromkeys(keys):
-            heard = [scope for scope in (key[0].lower(), _ALL) if scope in scopes]
+        for key in keys:
+            heard = [scope for scope in {key[0].lower(), _ALL} if scope in scopes]
             # The service's index stays if only the drain of an absent instance changed.
             if heard and catalog.service_index(key[0]) == index:
                 change = (key, entry_at(catalog, key))

@@ -50,12 +50,13 @@ def registered(
     former: Former | None,
     *,
     keeps_checks: bool,
+    separates: bool,
     last_holder: Registration | None = None,
 ) -> RegistrationRequest:
     """Return the request that registers a service. Raises InvalidField.
 
     ``last_holder`` is the last registration that had the id. Unlike ``former``, it may
-    have ended or belong to another service.
+    have ended or belong to another service. ``separates``: see ``Catalog.separates``.
     """
     request, service_id = service.request, chosen.service_id
     pairs = dict(request.annotations + annotations_for(chosen.wanted, service_id))
@@ -79,10 +80,13 @@ def registered(
         if client.node and not annotations.text(before, annotations.NODE):
             request = _written_back(request, before)
         request = replace(request, expected=before.generation)
+    request = _as_stored(request, separates)
     return _bounded(replace(request, initial_status=_first_status(request, former)))
 
 
-def with_checks(former: Former, checks: Sequence[NamedCheck]) -> RegistrationRequest:
+def with_checks(
+    former: Former, checks: Sequence[NamedCheck], *, separates: bool
+) -> RegistrationRequest:
     """Return the request that changes nothing but the checks. Raises InvalidField."""
     before = former.registration
     request = RegistrationRequest(
@@ -91,7 +95,7 @@ def with_checks(former: Former, checks: Sequence[NamedCheck]) -> RegistrationReq
         ttl_seconds=before.ttl_seconds,
         expected=before.generation,
     )
-    request = replace(request, checks=tuple(checks))
+    request = _as_stored(replace(request, checks=tuple(checks)), separates)
     return _bounded(replace(request, initial_status=_same_status(request, former)))
 
 
@@ -120,8 +124,18 @@ def with_statuses(
 
 def is_same(request: RegistrationRequest, before: Registration) -> bool:
     """True if a request describes the registration as it is."""
-    described = description_of(replace(request, host=canonical_host(request.host)))
-    return bool(described == description_of(before))
+    stored = replace(request, host=canonical_host(request.host), origin=before.origin)
+    return bool(description_of(stored) == description_of(before))
+
+
+def _as_stored(request: RegistrationRequest, separates: bool) -> RegistrationRequest:
+    """Set the fields of schema 9 as the log will store them."""
+    if not separates:
+        return replace(request, is_separate=False, shares_address=False, machine=())
+    if not request.annotations:  # It is of our own API, and was only changed.
+        return request
+    machine = annotations.machine_of(request) or request.machine
+    return replace(request, is_separate=True, machine=machine)
 
 
 def _other_origins(holder: Registration, client: Client) -> str:
@@ -162,7 +176,14 @@ def _written_back(
     """Keep a service's origins, lease and probe when a catalog write changes it."""
     pairs = [pair for pair in request.annotations if pair[0] not in _OF_NODE]
     pairs += [pair for pair in before.annotations if pair[0] in _OF_CLIENTS]
-    request = replace(request, annotations=tuple(pairs), ttl_seconds=before.ttl_seconds)
+    request = replace(
+        request,
+        annotations=tuple(pairs),
+        ttl_seconds=before.ttl_seconds,
+        is_separate=before.is_separate,
+        shares_address=before.shares_address or request.shares_address,
+        machine=() if annotations.text(before, annotations.ORIGIN) else before.machine,
+    )
     if not _is_at(before, request):
         return request
     return replace(request, check=before.check, health_endpoint=before.health_endpoint)
@@ -178,10 +199,18 @@ def _is_probed(request: RegistrationRequest) -> bool:
     return has_named or request.check is not None or bool(request.health_endpoint)
 
 
+def _goes_by_results(request: RegistrationRequest) -> bool:
+    """True if each probed check can keep a result of its own, as at Consul."""
+    has_single = request.check is not None or bool(request.health_endpoint)
+    return request.is_separate and not has_single and _is_probed(request)
+
+
 def _first_status(request: RegistrationRequest, former: Former | None) -> Status:
     """Return the initial status. A healthy instance stays healthy in any case."""
     if not _is_probed(request):
         return Status.HEALTHY
+    if _goes_by_results(request):
+        return Status.STARTING
     # A check's ``Status`` counts only at first. It must not undo a probe's result.
     if (
         former is not None
@@ -201,6 +230,8 @@ def _same_status(request: RegistrationRequest, former: Former) -> Status:
     failure that the probe found.
     """
     before, slot = former.registration, former.slot
+    if _goes_by_results(request) and not slot.cause.startswith(REPORTED):
+        return Status.STARTING
     lost_probes = before.probed is not None and not _is_probed(request)
     if lost_probes and not slot.cause.startswith(REPORTED):
         return Status.HEALTHY

@@ -18,10 +18,12 @@ import hashlib
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from itertools import islice
 
 from registry.addresses import canonical_host
 from registry.catalog.cause_texts import DEREGISTERED
 from registry.catalog.commands import Key
+from registry.catalog.limits import MAX_REGISTRATIONS_PER_INSTANCE
 from registry.catalog.records import key_of
 from registry.catalog.views import Catalog
 from registry.fields import SERVICE_ID
@@ -99,7 +101,7 @@ def id_to_register(scope: Scope, service: Service, client: Client) -> Chosen:
     consul_id = service.consul_id
     known = next(iter(own_registrations(scope, consul_id, client)), None)
     if known is None and client.node:
-        known = _at_its_address(scope.catalog, service, client)
+        known = _at_its_address(scope, service, client)
     if known is not None:
         return Chosen(known.service_id, wanted_id(known))
     plain, private = plain_id(consul_id), private_id(consul_id, client)
@@ -116,12 +118,15 @@ def id_to_register(scope: Scope, service: Service, client: Client) -> Chosen:
 
 
 def _at_its_address(
-    catalog: Catalog, service: Service, client: Client
+    scope: Scope, service: Service, client: Client
 ) -> Registration | None:
     """Find the node's registration by its address, as it may have a private id."""
-    request = service.request
+    catalog, request = scope.catalog, service.request
+    is_taken = scope.last_holder(plain_id(service.consul_id)) is not None
     for key in catalog.keys_of(request.name, request.host, request.port):
-        for found in registrations_at(catalog, key):
+        # A new id must not cost a look at each of thousands of monitoring targets.
+        limit = None if is_taken else MAX_REGISTRATIONS_PER_INSTANCE
+        for found in islice(registrations_at(catalog, key), limit):
             if annotations.consul_id(found) == service.consul_id and client.owns(found):
                 return found
     return None
@@ -227,11 +232,10 @@ def _namesakes(scope: Scope, consul_id: str) -> Iterator[Registration]:
                 yield found
 
 
-def registrations_at(catalog: Catalog, key: Key) -> list[Registration]:
-    """Return all registrations of an instance."""
-    slot = catalog.slot(key)
-    found = map(catalog.registration, () if slot is None else slot.ids)
-    return [registration for registration in found if registration is not None]
+def registrations_at(catalog: Catalog, key: Key) -> Iterator[Registration]:
+    """Yield all registrations of a service at an address."""
+    ids = (service_id for slot in catalog.slots_at(key) for service_id in slot.ids)
+    return filter(None, map(catalog.registration, ids))
 
 
 def _of_others(candidates: Sequence[Registration], client: Client) -> Found:

@@ -13,7 +13,6 @@ from collections.abc import Callable, Sequence
 from msgspec.structs import replace
 
 from registry.addresses import canonical_host
-from registry.catalog.records import key_of
 from registry.errors import Overloaded, UnknownCheck, UnknownServiceId
 from registry.fields import invalid
 from registry.http.warnings import Warn
@@ -77,6 +76,7 @@ class Writer(BaseWriter):
             self._client,
             former,
             keeps_checks=keeps_checks,
+            separates=self._catalog.separates,
             last_holder=self._scope.last_holder(chosen.wanted),
         )
         if before is not None and is_renamed:  # An id cannot change its service.
@@ -262,9 +262,7 @@ class Writer(BaseWriter):
         return "" if self._rights.covers_all() else _NARROW
 
     def _former(self, registration: Registration) -> Former:
-        slot = self._catalog.slot(key_of(registration))
-        assert slot is not None
-        return Former(registration, slot)
+        return Former(registration, self._catalog.slot_of(registration))
 
     # Commands
 
@@ -273,7 +271,9 @@ class Writer(BaseWriter):
     ) -> None:
         if self._client.node and tuple(checks) == before.checks:
             return
-        request = changes.with_checks(self._former(before), checks)
+        request = changes.with_checks(
+            self._former(before), checks, separates=self._catalog.separates
+        )
         await self._register(request, may_replace=before.exclusive)
 
     async def _report(self, owner: Registration, finding: Finding) -> None:

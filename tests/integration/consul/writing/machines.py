@@ -75,7 +75,7 @@ class Consul:
 
     def instances(self, name: str = "web") -> tuple[Instance, ...]:
         view = self.catalog.service(name)
-        return () if view is None else view.instances
+        return () if view is None else tuple(view.every())
 
     def statuses(self, name: str = "web") -> dict[str, str]:
         """Return the status of each instance, by its host."""
