@@ -186,6 +186,13 @@ class InstanceDescription(msgspec.Struct, frozen=True, gc=False):
         """See ``Check.is_lenient``."""
         return self.check is not None and self.check.is_lenient
 
+    @property
+    def has_http_check(self) -> bool:
+        """True if one of its probes gets answers with a body."""
+        check = self.check
+        probes = (check, check and check.other, *self.checks)
+        return bool(self.health_endpoint) or any(p and p.kind == "http" for p in probes)
+
 
 # Returns the fields of an InstanceDescription in the order of its constructor.
 description_of = attrgetter(*InstanceDescription.__struct_fields__)

@@ -40,8 +40,8 @@ DENIED_NETWORKS = (
 class HealthCheckConfig(msgspec.Struct, frozen=True):
     """How instances with a health endpoint are checked.
 
-    ``allow`` and ``deny`` are valid networks in their shortest form; an empty ``allow``
-    allows all.
+    ``allow``, ``deny`` and ``keep_body_from`` are valid networks in their shortest
+    form; an empty ``allow`` allows all.
     """
 
     interval_seconds: float = 30.0
@@ -52,6 +52,7 @@ class HealthCheckConfig(msgspec.Struct, frozen=True):
     deregister_after_seconds: float = 3600.0
     allow: tuple[str, ...] = ()
     deny: tuple[str, ...] = DENIED_NETWORKS
+    keep_body_from: tuple[str, ...] = ()
     tls_verify: bool = True
     tls_ca_file: str = ""
 

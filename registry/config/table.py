@@ -133,6 +133,13 @@ SETTINGS: tuple[Setting, ...] = (
         "networks that are never checked, even if allowed; `none` empties this list",
     ),
     Setting(
+        "health_check.keep_body_from",
+        "HEALTH_CHECK_KEEP_BODY_FROM",
+        networks(or_none=True),
+        "networks from which a failed check keeps the beginning of the answer's body,"
+        " beside the address that registered the check",
+    ),
+    Setting(
         "health_check.tls_verify",
         "",
         parse_flag,

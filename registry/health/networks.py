@@ -70,6 +70,12 @@ def reaches_loopback(address: str) -> bool:
     return parsed is None or any(each.is_loopback for each in _meant_by(parsed))
 
 
+def is_in(address: str, networks: Iterable[Network]) -> bool:
+    """Tell if an address is in one of these networks."""
+    parsed = _parse_address(address)
+    return parsed is not None and any(_meant_by(parsed)[0] in one for one in networks)
+
+
 def parse_network(text: str) -> Network:
     """Parse a network, or a single address as a network of one.
 

@@ -19,13 +19,13 @@ from registry.errors import RegistryError, SentByPage, TooManyRequests, UnknownS
 from registry.http.access import pages
 from registry.http.access.audit import Audit
 from registry.http.access.certificates import names_of
+from registry.http.access.forwarded import FORWARDED
 from registry.http.access.gate import Caller, Gate, demand, demand_for_found
 from registry.http.access.grants import Grant, Right
 from registry.http.access.rules import Rule
 from registry.http.answers import route_template
 from registry.http.context import ServerContext
 from registry.http.mounts import Mounts
-from registry.model import PROBE_HEADER
 from registry.services.discovery import CONSISTENT
 
 
@@ -42,16 +42,6 @@ _JUDGED = web.RequestKey("judged", Judged)
 _DENIED = frozenset((401, 403, 429))
 # For clients behind a proxy that wants a login of its own in Authorization.
 TOKEN_HEADER = "X-Registry-Token"
-# A proxy or a health check adds these headers. A proxy may run on this machine while
-# its clients do not.
-_FORWARDED = (
-    "Forwarded",
-    "Via",
-    "X-Forwarded-For",
-    "X-Forwarded-Proto",
-    "X-Real-IP",
-    PROBE_HEADER,
-)
 
 
 class Guard:
@@ -190,6 +180,12 @@ def judged_service(request: web.Request) -> str:
     return request[_JUDGED].service if _JUDGED in request else ""
 
 
+def origin_of(request: web.Request) -> str:
+    """Return the client's own address; empty behind a proxy, and for a probe."""
+    is_forwarded = any(map(request.headers.__contains__, FORWARDED))
+    return "" if is_forwarded else request.remote or ""
+
+
 def caller_of(request: web.Request) -> Caller:
     """Return what is known of the client from its connection."""
     remote, transport = request.remote or "", request.transport
@@ -198,8 +194,7 @@ def caller_of(request: web.Request) -> Caller:
     wire = transport.get_extra_info("socket")
     return Caller(
         remote,
-        is_local=is_loopback(remote)
-        and not any(name in request.headers for name in _FORWARDED),
+        is_local=is_loopback(origin_of(request)),
         is_by_socket=wire is not None and wire.family == AF_UNIX,
         names=names_of(transport.get_extra_info("ssl_object")),
     )

@@ -40,9 +40,16 @@ def unusable_files(health: HealthCheckConfig) -> list[str]:
     return []
 
 
-def prober_of(rules: NetworkRules, tls: ssl.SSLContext) -> TableProber:
+def prober_of(
+    health: HealthCheckConfig, rules: NetworkRules, tls: ssl.SSLContext
+) -> TableProber:
     """Make the prober, for the running event loop."""
-    return TableProber(rules, tls=tls, max_kept=kept_connections(read_limit()[0]))
+    return TableProber(
+        rules,
+        tls=tls,
+        max_kept=kept_connections(read_limit()[0]),
+        keep_body_from=health.keep_body_from,
+    )
 
 
 def max_probes() -> int:

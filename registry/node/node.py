@@ -218,7 +218,9 @@ class RegistryNode:
         # Health checks, leases, routing, and the duties of the leader.
         self._check_rules = health_checks.rules_of(config.health_check)
         self._check_settings = health_checks.settings_of(config.health_check)
-        self.prober = health_checks.prober_of(self._check_rules, check_tls)
+        self.prober = health_checks.prober_of(
+            self._config.health_check, self._check_rules, check_tls
+        )
         self.duties = Duties(
             shared, self.prober, self._check_settings, health_checks.max_probes()
         )

@@ -9,6 +9,7 @@ from typing import Any
 from aiohttp import web
 from msgspec.structs import replace
 
+from registry.addresses import is_loopback
 from registry.catalog import limits
 from registry.errors import (
     NotPermitted,
@@ -18,7 +19,7 @@ from registry.errors import (
 )
 from registry.http.access.grants import EVERY, Right
 from registry.http.access.rules import Rule
-from registry.http.guard import caller_of, judged_grant, may, permit
+from registry.http.guard import caller_of, judged_grant, may, origin_of, permit
 from registry.http.warnings import Warn, ignore
 from registry.labels import LABEL_NAMES
 from registry.model import FROM_ELSEWHERE, NamedCheck, Registration, RegistrationRequest
@@ -77,10 +78,23 @@ class Rights:
 
         Existing checks are confined, too: the client may have changed their host.
         """
-        caller = caller_of(self._request)
-        if caller.is_local or caller.is_by_socket:
-            return request
-        return replace(request, checks=tuple(map(_from_elsewhere, request.checks)))
+        origin = origin_of(self._request)
+        is_by_socket = bool(request.checks) and caller_of(self._request).is_by_socket
+        return confined(request, origin, is_by_socket=is_by_socket)
+
+
+def confined(
+    request: RegistrationRequest, origin: str, *, is_by_socket: bool
+) -> RegistrationRequest:
+    """Return a registration whose probes have no more rights than its client.
+
+    ``origin`` is the client's own address: see ``origin_of``.
+    """
+    checks = request.checks
+    if checks and not (is_by_socket or is_loopback(origin)):
+        checks = tuple(map(_from_elsewhere, checks))
+    origin = origin if request.has_http_check else ""
+    return replace(request, checks=checks, origin=origin)
 
 
 def _from_elsewhere(check: NamedCheck) -> NamedCheck:

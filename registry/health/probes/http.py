@@ -2,7 +2,8 @@
 
 aiohttp with our resolver, without proxies, cookies, decompression and its own
 redirects. A named check chooses its request (`http_request.py`), and only the status of
-the answer counts, whatever becomes of the body.
+the answer counts, whatever becomes of the body. A failure may keep the beginning of the
+body (`bodies.py`).
 
 Connections are kept between checks for a limited number of instances, and used a few
 times. A failure on a kept connection before an answer says little: the peer may close
@@ -28,8 +29,9 @@ import socket
 import time
 from collections import OrderedDict
 from contextlib import suppress
+from dataclasses import replace
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, cast
 
 import aiohttp
 from aiohttp.client_proto import ResponseHandler
@@ -38,7 +40,7 @@ from aiohttp.http_parser import RawResponseMessage
 from aiohttp.streams import StreamReader
 
 from registry.health.networks import reaches_loopback
-from registry.health.probes import tls
+from registry.health.probes import bodies, tls
 from registry.health.probes.causes import (
     ONLY_READS_AT_LOOPBACK,
     NotReached,
@@ -77,6 +79,7 @@ class HttpProbe:
     def __init__(self, tools: Tools) -> None:
         self._resolver = tools.resolver
         self._tls = tools.tls
+        self._keep_body_from = tools.keep_body_from
         self._kept = KeptPeers(max_peers=tools.max_kept, idle_s=tools.keep_s)
         self._keeping = _session(
             aiohttp.TCPConnector(
@@ -183,7 +186,7 @@ class HttpProbe:
                 **self._options(target, request),
             ) as response:
                 if result := await _judged(response, target, ends_s):
-                    return result
+                    return await self._with_body(result, response, target, ends_s)
                 status, location = response.status, response.headers.get("Location", "")
             asked.append(request.url)
             request = redirected(request, status, location, may_leave=is_named)
@@ -193,6 +196,22 @@ class HttpProbe:
                 # For the network rules: aiohttp asks the resolver only about names.
                 await self._resolver.addresses(request.url.raw_host or "")
         return failed(f"more than {max_redirects} redirects")
+
+    async def _with_body(
+        self,
+        result: ProbeResult,
+        response: aiohttp.ClientResponse,
+        target: Target,
+        ends_s: float,
+    ) -> ProbeResult:
+        """Add the body to a result that failed for its status, if it may be kept."""
+        if result.passed or result.cause != str(response.status):
+            return result
+        peer = cast(BoundedResponse, response).peer
+        if not bodies.may_keep(peer, target.origin, self._keep_body_from):
+            return result
+        body = await bodies.beginning(response, left_s=ends_s - time.monotonic())
+        return replace(result, body=body)
 
     def _options(self, target: Target, request: Request) -> dict[str, Any]:
         if target.check is None:
@@ -353,6 +372,13 @@ class BoundedHandler(ResponseHandler):
     _left_bytes = MAX_ANSWER_BYTES
     _left_interim = MAX_INTERIM_ANSWERS
     _left_uses = MAX_USES
+    # The address at the other end.
+    peer = ""
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        super().connection_made(transport)
+        if peername := transport.get_extra_info("peername"):
+            self.peer = peername[0]
 
     def data_received(self, data: bytes) -> None:
         for at in range(0, len(data), SLICE_BYTES):
@@ -393,11 +419,15 @@ class BoundedHandler(ResponseHandler):
 class BoundedResponse(aiohttp.ClientResponse):
     """Resets the limits of its connection, which may have been used before."""
 
+    # The address that answered. The connection may be gone when the head is parsed.
+    peer = ""
+
     async def start(
         self, connection: aiohttp.connector.Connection
     ) -> "BoundedResponse":
         if isinstance(connection.protocol, BoundedHandler):
             connection.protocol.begin()
+            self.peer = connection.protocol.peer
         await super().start(connection)
         return self
 

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol
 
+from registry.health.networks import Network
 from registry.health.probes.resolver import Resolver
 from registry.ports import ProbeResult, Target
 
@@ -20,6 +21,8 @@ class Tools:
     keep_s: float
     # The number of instances that keep their connections.
     max_kept: int
+    # The bodies of failed answers from there are kept, whoever registered the check.
+    keep_body_from: tuple[Network, ...] = ()
 
 
 class Probe(Protocol):

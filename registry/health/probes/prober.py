@@ -7,7 +7,7 @@ import asyncio
 import ssl
 from collections.abc import Sequence
 
-from registry.health.networks import NetworkRules
+from registry.health.networks import NetworkRules, parse_network
 from registry.health.probes import PROBES
 from registry.health.probes.causes import (
     NAME_SERVER_SILENT,
@@ -63,10 +63,12 @@ class TableProber:
         keep_s: float = KEPT_S,
         max_kept: int = MAX_KEPT,
         nameservers: Sequence[str] = (),
+        keep_body_from: Sequence[str] = (),
     ) -> None:
         self._rules = rules
         self._resolver = Resolver(rules, nameservers=nameservers)
-        tools = Tools(self._resolver, tls, keep_s, max_kept)
+        networks = tuple(map(parse_network, keep_body_from))
+        tools = Tools(self._resolver, tls, keep_s, max_kept, networks)
         self._probes = {
             kind: line.make(tools) for kind, line in PROBES.items() if line.is_available
         }

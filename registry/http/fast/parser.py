@@ -16,6 +16,8 @@ from typing import Any
 import httptools
 import msgspec
 
+from registry.http.access.forwarded import FORWARDED
+
 # The limit for all heads in a chunk together, so that no line exceeds aiohttp's limit.
 MAX_HEAD_BYTES = 8 * 1024 - 2
 MAX_HEADERS = 64
@@ -39,6 +41,7 @@ _DECISIVE = frozenset(
         b"x-registry-token",  # It counts before Authorization.
     )
 )
+_FORWARDED = frozenset(name.lower().encode() for name in FORWARDED)
 _LENGTH = b"content-length"
 # After such a request two parsers may disagree on what follows.
 _PARTING = frozenset((b"transfer-encoding", b"upgrade"))
@@ -66,6 +69,7 @@ class _Names(msgspec.Struct, frozen=True, gc=False):
     connection: bytes | None
     # Authorization, likewise.
     authorization: bytes | None
+    is_forwarded: bool
 
 
 def _judge(names: tuple[bytes, ...]) -> _Names:
@@ -82,6 +86,7 @@ def _judge(names: tuple[bytes, ...]) -> _Names:
         condition=lower.get(b"if-none-match"),
         connection=lower.get(b"connection"),
         authorization=lower.get(b"authorization"),
+        is_forwarded=not _FORWARDED.isdisjoint(lower),
     )
 
 
@@ -109,6 +114,8 @@ class PlainRequest(msgspec.Struct, frozen=True, gc=False):
     body: bytes
     # The value of Authorization.
     authorization: bytes | None = None
+    # True if it came through a proxy, or from a probe.
+    is_forwarded: bool = False
 
 
 def _plain(
@@ -127,10 +134,8 @@ def _plain(
     if judged.connection and headers[judged.connection].lower() != b"keep-alive":
         return None
     condition = headers[judged.condition] if judged.condition else None
-    if judged.authorization:
-        authorization = headers[judged.authorization]
-        return PlainRequest(method, target, condition, body, authorization)
-    return PlainRequest(method, target, condition, body)
+    token = headers[judged.authorization] if judged.authorization else None
+    return PlainRequest(method, target, condition, body, token, judged.is_forwarded)
 
 
 class _Parser:
@@ -197,7 +202,8 @@ class RequestParser:
                 self._post_head, line.end()
             ):
                 path, body, token = line[1], data[body_at:], post.authorization
-                return [PlainRequest(b"POST", path, post.condition, body, token)]
+                condition, forwarded = post.condition, post.is_forwarded
+                return [PlainRequest(b"POST", path, condition, body, token, forwarded)]
         parser, begins_at_border = self._parser, self._is_at_border
         try:
             parser.feed(data)

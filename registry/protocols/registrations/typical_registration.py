@@ -13,7 +13,7 @@ from collections.abc import Callable
 from functools import reduce
 from operator import or_
 from types import GenericAlias
-from typing import Annotated, Any
+from typing import Annotated, Any, Protocol
 
 import msgspec
 
@@ -47,7 +47,12 @@ _BOUNDS = {
     **dict.fromkeys(("maxLength", "maxItems", "maxProperties"), "max_length"),
 }
 
-Typical = Callable[[bytes], RegistrationRequest | None]
+
+class Typical(Protocol):
+    """The parser. ``origin`` is the client's own address."""
+
+    def __call__(self, body: bytes, origin: str = "") -> RegistrationRequest | None:
+        """Return None for a body that is left to the table."""
 
 
 def typical(table: Table, near: tuple[str, ...]) -> Typical:
@@ -62,7 +67,7 @@ def typical(table: Table, near: tuple[str, ...]) -> Typical:
     )
     decode: Callable[[bytes], Any] = msgspec.json.Decoder(body_type).decode
 
-    def parse(body: bytes) -> RegistrationRequest | None:
+    def parse(body: bytes, origin: str = "") -> RegistrationRequest | None:
         if len(body) > MAX_BODY_BYTES or not body.isascii():
             return None
         if _BACKSLASH in body or _DELETE in body:
@@ -95,6 +100,7 @@ def typical(table: Table, near: tuple[str, ...]) -> Typical:
             zone=sent.zone or "",
             weight=1 if weight is None else weight,
             version=sent.version or "",
+            origin=origin if endpoint else "",
         )
 
     return parse

@@ -37,6 +37,7 @@ async def prober(
     nameservers: Sequence[str] = (),
     ca_file: Path | str = "",
     max_kept: int = 100,
+    keep_body_from: Sequence[str] = (),
 ) -> AsyncIterator[TableProber]:
     """Run one."""
     made = TableProber(
@@ -44,6 +45,7 @@ async def prober(
         tls=tls_context(verify=True, ca_file=str(ca_file)),
         nameservers=nameservers,
         max_kept=max_kept,
+        keep_body_from=keep_body_from,
     )
     try:
         yield made

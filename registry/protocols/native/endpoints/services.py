@@ -32,6 +32,7 @@ from registry.protocols.native.messages import (
 )
 from registry.protocols.native.messages.render import written_response
 from registry.protocols.registrations import registration
+from registry.protocols.writes import Rights
 from registry.services.discovery import EVERY as EVERY_INSTANCE
 from registry.services.discovery import HEALTHY, PLAIN, InstanceFilter
 
@@ -49,6 +50,8 @@ class ServicesApi(Endpoints):
     async def register(self, request: web.Request) -> web.Response:
         body = await self._context.read_body(request)
         wanted = registration.parse(body, partial(warn, request), request.remote or "")
+        if wanted.health_endpoint or wanted.check or wanted.checks:
+            wanted = Rights(request).confined(wanted)
         permit(request, Right.REGISTER, wanted.name)
         permit_found(request, Right.REGISTER, *self._former(wanted.service_id))
         connection = cast(ApiProtocol, request.protocol)

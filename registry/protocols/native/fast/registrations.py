@@ -20,11 +20,13 @@ import msgspec
 from registry.http.connections.connection import remote_of
 from registry.http.connections.request_queue import Priority
 from registry.http.fast.fast_path import Caller
+from registry.http.fast.parser import PlainRequest
 from registry.http.reading import parse
 from registry.model import RegistrationRequest
 from registry.protocols.frontend import Context
 from registry.protocols.native.fast.write_answers import WriteAnswers
 from registry.protocols.registrations import registration
+from registry.protocols.writes import confined
 from registry.services.registration import Prepared
 
 # The commands of a group together stay below the largest entry that the log takes.
@@ -40,6 +42,8 @@ class _Arrival(msgspec.Struct):
     caller: Caller
     # Kept, as a connection that has ended no longer knows it.
     peer: object
+    # The client's own address: see ``origin_of``.
+    origin: str
     body: bytes
     arrived_s: float
     # 0: it is not timed.
@@ -66,12 +70,15 @@ class FastRegistrations:
         self._arrived: list[_Arrival] = []
         self._tasks: set[asyncio.Task[None]] = set()
 
-    def begin(self, body: bytes, caller: Caller) -> None:
+    def begin(self, sent: PlainRequest, caller: Caller) -> None:
         """Begin a registration. The caller gets its answer in a later turn."""
         now_s, answers = self._now_s(), self._answers
         began_s = answers.begin_timing(now_s) if now_s >= answers.time_at_s else 0.0
-        request = registration.parse_typical(body) if len(body) <= SMALL_BYTES else None
-        arrival = _Arrival(caller, caller.peername, body, now_s, began_s, request)
+        body, peer, request = sent.body, caller.peername, None
+        origin = peer[0] if type(peer) is tuple and not sent.is_forwarded else ""
+        if len(body) <= SMALL_BYTES:
+            request = registration.parse_typical(body, origin)
+        arrival = _Arrival(caller, peer, origin, body, now_s, began_s, request)
         if self._queue.enter(is_small=request is not None):
             self._add(arrival)
             return
@@ -182,4 +189,6 @@ class FastRegistrations:
 
 def _parse(one: _Arrival) -> RegistrationRequest:
     one.noted = []
-    return registration.parse(one.body, one.noted.append, remote_of(one.peer) or "")
+    request = registration.parse(one.body, one.noted.append, remote_of(one.peer) or "")
+    # The peer of a Unix socket is a path.
+    return confined(request, one.origin, is_by_socket=isinstance(one.peer, str))

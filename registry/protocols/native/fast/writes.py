@@ -53,7 +53,7 @@ class FastWrites:
     def begin(self, request: PlainRequest, caller: Caller) -> None:
         """Begin a known write. The caller gets its answer in a later turn."""
         if request.body:
-            self._registrations.begin(request.body, caller)
+            self._registrations.begin(request, caller)
         else:
             self._heartbeats.begin(ServiceId(request.target[_ID_AT:].decode()), caller)
 
