@@ -113,7 +113,7 @@ def register(
         status, cause = slot.status, slot.cause
     # An id is in one of the three maps at most: leases, gone, ended.
     if gone is not None:
-        state.gone.forget(service_id)
+        _take_back(state, service_id)
     elif known is None:
         state.ended.forget(service_id)
     lease = Lease(registration, position, command.at_ms, size_bytes)
@@ -237,9 +237,20 @@ def _clear_address(state: State, owner: Registration, when: When) -> None:
     claims = [claim for claim in looked_at if not claim[0].shares_address]
     tombstones = state.gone if state.separates else state.ended
     for registration, status in claims[: state.limits.cleared]:
+        service_id = registration.service_id
+        maintenance = state.maintenance.get(service_id)
         state.log_event(event_log.DEREGISTERED, registration, when, cause)
-        lease = state.remove(registration.service_id, when, cause)
+        lease = state.remove(service_id, when, cause)
         tombstones.remember(gone_of(lease, status, cause, when))
+        if maintenance is not None and service_id in state.gone.entries:
+            state.gone.maintenance[service_id] = maintenance
+
+
+def _take_back(state: State, service_id: ServiceId) -> None:
+    """Remove the tombstone of a registration that returns; its maintenance goes on."""
+    if (maintenance := state.gone.maintenance.get(service_id)) is not None:
+        state.maintenance[service_id] = maintenance
+    state.gone.forget(service_id)
 
 
 def deregister(state: State, position: int, command: Deregister) -> Outcome:
@@ -496,7 +507,7 @@ def _revive(state: State, service_id: ServiceId, when: When) -> Code:
     else:
         status = registration.initial_status if gone is None else gone.status
         cause = cause_texts.REVIVED
-    state.gone.forget(service_id)
+    _take_back(state, service_id)
     heartbeat_ms = max(when.at_ms, former.heartbeat_ms)
     lease = Lease(registration, when.position, heartbeat_ms, former.size_bytes)
     state.log_event(event_log.REVIVED, registration, when, cause_texts.REVIVED)

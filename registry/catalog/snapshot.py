@@ -154,7 +154,10 @@ class Bodies(msgspec.Struct, frozen=True, array_like=True, tag="bodies"):
 
 
 class Maintenances(msgspec.Struct, frozen=True, array_like=True, tag="maintenances"):
-    """Maintenances, in the order in which they began. Schema 7."""
+    """Maintenances, in the order in which they began. Schema 7.
+
+    Since schema 9 those of registrations that lost their address follow.
+    """
 
     items: list[tuple[ServiceId, Drain]]
 
@@ -211,7 +214,7 @@ def write(state: State) -> Iterator[bytes]:
         (Breakers, list(state.breakers.items())),
         (Results, list(state.results.entries.items())),
         (Bodies, list(state.bodies.items())),
-        (Maintenances, list(state.maintenance.items())),
+        (Maintenances, [*state.maintenance.items(), *state.gone.maintenance.items()]),
         (Leases, list(state.leases.values())),
         (Slots, slots),
         (Gones, list(state.gone.entries.values())),
@@ -237,7 +240,7 @@ def _slots_of(state: State) -> list[Slot]:
 
 
 def _schema(state: State) -> int:
-    if state.bodies:
+    if state.bodies or state.gone.maintenance:
         return SEPARATE_INSTANCES
     if state.results or state.maintenance:
         return NAMED_CHECKS
@@ -391,6 +394,8 @@ class Reader:
             raise ValueError("a snapshot holds a service without instances")
         if not all(key in state.slots for key in state.breakers):
             raise ValueError("a snapshot holds a breaker without its instance")
+        for service_id in [i for i in state.maintenance if i in state.gone.entries]:
+            state.gone.maintenance[service_id] = state.maintenance.pop(service_id)
         owners = (*state.results.entries, *state.bodies, *state.maintenance)
         if not all(service_id in state.leases for service_id in owners):
             raise ValueError("a snapshot holds the state of an unknown registration")

@@ -12,7 +12,7 @@ import msgspec
 
 from registry.catalog.indexes import Substitutes
 from registry.catalog.records import Lease, When
-from registry.model import Registration, ServiceId, Status
+from registry.model import Drain, Registration, ServiceId, Status
 
 # The cause of the tombstones in a snapshot of schema 1, which had none.
 EXPIRED = "lease_expired"
@@ -49,10 +49,18 @@ def gone_of(lease: Lease, status: Status, cause: str, when: When) -> Gone:
 class GoneList:
     """Tombstones, in the order in which the registrations ended.
 
-    Invariant: ``size_bytes`` and ``substitutes`` are derived from ``entries``.
+    Invariant: ``size_bytes`` and ``substitutes`` are derived from ``entries``, and each
+    id in ``maintenance`` has an entry.
     """
 
-    __slots__ = ("entries", "max_bytes", "max_count", "size_bytes", "substitutes")
+    __slots__ = (
+        "entries",
+        "maintenance",
+        "max_bytes",
+        "max_count",
+        "size_bytes",
+        "substitutes",
+    )
 
     def __init__(self, *, max_count: int, max_bytes: int) -> None:
         self.max_count = max_count
@@ -60,6 +68,8 @@ class GoneList:
         # A plain dict gets slower at finding its first entry, as first ones are
         # removed.
         self.entries: OrderedDict[ServiceId, Gone] = OrderedDict()
+        # The maintenances that go on if a registration comes back to its address.
+        self.maintenance: dict[ServiceId, Drain] = {}
         self.size_bytes = 0
         self.substitutes = Substitutes()
 
@@ -97,6 +107,7 @@ class GoneList:
         if gone is None:
             return False
         self.size_bytes -= gone.size_bytes
+        self.maintenance.pop(service_id, None)
         self.substitutes.remove(gone.registration)
         return True
 

@@ -208,8 +208,9 @@ class Catalog:
         return self._state.results.owners(check_id)
 
     def maintenance(self, service_id: str) -> Drain | None:
-        """Return the maintenance of a registration."""
-        return self._state.maintenance.get(ServiceId(service_id))
+        """Return the maintenance of a registration, also if it has lost its address."""
+        state, wanted = self._state, ServiceId(service_id)
+        return state.maintenance.get(wanted) or state.gone.maintenance.get(wanted)
 
     def instance(self, service_id: str) -> Instance | None:
         """Return the instance of the registration with this id."""
