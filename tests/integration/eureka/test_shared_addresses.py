@@ -1,5 +1,7 @@
 """Several instances at one address, and instances on a machine."""
 
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from typing import Any
 
 import pytest
@@ -8,14 +10,26 @@ from msgspec.structs import replace
 from registry.catalog.commands import SEPARATE_INSTANCES
 from registry.model import REPORTED_KIND, CheckState, Finding, NamedCheck
 from registry.services.machines import record_request
+from registry.services.registration import Settings
 from tests.integration.eureka.reading.replicas import instances_of
 from tests.integration.eureka.reading.test_answers import read
 from tests.integration.eureka.writing.client import APP, Eureka, eureka_api
+from tests.support.api.tokens import by, gate_of
 
 
 def agree(eureka: Eureka, schema: int = SEPARATE_INSTANCES) -> None:
     eureka.api.consensus.write_schema(schema)
     eureka.api.cases.machine.agreed(schema)
+
+
+@asynccontextmanager
+async def exclusive(
+    schema: int = SEPARATE_INSTANCES, **options: Any
+) -> AsyncIterator[Eureka]:
+    settings = Settings(300.0, exclusive=True)
+    async with eureka_api(settings=settings, **options) as eureka:
+        agree(eureka, schema)
+        yield eureka
 
 
 async def statuses(eureka: Eureka, path: str = "apps") -> dict[str, str]:
@@ -88,3 +102,82 @@ async def test_an_instance_follows_its_machine_which_is_not_listed() -> None:
         assert await statuses(eureka, "apps/delta") == {"shop-1": "OUT_OF_SERVICE"}
         await registrar.deregister(own, deadline_s=1e12)
         assert await statuses(eureka) == {"shop-1": "UP"}
+
+
+@pytest.mark.parametrize(
+    ("own", "ours"),
+    [("UP", "healthy"), ("STARTING", "starting"), ("DOWN", "unhealthy")],
+)
+async def test_a_heartbeat_revives_a_replaced_instance_and_both_stay(
+    own: str, ours: str
+) -> None:
+    async with exclusive() as eureka:
+        await eureka.register(status=own, lastDirtyTimestamp=5)
+        await eureka.register(app="CAFE", instanceId="cafe-1")
+        assert await statuses(eureka) == {"cafe-1": "UP"}
+
+        assert await eureka.put(f"?status={own}&lastDirtyTimestamp=5") == 200
+        assert await statuses(eureka) == {"cafe-1": "UP", "shop-1": own}
+        assert (eureka.status, eureka.was_ever_listed()) == (ours, own == "UP")
+        await eureka.register(app="CAFE", instanceId="cafe-1")
+        await eureka.register()
+        assert await statuses(eureka) == {"cafe-1": "UP", "shop-1": "UP"}
+
+
+@pytest.mark.parametrize("registers", [False, True])
+async def test_an_override_outlasts_the_loss_of_the_address(registers: bool) -> None:
+    async with exclusive() as eureka:
+        await eureka.register(overriddenStatus="OUT_OF_SERVICE")
+        await eureka.register(app="CAFE", instanceId="cafe-1")
+        machine = eureka.api.cases.machine
+        list(machine.restore(iter(list(machine.snapshot()))))
+        agree(eureka)
+
+        if registers:
+            await eureka.register()
+        assert await eureka.put() == 200
+        instance = await read(eureka.api, "instances/shop-1")
+        assert instance["status"] == instance["overriddenStatus"] == "OUT_OF_SERVICE"
+        assert not eureka.was_ever_listed()
+        assert await eureka.delete("/status") == 200
+        assert (await statuses(eureka))["shop-1"] == "UP"
+
+
+async def test_a_cancel_ends_a_replaced_instance_with_its_override() -> None:
+    async with exclusive() as eureka:
+        await eureka.register(overriddenStatus="OUT_OF_SERVICE")
+        await eureka.register(app="CAFE", instanceId="cafe-1")
+
+        assert (await eureka.delete(), await eureka.put()) == (200, 404)
+        await eureka.register()
+        assert await statuses(eureka) == {"shop-1": "UP"}
+
+
+async def test_only_a_token_for_its_service_revives_an_instance() -> None:
+    async with exclusive(gate=gate_of("shop", "ops")) as eureka:
+        await eureka.register(by("shop"))
+        await eureka.register(by("ops"), instanceId="foreign", vipAddress="billing")
+        await eureka.register(by("ops"), app="CAFE")
+
+        foreign = await eureka.api.request("PUT", f"{APP}/foreign", headers=by("shop"))
+        assert (foreign.status, await eureka.put("", by("shop"))) == (404, 200)
+        assert eureka.catalog.names() == ("cafe", "shop")
+
+
+@pytest.mark.parametrize("sharing", ["SHOP", "CAFE"])
+async def test_an_instance_may_opt_out_of_exclusive_addresses(sharing: str) -> None:
+    async with exclusive() as eureka:
+        for app in ("SHOP", "CAFE"):
+            metadata = {"registry.exclusive": "false"} if app == sharing else {}
+            await eureka.register(app=app, metadata=metadata)
+
+        assert eureka.catalog.names() == ("cafe", "shop")
+
+
+async def test_a_replaced_instance_stays_ended_until_the_upgrade_is_finalized() -> None:
+    async with exclusive(SEPARATE_INSTANCES - 1) as eureka:
+        await eureka.register()
+        answer = await eureka.post(app="CAFE", metadata={"registry.exclusive": "false"})
+
+        assert "upgrade finalize" in answer.headers["X-Registry-Warning"]
+        assert (await eureka.put(), eureka.catalog.names()) == (404, ("cafe",))

@@ -179,6 +179,7 @@ def _fields(entry: Mirrored, heartbeat_ms: int, overridden: str) -> dict[str, An
         "hostName": said.host_name,
         "app": said.app,
         "ipAddr": said.ip_address or registration.host,
+        **({"sid": said.sid} if said.sid else {}),
         "status": entry.status.value,
         overridden: (entry.sighting.override or EurekaStatus.UNKNOWN).value,
         "port": _port(said.port, is_enabled=said.is_port_enabled),

@@ -19,6 +19,9 @@ from registry.protocols.frontend import Context
 from registry.protocols.writes import ROUTINE_WRITE, WRITE, Rights, by_our_rule
 
 _INSTANCE = "/apps/{app}/{instance_id}"
+# Clients repeat these in their queries. Where no handler reads one, it means nothing to
+# Netflix's server either, unless it comes from a peer.
+_REPEATED = ("lastDirtyTimestamp", "overriddenstatus", "status")
 
 
 class Writes:
@@ -43,31 +46,37 @@ class Writes:
         app = request.match_info["app"]
         # For the audit log and `registry why`, also if the body is refused.
         subject = request[parse.SUBJECT] = {"name": str(stored.service_name_of(app))}
-        sent = instances.sent_instance(
-            bodies.document_of(await self._body(request)), app
-        )
+        noted = partial(warn, request)
+        _warn_of_options(request)
+        document = bodies.document_of(await self._body(request))
+        sent = instances.sent_instance(document, app, noted)
         subject["name"] = stored.names_of(sent.original)[0]
-        wanted = request_of(sent)
+        wanted = request_of(sent, noted)
         subject["host"] = wanted.host
         # This check warns if other machines cannot reach the host.
         peer = request.remote or ""
-        by_our_rule("host", wanted.host, "hostName", partial(warn, request), peer)
+        by_our_rule("host", wanted.host, "hostName", noted, peer)
         await self._writer(request, sent.original.instance_id).register(sent, wanted)
         return web.Response(status=web.HTTPNoContent.status_code)
 
     async def _renew(self, request: web.Request) -> web.Response:
+        _warn_of_options(request, *_REPEATED)
         query = request.query
         await self._writer(request).renew(
-            instances.timestamp_ms(query.get("lastDirtyTimestamp")),
+            instances.timestamp_ms(
+                query.get("lastDirtyTimestamp"), partial(warn, request)
+            ),
             says_down=query.get("status", "").upper() == EurekaStatus.DOWN,
         )
         return web.Response()
 
     async def _cancel(self, request: web.Request) -> web.Response:
+        _warn_of_options(request)
         await self._writer(request).cancel()
         return web.Response()
 
     async def _set_override(self, request: web.Request) -> web.Response:
+        _warn_of_options(request, "value", *_REPEATED)
         writer = self._writer(request)
         status = instances.status_of(request.query.get("value", ""), "value")
         request[parse.SUBJECT]["status"] = status
@@ -75,6 +84,7 @@ class Writes:
         return web.Response()
 
     async def _remove_override(self, request: web.Request) -> web.Response:
+        _warn_of_options(request, "value", *_REPEATED)
         word = request.query.get("value") or EurekaStatus.UNKNOWN
         status = instances.status_of(word, "value")
         is_given = status is not EurekaStatus.UNKNOWN
@@ -82,8 +92,9 @@ class Writes:
         return web.Response()
 
     async def _add_metadata(self, request: web.Request) -> web.Response:
-        # If a key is there twice, its first value counts.
         pairs = {key: request.query[key] for key in request.query if key != "@class"}
+        if len(pairs) < len(request.query):
+            warn(request, "only the first value of each key is kept, and no @class")
         await self._writer(request).add_metadata(pairs)
         return web.Response()
 
@@ -108,3 +119,8 @@ class Writes:
             return bodies.unpacked(
                 request[parse.BODY], request.headers["Content-Encoding"]
             )
+
+
+def _warn_of_options(request: web.Request, *known: str) -> None:
+    if unknown := [key for key in request.query if key not in known]:
+        instances.warn_of_unknown("options", unknown, partial(warn, request))

@@ -1,17 +1,20 @@
 """Reads what a client says of its instance. Pure; raises InvalidField.
 
 Null and an empty text mean absent. Numbers and booleans may be texts, and the reverse.
-Unknown fields are ignored, as clients send back everything that they have read.
+A warning names each value that is ignored or changed, except those that Eureka's server
+always sets itself: clients send back everything that they have read.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 import orjson
 
 from registry.catalog import limits
+from registry.errors import InvalidField
 from registry.fields import FLAG, invalid, kind_of, printable, whole_number
 from registry.http.reading.json_body import Fields
+from registry.http.warnings import Warn, ignore
 from registry.protocols.eureka.stored import EurekaStatus, Original
 from registry.protocols.plain_errors import shown
 from registry.texts import scalars
@@ -28,6 +31,21 @@ _MAX_JAVA_INT = 2**31 - 1
 _MAX_JAVA_LONG = 2**63 - 1
 # Java's clients fail on the whole list if one instance names another data center.
 _DATA_CENTERS = {name.lower(): name for name in ("MyOwn", "Amazon", "Netflix")}
+_AMAZONS_CLASS = "com.netflix.appinfo.AmazonInfo"
+_OTHER_CLASSES = (
+    "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo",
+    "com.netflix.appinfo.MyDataCenterInfo",
+)
+_NO_SID = ("na", "unknown")
+# The fields of an instance, and of its lease, that the server sets.
+_SERVERS_FIELDS = ("actionType", "lastUpdatedTimestamp")
+_SERVERS_LEASE_FIELDS = (
+    "evictionTimestamp",
+    "lastRenewalTimestamp",
+    "registrationTimestamp",
+    "renewalTimestamp",
+    "serviceUpTimestamp",
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,18 +62,36 @@ class SentInstance:
 class _Object:
     """One object of the body. Its keys are found in any letter case."""
 
-    def __init__(self, value: object, name: str = "") -> None:
+    def __init__(self, value: object, warn: Warn, name: str = "") -> None:
         self._prefix = name and f"{name}."
-        pairs = _mapping(value, name).items()
+        self._warn = warn
+        self._sent = _mapping(value, name)
+        # The keys that were asked for, in lower case.
+        self._known = {"@class"}
+        pairs = self._sent.items()
         # Steeltoe has both overriddenStatus and overriddenstatus.
         self._fields = {key.lower(): item for key, item in pairs if item is not None}
 
     def get(self, key: str) -> object:
-        value = self._fields.get(key.lower())
-        return None if isinstance(value, str) and not value.strip() else value
+        self._known.add(lower := key.lower())
+        value = self._fields.get(lower)
+        return None if _is_absent(value) else value
+
+    def warn(self, key: str, what: str) -> None:
+        self._warn(f"{self._prefix}{key} {what}")
+
+    def finish(self, *ignored: str) -> None:
+        """Warn of the fields that nobody has asked for."""
+        known = self._known.union(map(str.lower, ignored))
+        unknown = [
+            self._prefix + key
+            for key, value in self._sent.items()
+            if key.lower() not in known and not _is_absent(value)
+        ]
+        warn_of_unknown("fields", unknown, self._warn)
 
     def child(self, key: str) -> "_Object":
-        return _Object(self.get(key), self._prefix + key)
+        return _Object(self.get(key), self._warn, self._prefix + key)
 
     def text(self, key: str, max_length: int = MAX_TEXT_LENGTH) -> str:
         value = self.get(key)
@@ -64,6 +100,21 @@ class _Object:
         if isinstance(value, str | int | float):
             value = _as_text(value).strip()
         return printable(value, self._prefix + key, max_length)
+
+    def text_if_valid(self, key: str) -> str:
+        try:
+            return self.text(key)
+        except InvalidField as error:
+            self._warn(f"{error.detail}, so it is ignored")
+            return ""
+
+    def integer(self, key: str, default: int) -> int:
+        """Return one of Java's integers. Another value is not refused."""
+        value = self.get(key)
+        found = default if value is None else _java_integer(value)
+        if found is None:
+            self.warn(key, f"is no integer of 32 bits: {default} is used")
+        return default if found is None else found
 
     def required(self, key: str) -> str:
         if text := self.text(key):
@@ -81,32 +132,54 @@ class _Object:
             found = scalars.number(value)
         if found is None:
             raise invalid(self._prefix + key, "must be a number of seconds")
-        return max(1, int(min(found, limits.MAX_TTL_SECONDS))) if found > 0 else default
+        if found <= 0:
+            return default
+        used = max(1, int(min(found, limits.MAX_TTL_SECONDS)))
+        if used != found:
+            rule = f"must be whole seconds from 1 to {limits.MAX_TTL_SECONDS:.0f}"
+            self.warn(key, f"{rule}: {used} is used")
+        return used
 
     def texts(self, key: str) -> dict[str, str]:
         """Return a map without the type that Jackson writes into it."""
+        pairs = _mapping(self.get(key), self._prefix + key).items()
+        if nulls := [shown(name) for name, value in pairs if value is None]:
+            self.warn(key, f"loses the keys whose value is null: {', '.join(nulls)}")
         return {
             name: _as_text(value)
-            for name, value in _mapping(self.get(key), self._prefix + key).items()
+            for name, value in pairs
             if value is not None and name != "@class"
         }
 
 
-def sent_instance(document: Fields, app_in_path: str) -> SentInstance:
+def sent_instance(
+    document: Fields, app_in_path: str, warn: Warn = ignore
+) -> SentInstance:
     """Read ``{"instance": {...}}``, or the inner object alone."""
-    sent = _Object(document)
+    sent = _Object(document, warn)
     if (inner := sent.get("instance")) is not None:
-        sent = _Object(_mapping(inner, "instance"))
-    override = None
-    if word := sent.text("overriddenStatus"):
-        override = status_of(word, "overriddenStatus")
+        sent.finish()
+        sent = _Object(_mapping(inner, "instance"), warn)
+    override = _override(sent)
     lease = sent.child("leaseInfo")
-    return SentInstance(
-        _original(sent, lease, app_in_path),
+    instance = SentInstance(
+        _original(sent, lease, app_in_path, warn),
         sent.texts("metadata"),
         float(lease.seconds("durationInSecs", DEFAULT_LEASE_S)),
-        None if override in (EurekaStatus.UP, EurekaStatus.UNKNOWN) else override,
+        override,
     )
+    coordinates = sent.get("isCoordinatingDiscoveryServer")
+    if coordinates is not None and scalars.flag(coordinates) is not False:
+        sent.warn("isCoordinatingDiscoveryServer", "is ignored: it is always false")
+    sent.finish(*_SERVERS_FIELDS)
+    lease.finish(*_SERVERS_LEASE_FIELDS)
+    return instance
+
+
+def warn_of_unknown(kind: str, names: Iterable[str], warn: Warn) -> None:
+    """Name unknown fields or options, if there are any, in one warning."""
+    if listed := ", ".join(map(shown, names)):
+        warn(f"unknown {kind} are ignored: {listed}")
 
 
 def status_of(word: str, field: str) -> EurekaStatus:
@@ -117,22 +190,44 @@ def status_of(word: str, field: str) -> EurekaStatus:
     return status
 
 
-def timestamp_ms(value: object) -> int:
+def timestamp_ms(value: object, warn: Warn) -> int:
     """Read ``lastDirtyTimestamp``. An invalid value counts as 0, and is not refused."""
-    return _natural(value, _MAX_JAVA_LONG)
+    found = 0 if _is_absent(value) else scalars.whole_number(value)
+    if found is not None and 0 <= found <= _MAX_JAVA_LONG:
+        return found
+    warn("lastDirtyTimestamp is ignored: it must be a time in milliseconds")
+    return 0
 
 
-def _original(sent: _Object, lease: _Object, app_in_path: str) -> Original:
+def _override(sent: _Object) -> EurekaStatus | None:
+    word = sent.text("overriddenStatus") or EurekaStatus.UNKNOWN
+    status = status_of(word, "overriddenStatus")
+    if status is EurekaStatus.UP:
+        sent.warn("overriddenStatus", "is ignored: UP overrides no status")
+    return None if status in (EurekaStatus.UP, EurekaStatus.UNKNOWN) else status
+
+
+def _original(sent: _Object, lease: _Object, app_in_path: str, warn: Warn) -> Original:
     host_name, app = sent.required("hostName"), sent.required("app").upper()
     if app != app_in_path.upper():
         raise invalid("app", f"is {shown(app)}, but the path has {shown(app_in_path)}")
     center = sent.child("dataCenterInfo")
-    center_name = _DATA_CENTERS.get(center.required("name").lower(), "MyOwn")
+    center_name, center_metadata = _data_center(center)
     # As Eureka's InstanceInfo.getId().
     machine = center.child("metadata").text("instance-id")
     default_id = machine if machine and center_name == "Amazon" else host_name
-    port, is_enabled = _port(sent, "port", is_enabled_by_default=True)
-    secure_port, is_secure = _port(sent, "securePort", is_enabled_by_default=not port)
+    port, is_enabled = _port(sent, "port", 0, is_enabled_by_default=True)
+    has_port = 0 < port <= limits.MAX_PORT
+    secure_port, is_secure = _port(
+        sent, "securePort", DEFAULT_SECURE_PORT, is_enabled_by_default=not has_port
+    )
+    if is_secure and not secure_port:
+        secure_port = DEFAULT_SECURE_PORT
+        sent.warn("securePort", f"is enabled, but 0: {secure_port} is used")
+    if port and not has_port and not is_secure:
+        port = 0  # It becomes the port of the registration.
+        sent.warn("port", f"must be from 0 to {limits.MAX_PORT}: 0 is used")
+    sid = sent.text_if_valid("sid")
     return Original(
         app=app,
         instance_id=sent.text("instanceId") or default_id,
@@ -141,7 +236,7 @@ def _original(sent: _Object, lease: _Object, app_in_path: str) -> Original:
         status=status_of(sent.text("status") or EurekaStatus.UP, "status"),
         port=port,
         is_port_enabled=is_enabled,
-        secure_port=secure_port or DEFAULT_SECURE_PORT,
+        secure_port=secure_port,
         is_secure_port_enabled=is_secure,
         vip_address=sent.text("vipAddress"),
         secure_vip_address=sent.text("secureVipAddress"),
@@ -151,36 +246,61 @@ def _original(sent: _Object, lease: _Object, app_in_path: str) -> Original:
         secure_health_check_url=sent.url("secureHealthCheckUrl"),
         app_group_name=sent.text("appGroupName"),
         asg_name=sent.text("asgName"),
-        country_id=_natural(sent.get("countryId"), _MAX_JAVA_INT) or 1,
+        country_id=sent.integer("countryId", 1),
         data_center_name=center_name,
-        data_center_metadata=center.texts("metadata"),
+        data_center_metadata=center_metadata,
         renewal_interval_s=lease.seconds(
             "renewalIntervalInSecs", DEFAULT_RENEWAL_INTERVAL_S
         ),
-        last_dirty_ms=timestamp_ms(sent.get("lastDirtyTimestamp")),
+        last_dirty_ms=timestamp_ms(sent.get("lastDirtyTimestamp"), warn),
+        sid="" if sid in _NO_SID else sid,
     )
 
 
-def _port(sent: _Object, key: str, *, is_enabled_by_default: bool) -> tuple[int, bool]:
-    """Read ``{"$": 80, "@enabled": "true"}`` or ``80``; 0 if it is absent."""
+def _data_center(center: _Object) -> tuple[str, dict[str, str]]:
+    """Return its name and its metadata. Its class follows from the name."""
+    word, metadata = center.required("name"), center.texts("metadata")
+    name = _DATA_CENTERS.get(word.lower(), "MyOwn")
+    if name.lower() != word.lower():
+        center.warn("name", f"must be MyOwn, Amazon or Netflix: {name} is used")
+    classes = (_AMAZONS_CLASS,) if name == "Amazon" else _OTHER_CLASSES
+    if center.get("@class") not in (None, *classes):
+        center.warn("@class", f"is ignored: callers get {classes[0]}")
+    if metadata and name != "Amazon":
+        center.warn("metadata", "reaches callers only if the name is Amazon")
+    center.finish()
+    return name, metadata
+
+
+def _port(
+    sent: _Object, key: str, default: int, *, is_enabled_by_default: bool
+) -> tuple[int, bool]:
+    """Read ``{"$": 80, "@enabled": "true"}`` or ``80``."""
     number, said = sent.get(key), None
+    owner, number_key = sent, key
     if isinstance(number, dict):
-        inner = sent.child(key)
-        number, said = inner.get("$"), inner.get("@enabled")
+        owner, number_key = sent.child(key), "$"
+        number, said = owner.get("$"), owner.get("@enabled")
         if number is None:
             raise invalid(key, 'must be a number, or {"$": 8080, "@enabled": "true"}')
+        owner.finish()
     is_enabled = is_enabled_by_default
     if said is not None:
         is_enabled = FLAG.check(said, f"{key}.@enabled", None)
     if number is None or not is_enabled:
         # Clients write -1 for a port that they do not have.
-        return _natural(number, limits.MAX_PORT), False
+        return owner.integer(number_key, default), False
     return whole_number(number, key, 0, limits.MAX_PORT), True
 
 
-def _natural(value: object, highest: int) -> int:
+def _java_integer(value: object) -> int | None:
     found = scalars.whole_number(value)
-    return found if found is not None and 0 <= found <= highest else 0
+    is_valid = found is not None and -_MAX_JAVA_INT - 1 <= found <= _MAX_JAVA_INT
+    return found if is_valid else None
+
+
+def _is_absent(value: object) -> bool:
+    return value is None or (isinstance(value, str) and not value.strip())
 
 
 def _mapping(value: object, field: str) -> Fields:

@@ -6,6 +6,7 @@ a probe finds. Readers see the instance as starting until a failure is reported.
 """
 
 from collections.abc import Mapping
+from typing import Any
 
 import msgspec
 
@@ -13,7 +14,8 @@ from registry.addresses import is_wildcard
 from registry.catalog import limits
 from registry.fields import FLAG, invalid
 from registry.http.reading.hosts import HOST_RULE, is_host
-from registry.labels import ZONE
+from registry.http.warnings import Warn, ignore
+from registry.labels import LABEL_NAMES, ZONE
 from registry.model import REPORTED_KIND, NamedCheck, RegistrationRequest, Status
 from registry.protocols.eureka import stored
 from registry.protocols.eureka.stored import EurekaStatus, Original
@@ -25,25 +27,27 @@ from registry.texts import scalars
 # With this key of the metadata an instance asks to be probed.
 PROBE_KEY = "registry.check"
 PROBE_ID = "healthCheckUrl"
+# With "false" here it neither ends other services at its address, nor is ended by them.
+EXCLUSIVE_KEY = "registry.exclusive"
 DEFAULT_WEIGHT = 1
 
 
-def request_of(sent: SentInstance) -> RegistrationRequest:
+def request_of(sent: SentInstance, warn: Warn = ignore) -> RegistrationRequest:
     """Return the request that registers an instance."""
     original, metadata = sent.original, sent.metadata
     address = Address(_host(original), _port(original))
     probes = _probes(original, metadata, address)
-    amazons_zone = original.data_center_metadata.get("availability-zone")
     return RegistrationRequest(
         name=stored.names_of(original)[0],
         host=address.host,
         port=address.port,
-        metadata=by_our_rule("metadata", dict(metadata), "metadata"),
-        **labels_in({ZONE.name: amazons_zone}) | labels_in(metadata),
-        weight=_weight(metadata.get("weight")),
+        metadata=by_our_rule("metadata", dict(metadata), "metadata", warn),
+        **_labels(original, metadata, warn),
+        weight=_weight(metadata.get("weight"), warn),
         checks=(*status_checks(original.status), *probes),
-        annotations=_annotations(original),
+        annotations=_annotations(original, warn),
         is_separate=True,
+        shares_address=_shares_address(metadata.get(EXCLUSIVE_KEY), warn),
         service_id=stored.service_id_of(original.app, original.instance_id),
         ttl_seconds=sent.lease_s,
         # A healthy instance stays healthy. A failed instance must pass its probe again.
@@ -75,9 +79,36 @@ def _port(original: Original) -> int:
     return original.secure_port if is_secure else original.port
 
 
-def _weight(text: str | None) -> int:
-    weight = scalars.whole_number(text)
-    return DEFAULT_WEIGHT if weight is None or weight > limits.MAX_WEIGHT else weight
+def _labels(
+    original: Original, metadata: Mapping[str, str], warn: Warn
+) -> dict[str, Any]:
+    labels = labels_in(metadata)
+    for name in LABEL_NAMES:
+        if metadata.get(name) and name not in labels:
+            warn(
+                f"metadata.{name} is not used as the instance's {name}, which may have"
+                f" at most {limits.MAX_LABEL_LENGTH} printable characters"
+            )
+    amazons_zone = original.data_center_metadata.get("availability-zone")
+    return labels_in({ZONE.name: amazons_zone}) | labels
+
+
+def _weight(text: str | None, warn: Warn) -> int:
+    weight = scalars.whole_number(text) if text else DEFAULT_WEIGHT
+    if weight is not None and limits.MIN_WEIGHT <= weight <= limits.MAX_WEIGHT:
+        return weight
+    warn(
+        f"metadata.weight is no integer from {limits.MIN_WEIGHT} to"
+        f" {limits.MAX_WEIGHT}: the registry uses the weight {DEFAULT_WEIGHT}"
+    )
+    return DEFAULT_WEIGHT
+
+
+def _shares_address(text: str | None, warn: Warn) -> bool:
+    is_exclusive = scalars.flag(text) if text else True
+    if is_exclusive is None:
+        warn(f"metadata.{EXCLUSIVE_KEY} is ignored: it must be true or false")
+    return is_exclusive is False
 
 
 def _probes(
@@ -96,9 +127,12 @@ def _probes(
     return (requesting(NamedCheck(id=PROBE_ID), url, field, address),)
 
 
-def _annotations(original: Original) -> tuple[tuple[str, str], ...]:
+def _annotations(original: Original, warn: Warn) -> tuple[tuple[str, str], ...]:
     annotations = (stored.as_annotation(original),)
-    if len(msgspec.msgpack.encode(annotations)) > limits.MAX_ANNOTATIONS_BYTES:
-        rule = f"may have at most {limits.MAX_ANNOTATIONS_BYTES} bytes"
-        raise invalid("instance", f"{rule} beside its metadata")
-    return annotations
+    if len(msgspec.msgpack.encode(annotations)) <= limits.MAX_ANNOTATIONS_BYTES:
+        return annotations
+    rule = f"may have at most {limits.MAX_ANNOTATIONS_BYTES} bytes beside its metadata"
+    if not original.sid:
+        raise invalid("instance", rule)
+    warn(f"sid is ignored: an instance {rule}")
+    return _annotations(msgspec.structs.replace(original, sid=""), warn)

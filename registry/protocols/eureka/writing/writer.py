@@ -16,6 +16,7 @@ from dataclasses import replace
 
 from msgspec import structs
 
+from registry.catalog.cause_texts import REPLACED
 from registry.catalog.named_checks import NOT_REPORTED
 from registry.catalog.records import key_of
 from registry.errors import RegistrationChanged, UnknownCheck, UnknownServiceId
@@ -31,7 +32,11 @@ from registry.model import (
 from registry.protocols.eureka import stored
 from registry.protocols.eureka.stored import EurekaStatus, Original
 from registry.protocols.eureka.writing.instances import SentInstance
-from registry.protocols.eureka.writing.translation import request_of, status_checks
+from registry.protocols.eureka.writing.translation import (
+    EXCLUSIVE_KEY,
+    request_of,
+    status_checks,
+)
 from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
 from registry.protocols.scope import annotations_for
@@ -75,6 +80,8 @@ class Writer(BaseWriter):
             await self._acknowledge_late()
             return
         override = self._override(self._service_id) or sent.override
+        if sent.override not in (None, override):
+            self._warn(f"overriddenStatus is ignored: the override {override} lasts")
         if holder is not None and holder.name != request.name:
             # The log refuses an id that another service holds.
             await self._end_if_there(holder)
@@ -105,16 +112,23 @@ class Writer(BaseWriter):
             raise RegistrationChanged("another request ended the instance") from error
 
     async def renew(self, last_dirty_ms: int, *, says_down: bool) -> None:
-        """Renew the lease. Raises UnknownServiceId if the client must register."""
+        """Renew the lease. Raises UnknownServiceId if the client must register.
+
+        It revives an instance that lost its address to another service. If the client
+        registered again instead, it would end that service in turn.
+        """
         if self._living() is None:
             await self._catch_up()
-        if self._living() is None:
+        replaced = self._replaced()
+        if self._living() is None and replaced is None:
             self._refuse_if_foreign()
             raise self._unknown()
         try:
             await self._renew()
         except UnknownServiceId as error:
             raise self._unknown() from error
+        if replaced is not None and (original := stored.original_of(replaced)):
+            await self._report(original.status, replaced.name)
         # This replica has applied the renewal, and so everything before it.
         living = self._living()
         if living is None or not self._is_current(living, last_dirty_ms, says_down):
@@ -206,7 +220,9 @@ class Writer(BaseWriter):
             sent = _as_sent(before, original)
             if (changed := change(sent)) != sent:
                 status = changed.original.status
-                await self._write(request_of(changed), status, before.generation)
+                await self._write(
+                    request_of(changed, self._warn), status, before.generation
+                )
 
         await repeated(attempt)
 
@@ -249,6 +265,14 @@ class Writer(BaseWriter):
             return None
         return self._scope.exact(self._service_id)
 
+    def _replaced(self) -> Registration | None:
+        """Return the registration if it lost its address, and can be revived."""
+        gone = self._catalog.gone(self._service_id)
+        if gone is None or not gone.cause.startswith(REPLACED):
+            return None
+        holder = self._catalog.holder(self._service_id)
+        return holder if holder and self._scope.covers(holder.name) else None
+
     def _generation(self) -> int:
         before = self._catalog.registration(self._service_id)
         return 0 if before is None else before.generation
@@ -285,13 +309,21 @@ class Writer(BaseWriter):
                 request, service_id=service_id, annotations=pairs, expected=expected
             )
         )
+        if request.shares_address and not self._catalog.separates:
+            self._warn(
+                f"metadata.{EXCLUSIVE_KEY} counts only for registrations after"
+                " `registry upgrade finalize`"
+            )
+        await self._report(status, request.name)
+
+    async def _report(self, status: EurekaStatus, name: str) -> None:
         if check_id := self._unreported(status):
             # A later request may have replaced or ended the registration.
             with suppress(UnknownCheck, UnknownServiceId):
                 await self._registrar.report_check(
                     self._service_id,
                     Finding(check_id, CheckState.FAILING),
-                    name=request.name,
+                    name=name,
                     deadline_s=self._deadline_s,
                 )
 

@@ -87,8 +87,7 @@ class JsClient:
         vips = instance["vipAddress"].split(",")
         for known in (*[self.vips.setdefault(vip, []) for vip in vips], of_app):
             addresses = [address_of(each) for each in known]
-            # Only the full list can bring an address twice.
-            if address_of(instance) not in addresses or not self._path:
+            if address_of(instance) not in addresses:
                 if action != "DELETED" and instance["status"] == "UP":
                     known.append(instance)
             elif action != "ADDED":
