@@ -466,7 +466,9 @@ class Leadership:
             return
         if dead:
             self.partly.pop(checked, None)
-            if self.lenient.may_delist(checked, slot):
+            # The question may have come early, to get a proof of life for the lease.
+            is_early = checked.fails_here and checked.judgement.must_wait
+            if not is_early and self.lenient.may_delist(checked, slot):
                 self._verdicts.put(checked, Status.UNHEALTHY, checked.unhealthy_cause)
             return
         checked.judgement.others_disagreed(self._clock.now_s())
@@ -485,7 +487,8 @@ class Leadership:
 
     def undecided(self, checked: RunningCheck) -> None:
         """Probe again soon, as a question or a verdict was not committed."""
-        self._probe_within(checked, min(SOON_S, checked.plan.interval_s))
+        if not checked.judgement.must_wait:
+            self._probe_within(checked, min(SOON_S, checked.plan.interval_s))
 
     def _probe_within(self, checked: RunningCheck, delay_s: float) -> None:
         due_s, is_ailing = self._clock.now_s() + delay_s, checked.judgement.is_ailing

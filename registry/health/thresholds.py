@@ -18,7 +18,8 @@ Time from the start of one probe to the start of the next:
     passed, but not yet enough   1 s; held as flapping: 1, 1, 2, 4 ... s
 
 A strict check (``Plan.is_strict``) has none of these quicker paces, and is never held
-as flapping: its client has asked for exactly its numbers.
+as flapping: its client has asked for exactly its numbers. It is only probed sooner when
+a change was due and did not get into the log.
 
 After `failures` the interval applies again, so that a leader that is cut off does not
 probe every second what the others reach.
@@ -210,6 +211,17 @@ class Judgement:
         """True if the next probe may well take its whole time-out."""
         is_untried = self._warm_until_s > -math.inf
         return self.status is Status.UNHEALTHY or self.failures > 0 or is_untried
+
+    @property
+    def must_wait(self) -> bool:
+        """True if the check is strict, and its probes do not call for a change yet."""
+        plan, status = self._plan, self.status
+        if not plan.is_strict:
+            return False
+        if self.failures:
+            return self.failures < plan.failures or status is Status.UNHEALTHY
+        is_listed = status is Status.HEALTHY and not self.is_expired
+        return self.passes < plan.successes or is_listed
 
     @property
     def soon_s(self) -> float:

@@ -22,7 +22,7 @@ API = NamedCheck("http", "/", 10.0, 1.0, 1, id="api")
 ADMIN = NamedCheck("tcp", "", 60.0, 5.0, 1, id="admin", port=81)
 
 
-async def register(world, *checks, service_id="id-80", **more):
+async def register(world, *checks, service_id="id-80", ttl_s=0.0, **more):
     await world.propose(
         Register(
             "web",
@@ -32,7 +32,7 @@ async def register(world, *checks, service_id="id-80", **more):
             service_id=service_id,
             **more,
             at_ms=0,
-            ttl_seconds=0.0,
+            ttl_seconds=ttl_s,
             initial_status=Status.STARTING,
         )
     )
@@ -151,6 +151,20 @@ async def test_ten_failures_take_ten_intervals(beside, interval_s, answer):
         took_s = await seconds_until(world, Status.UNHEALTHY)
 
     assert took_s == pytest.approx(10 * interval_s - 0.5, abs=0.3)
+
+
+@virtually
+async def test_a_new_leader_waits_for_all_failures_though_the_lease_may_end():
+    world = World(others=("b", "c"))
+    async with world.leading():
+        await register(world, every(5.0, failures=10), ttl_s=30.0)
+        await asyncio.sleep(1.0)
+    for prober in (world.prober, *world.probers.values()):
+        prober.answers[80] = BROKEN
+    async with world.leading():
+        await seconds_until(world, Status.UNHEALTHY)
+
+    assert world.shown()[1] == "check_failed: 503 (10 of 10)"
 
 
 @virtually
