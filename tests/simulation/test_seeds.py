@@ -35,6 +35,7 @@ def run(*arguments: str) -> "subprocess.CompletedProcess[str]":
         ("images", 8),
         ("leases", 4),
         ("checks", 4),
+        ("instances", 8),
         ("lenient", 4),
         ("moving", 4),
         ("calls", 4),

@@ -23,6 +23,9 @@ FIRST = {
 EXPECTED = {
     "forgets-renewals": "FALSE EVICTION",
     "forgets-reports": "ends CheckExpiry",
+    "hurries-strict-checks": "PROBED TOO SOON",
+    "splits-nothing": "is not split",
+    "lets-the-newest-speak": "OTHER ADDRESSES",
     "proposes-for-the-gone": "refused, but in the log",
     "batches-forget-history": "differ",
     "counts-stalls": "FALSE EVICTION",

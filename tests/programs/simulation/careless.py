@@ -19,7 +19,7 @@ from cluster.raft.history import History
 from cluster.raft.journal import RaftJournal
 from cluster.raft.removal import Removal
 from cluster.raft.rollback import Rollback
-from registry.catalog import handlers, machine
+from registry.catalog import handlers, machine, records
 from registry.catalog.commands import Key
 from registry.catalog.history import History as CatalogHistory
 from registry.catalog.policy import BreakerSettings
@@ -30,8 +30,10 @@ from registry.health.leases.clock import LeaseClock
 from registry.health.leases.expiry_queue import ExpiryQueue, Term
 from registry.health.running_check import RunningCheck
 from registry.health.second_opinion import SecondOpinion
+from registry.health.thresholds import Judgement
 from registry.model import Breaker
 from registry.replication.respelling import Respelling
+from registry.replication.separating import Separating
 from registry.routing.breakers.circuit_breaker import CircuitBreaker
 from registry.routing.outcomes.pending import Bucket, PendingWindow
 from registry.routing.picks.trial_calls import Deal, TrialPermits
@@ -276,9 +278,34 @@ def _batches_forget_history() -> None:
     _replace(machine, "register_new", register_new)
 
 
+def _hurries_strict_checks() -> None:
+    """A monitor that retries each check quickly, whatever its client asked for."""
+    _replace(
+        Judgement, "soon_s", property(lambda self: min(1.0, self._plan.interval_s))
+    )
+
+
+def _splits_nothing() -> None:
+    """A leader that leaves stored registrations as they are after the upgrade."""
+
+    async def separate_all(_: Separating) -> bool:
+        return True
+
+    _replace(Separating, "_separate_all", separate_all)
+
+
+def _lets_the_newest_speak() -> None:
+    """A catalog in which the newest instance speaks for its address, as it once did."""
+    right = records._rank
+    _replace(records, "_rank", lambda *arguments: (False, *right(*arguments)[1:]))
+
+
 MISTAKES: dict[str, tuple[Callable[[], None], str]] = {
     "forgets-renewals": (_forgets_renewals, "leases"),
     "forgets-reports": (_forgets_reports, "checks"),
+    "hurries-strict-checks": (_hurries_strict_checks, "instances"),
+    "splits-nothing": (_splits_nothing, "instances"),
+    "lets-the-newest-speak": (_lets_the_newest_speak, "instances"),
     "proposes-for-the-gone": (_proposes_for_the_gone, "catalog"),
     "batches-forget-history": (_batches_forget_history, "catalog"),
     "counts-stalls": (_counts_stalls, "leases"),

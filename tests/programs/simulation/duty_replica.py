@@ -14,11 +14,12 @@ from cluster.ports import Surroundings
 from cluster.replica import Replica
 from cluster.state_machine import Applied, StateMachine
 from registry.catalog.outcomes import Code
+from registry.catalog.views import Catalog
 from registry.errors import NotReplicated
 from registry.health.plan import CheckSettings
 from registry.model import ServiceId
 from registry.node.leader_duties import Duties
-from registry.ports import ProbeResult, Target
+from registry.ports import Prober, ProbeResult, Target
 from registry.protocols.native.stream.catch_up import Feed
 from registry.replication.consensus import ReplicaConsensus
 from registry.services.discovery import Discovery
@@ -103,6 +104,7 @@ class SimProber:
         random: Random,
         lease_judge: LeaseJudge,
         leads_term: Callable[[], int | None],
+        catalog: Catalog,
     ) -> None:
         self._node_id = node_id
         self._net = net
@@ -190,6 +192,7 @@ class Scene:
     wall_ms: Callable[[str], int]
     truth: WatchTruth
     told: ToldJudge
+    make_prober: Callable[..., Prober] = SimProber
 
 
 class DutyReplica(Replica):
@@ -217,12 +220,13 @@ class DutyReplica(Replica):
         self.proposals = self.context.proposals
         self.machine = catalog
         self.catalog = catalog.catalog
-        prober = SimProber(
+        prober = scene.make_prober(
             node_id,
             scene.net,
             random,
             scene.lease_judge,
             self._leads_term,
+            self.catalog,
         )
         self.duties = make_duties(self.context, prober, SETTINGS)
         events = scene.told.event_logger(catalog, self.context, random)

@@ -64,6 +64,7 @@ class LeaseWorkload:
         make_judge: type[LeaseJudge] = LeaseJudge,
         draw: Callable[[int, Random], Traits] = draw_traits,
         count: int = SERVICES,
+        also_watched: tuple[str, ...] = (),
     ) -> None:
         self.caller = caller
         judge = caller.judge
@@ -89,7 +90,7 @@ class LeaseWorkload:
             )
             self.lease_judge.enter(service)
         names = sorted({service.traits.name for service in self.services})
-        self._watchers = Watchers(caller, truth, names)
+        self._watchers = Watchers(caller, truth, [*names, *also_watched])
         structlog.configure(processors=[self._on_log_line])
 
     @property

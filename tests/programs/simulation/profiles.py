@@ -9,6 +9,7 @@ from enum import Enum
 from random import Random
 
 from cluster.config import KIB, Limits, Timing
+from tests.programs.simulation.versions import LAST_RELEASED, OLD
 from tests.support.simulation.network import Weather
 
 Range = tuple[float, float]
@@ -142,6 +143,10 @@ class Conditions:
     images: bool = field(default=False, repr=False)
     # Whether most disks go back at the end, with the rest there or away.
     majority: Majority = field(default=Majority.STAYS, repr=False)
+    # With upgrades: the schema of the old version, and the share of the run within
+    # which each replica gets the new one.
+    old_schema: int = field(default=OLD, repr=False)
+    upgraded_within: float = field(default=1.1, repr=False)
 
 
 def draw(
@@ -208,6 +213,26 @@ def _perhaps_upgraded(drawn: Conditions, random: Random) -> Conditions:
     if drawn.upgrades or random.random() > UPGRADED:
         return drawn
     return replace(drawn, upgrades=True, faults={**drawn.faults, **UPGRADES})
+
+
+def draw_for_instances(
+    profile: str, random: Random, *, nodes: int | None, seconds: float
+) -> Conditions:
+    """Draw the conditions of one seed with separate instances.
+
+    Half of the seeds begin in the last release, and may finalize among the faults.
+    """
+    nodes = nodes or random.choice((1, 3, 3, 3, 3, 3, 3, 5))
+    drawn = _draw_with_services(profile, random, nodes=nodes, seconds=seconds)
+    drawn = replace(drawn, clients=2, old_schema=LAST_RELEASED)
+    if not drawn.upgrades and random.random() < 0.5:
+        return drawn
+    return replace(
+        drawn,
+        upgrades=True,
+        upgraded_within=random.choice((0.3, 0.6, 1.1)),
+        faults={**drawn.faults, "roll_back": 2.0, "finalize": 20.0},
+    )
 
 
 def draw_for_calls(

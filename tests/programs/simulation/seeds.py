@@ -20,6 +20,7 @@ from tests.programs.simulation.call_stage import CallStage
 from tests.programs.simulation.catalog_clients import CatalogWorkload, SimCatalog
 from tests.programs.simulation.check_clients import CheckWorkload
 from tests.programs.simulation.clients import MakeMachine, MakeWorkload
+from tests.programs.simulation.instance_clients import InstanceWorkload
 from tests.programs.simulation.lease_clients import LeaseWorkload
 from tests.programs.simulation.lease_stage import LeaseStage
 from tests.programs.simulation.list_clients import ListWorkload
@@ -30,6 +31,7 @@ from tests.programs.simulation.profiles import (
     draw_for_addresses,
     draw_for_calls,
     draw_for_images,
+    draw_for_instances,
     draw_for_leases,
     draw_for_members,
     draw_for_moving,
@@ -71,6 +73,14 @@ def check_stage() -> Stage:
     return Stage(parts.machine, parts.workload, parts.replica, SCHEMA, draw_for_leases)
 
 
+def instance_stage() -> Stage:
+    """Make the stage of one run with duties, separate instances and machines."""
+    parts = LeaseStage(make_workload=InstanceWorkload)
+    return Stage(
+        parts.machine, parts.workload, parts.replica, SCHEMA, draw_for_instances
+    )
+
+
 def lenient_stage() -> Stage:
     """Make the stage of one run with duties and lenient checks."""
     parts = LeaseStage(make_workload=partial(LeaseWorkload, draw=draw_lenient))
@@ -93,6 +103,7 @@ WORKLOADS: dict[str, Callable[[], Stage]] = {
     "catalog": lambda: Stage(SimCatalog, CatalogWorkload, _replica),
     "leases": lease_stage,
     "checks": check_stage,
+    "instances": instance_stage,
     "lenient": lenient_stage,
     "moving": moving_stage,
     "calls": call_stage,

@@ -13,7 +13,7 @@ from cluster.errors import ClusterError
 from tests.programs.simulation.clients import Workload
 from tests.programs.simulation.judge import Judge
 from tests.programs.simulation.means import Means
-from tests.programs.simulation.versions import NEW, OLD
+from tests.programs.simulation.versions import NEW
 from tests.support.simulation.host import NodeDown
 from tests.support.simulation.node import SimNode
 
@@ -27,8 +27,9 @@ class Upgrades(Means):
     def plan_upgrades(self, *, ends_s: float) -> None:
         """Choose when each replica is upgraded; some stay old until all is healed."""
         left_s = ends_s - self._net.sim.time()
+        within = self._conditions.upgraded_within
         for node in self._nodes:
-            delay_s = self._random.uniform(0.1, 1.1) * left_s
+            delay_s = self._random.uniform(0.1, within) * left_s
             self._later(delay_s, self._change, node, NEW)
 
     def upgrade(self) -> bool:
@@ -51,7 +52,7 @@ class Upgrades(Means):
         new = [node for node in self._nodes if node.config.schema >= NEW]
         if not new or self._judge.is_final:
             return False
-        return self._change(self._random.choice(new), OLD)
+        return self._change(self._random.choice(new), self._conditions.old_schema)
 
     def finalize(self) -> bool:
         """Have a replica raise the schema, when all are new and will stay it."""
@@ -71,7 +72,7 @@ class Upgrades(Means):
         if self._judge.newest_schema < NEW:
             return False
         node = self._some()
-        if not self._change(node, OLD):
+        if not self._change(node, self._conditions.old_schema):
             return False
         self._later(self._random.uniform(2.0, 6.0), self._change, node, NEW)
         return True
@@ -108,13 +109,14 @@ async def old_version_returns(
     workload: Workload,
     judge: Judge,
     *,
+    old_schema: int,
     within_s: float,
 ) -> None:
     """Start ``node`` in the version that all have left: it must be refused by name.
 
     The others go on, and it loses nothing: in the new version it is one of them again.
     """
-    _run_version(node, OLD)
+    _run_version(node, old_schema)
     try:
         async with asyncio.timeout(within_s):
             while not _is_refused(node):

@@ -9,8 +9,10 @@ from registry.catalog.commands import SCHEMA
 
 # The schema of a cluster that has none yet, and of all where there are no upgrades.
 FIRST = 1
-# The schemas that the two versions understand: those of the last release, and of today.
+# The schemas that the two versions understand: those of 0.1.0, and of today.
 OLD, NEW = 5, SCHEMA
+# That of 0.2.0, which is the old version of some workloads.
+LAST_RELEASED = 8
 
 # What an old version says when it stops for a newer schema.
 UPGRADE_FIRST = "upgrade this replica"

@@ -26,7 +26,7 @@ from tests.programs.simulation.restored import restore_one
 from tests.programs.simulation.timeline import Timeline
 from tests.programs.simulation.upgrades import finalize, old_version_returns
 from tests.programs.simulation.verdict import check_end, converge
-from tests.programs.simulation.versions import FIRST, NEW, OLD
+from tests.programs.simulation.versions import FIRST, NEW
 from tests.programs.simulation.watched_machine import WatchedMachine
 from tests.support.simulation.files import SimFiles
 from tests.support.simulation.host import Host, MakeReplica
@@ -71,7 +71,7 @@ class World:
         """``schema`` is that of all replicas, but where there are upgrades."""
         self.seed = seed
         self.conditions = conditions
-        self.schema = OLD if conditions.upgrades else schema
+        self.schema = conditions.old_schema if conditions.upgrades else schema
         self.sim = SimLoop()
         self.judge = Judge(Timeline(self.sim.time, echo), self.sim.stop)
         self.judge.near_s = conditions.timing.near_s
@@ -160,6 +160,7 @@ class World:
                 others,
                 self.workload,
                 self.judge,
+                old_schema=conditions.old_schema,
                 within_s=conditions.settle_s,
             )
             await self._converge(NEW)

@@ -1,0 +1,298 @@
+"""The judge of separate instances and machines. It keeps its own account of the log.
+
+After each command the catalog must show what follows from that account:
+
+1. No registration is lost. It ends by its goodbye, its lease, or an exclusive one of
+   another service. From schema 9 on, a heartbeat then revives it, and a check does not.
+2. A separate registration is healthy by its own checks and reports, and by no other's.
+3. A machine that fails or is in maintenance takes its instances off the lists, but only
+   those of the services that its record names.
+4. An address is listed, once, if one of its instances is.
+5. While the same checks fail, the cause and its time stay, also beyond the lease.
+"""
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
+
+from msgspec.structs import replace
+
+from registry.catalog.commands import (
+    AnyCommand,
+    Deregister,
+    Drain,
+    Expire,
+    Key,
+    Register,
+    Renew,
+    Separate,
+    SetMaintenance,
+    SetStatus,
+    Undrain,
+)
+from registry.catalog.machine import CatalogMachine
+from registry.catalog.outcomes import Code, Outcome
+from registry.catalog.views import Catalog
+from registry.model import CheckState, ServiceId, Status
+from tests.programs.simulation.judge import Judge
+from tests.programs.simulation.lease_judge import ROUNDING_S, Decision, LeaseJudge
+from tests.programs.simulation.probe_judge import BODY, ProbeJudge
+
+
+@dataclass(slots=True)
+class Account:
+    """One registration or record, as the log tells of it."""
+
+    sent: Register
+    generation: int
+    proof_s: float
+    # Whether each check passes.
+    passes: dict[str, bool] = field(default_factory=dict)
+    says_healthy: bool = True
+    is_expired: bool = False
+    is_in_maintenance: bool = False
+    # The checks that were failing after the last command, with the cause and its time.
+    failure: tuple[set[str], str, int] | None = None
+
+    @property
+    def key(self) -> Key:
+        return self.sent.name, self.sent.host, self.sent.port
+
+    @property
+    def is_well(self) -> bool:
+        return self.says_healthy and all(self.passes.values()) and not self.is_expired
+
+
+class InstanceJudge(LeaseJudge):
+    def __init__(self, judge: Judge, now_s: Callable[[], float]) -> None:
+        super().__init__(judge, now_s)
+        self.probes = ProbeJudge(judge, now_s)
+        self._accounts: dict[ServiceId, Account] = {}
+        self._revivable: dict[ServiceId, Account] = {}
+        self._drained: set[Key] = set()
+
+    def knows(self, service_id: ServiceId) -> bool:
+        return service_id in self._accounts
+
+    def has_expired(self, service_id: ServiceId) -> bool:
+        """True if a registration without heartbeats was removed after its lease."""
+        account = self._revivable.get(service_id)
+        return account is not None and not account.sent.exclusive
+
+    def generation(self, service_id: ServiceId) -> int:
+        account = self._accounts.get(service_id)
+        return 0 if account is None else account.generation
+
+    def _weigh(
+        self,
+        machine: CatalogMachine,
+        command: AnyCommand,
+        outcome: Outcome,
+        decision: Decision,
+    ) -> None:
+        catalog, is_done = machine.catalog, outcome.code is Code.OK
+        match command:
+            case Register() if is_done:
+                self._registered(catalog, command, outcome.generation)
+            case Deregister() if is_done:
+                self._accounts.pop(command.service_id, None)
+                self._revivable.pop(command.service_id, None)
+            case Renew():
+                for service_id, code in zip(
+                    command.service_ids, outcome.items, strict=True
+                ):
+                    self._beat(catalog, command, service_id, code)
+            case SetStatus() if is_done:
+                self._status_set(catalog, command, decision)
+            case SetMaintenance() if is_done:
+                self._accounts[command.service_id].is_in_maintenance = command.is_on
+            case Drain() if outcome.items == (Code.OK,):
+                self._drained.update(command.keys)
+            case Undrain():
+                self._drained.difference_update(command.keys)
+                for account in self._accounts.values():
+                    if account.sent.name and account.key in command.keys:
+                        account.is_in_maintenance = False
+            case Expire() | Separate():
+                for item, code in zip(command.items, outcome.items, strict=True):
+                    if code is Code.OK and isinstance(command, Expire):
+                        self._lease_ended(catalog, item.service_id, decision)
+                    elif code is Code.OK:
+                        self._split(catalog, item.service_id, item.machine)
+            case _:
+                return
+        self._demand_shown(catalog, command)
+
+    # -- the account
+
+    def _registered(self, catalog: Catalog, sent: Register, generation: int) -> None:
+        if not catalog.separates:
+            sent = replace(sent, is_separate=False, shares_address=False, machine=())
+        sent = replace(sent, exclusive=sent.exclusive and not sent.shares_address)
+        former = self._accounts.get(sent.service_id)
+        self._begin(catalog, sent, generation)
+        is_again = former is not None and former.sent.exclusive and catalog.separates
+        if not sent.exclusive or is_again:
+            return
+        for service_id, other in list(self._accounts.items()):
+            is_rival = (
+                other.key[1:] == (sent.host, sent.port) and other.key[0] != sent.name
+            )
+            if is_rival and not other.sent.shares_address:
+                self._judge.counts["replaced"] += 1
+                del self._accounts[service_id]
+                if catalog.separates:
+                    self._revivable[service_id] = other
+
+    def _begin(self, catalog: Catalog, sent: Register, generation: int) -> None:
+        if catalog.separates and sent.annotations:
+            sent = replace(sent, is_separate=True)
+        former = self._accounts.get(sent.service_id)
+        account = Account(sent, generation, self._now_s())
+        account.passes = {
+            check.id: check.initial_state is CheckState.PASSING for check in sent.checks
+        }
+        if former is not None:
+            account.is_in_maintenance = former.is_in_maintenance
+            if former.key == account.key and former.sent.is_separate:
+                account.passes = former.passes
+        self._accounts[sent.service_id] = account
+        self._revivable.pop(sent.service_id, None)
+
+    def _beat(
+        self, catalog: Catalog, command: Renew, service_id: ServiceId, code: Code
+    ) -> None:
+        account = self._accounts.get(service_id) or self._revivable.get(service_id)
+        expected = Code.UNKNOWN_SERVICE_ID
+        if account is not None and self.knows(service_id) and not account.is_expired:
+            expected, account.proof_s = Code.OK, self._now_s()
+        elif account is not None and not command.by_check:
+            # Before schema 9, not if the address has another owner by now.
+            expected = Code.REVIVED if catalog.separates else code
+        if code is not expected:
+            self._judge.violated(f"{service_id} of {command} is answered {code.name}")
+        elif code is Code.REVIVED:
+            self._judge.counts["revived"] += 1
+            generation = catalog.registration(service_id).generation
+            self._begin(catalog, account.sent, generation)
+
+    def _status_set(
+        self, catalog: Catalog, command: SetStatus, decision: Decision
+    ) -> None:
+        account = self._accounts[command.service_id]
+        if not command.by_check:
+            account.says_healthy = command.status is Status.HEALTHY
+            return
+        checks = {check.id: check for check in account.sent.checks}
+        for finding in command.findings:
+            passes = finding.state is not CheckState.FAILING
+            # After its lease it is off the list anyway, and a failure tells why.
+            is_judged = account.sent.is_separate and (passes or not account.is_expired)
+            if is_judged and passes != account.passes[finding.check_id]:
+                self.probes.changes(
+                    checks[finding.check_id],
+                    decision,
+                    to_passing=passes,
+                    is_alone=self.replicas == 1,
+                )
+            account.passes[finding.check_id] = passes
+        if command.status is Status.HEALTHY:
+            account.is_expired, account.proof_s = False, self._now_s()
+        self._judge.counts["bodies"] += len(catalog.bodies(command.service_id))
+
+    def _lease_ended(
+        self, catalog: Catalog, service_id: ServiceId, decision: Decision
+    ) -> None:
+        account = self._accounts[service_id]
+        ttl_s, passed_s = account.sent.ttl_seconds, decision.at_s - account.proof_s
+        if not ttl_s or passed_s < ttl_s - ROUNDING_S:
+            self._judge.violated(
+                f"FALSE EVICTION: {service_id} after {passed_s:.3f} s of {ttl_s:g} s"
+            )
+        is_kept = bool(account.passes) and not account.is_expired
+        if not account.sent.is_separate:  # That depends on the others at its address.
+            is_kept = catalog.registration(service_id) is not None
+        account.is_expired = True
+        self._judge.counts["failing beyond the lease"] += bool(account.failure)
+        if not is_kept:
+            self._revivable[service_id] = self._accounts.pop(service_id)
+
+    def _split(
+        self, catalog: Catalog, service_id: ServiceId, machine: tuple[str, ...]
+    ) -> None:
+        """It begins with what the catalog gives it; the calm shows if that holds."""
+        self._judge.counts["split"] += 1
+        account = self._accounts[service_id]
+        account.sent = replace(account.sent, is_separate=True, machine=machine)
+        account.passes = _passes(catalog, service_id)
+        slot = catalog.slot_of(catalog.registration(service_id))
+        account.says_healthy = bool(account.passes) or slot.status is Status.HEALTHY
+
+    # -- what must be
+
+    def _demand_shown(self, catalog: Catalog, command: AnyCommand) -> None:
+        addresses: dict[str, set[Key]] = {}
+        for service_id, account in self._accounts.items():
+            stored = catalog.registration(service_id)
+            if stored is None or stored.generation != account.generation:
+                self._judge.violated(f"LOST: {service_id} is {stored} after {command}")
+                return
+            if stored.is_separate:
+                self._demand_own_status(catalog, account, command)
+            if not stored.name:
+                continue
+            instance = catalog.instance(service_id)
+            listed = addresses.setdefault(stored.name, set())
+            is_healthy = instance.status is Status.HEALTHY
+            if is_healthy:
+                listed.add(account.key)
+            if instance.registration.service_id == service_id:
+                is_well = catalog.slot_of(stored).status is Status.HEALTHY
+                if is_healthy != (is_well and not self._is_taken_off(account)):
+                    self._judge.violated(f"WRONGLY LISTED OR NOT: {instance}")
+        if catalog.registrations != sum(
+            bool(a.key[0]) for a in self._accounts.values()
+        ):
+            self._judge.violated(f"a registration outlives {command}")
+        for name, keys in addresses.items():
+            found = [i.registration for i in catalog.service(name).listed]
+            if sorted((name, r.host, r.port) for r in found) != sorted(keys):
+                self._judge.violated(f"OTHER ADDRESSES: {name} has {keys}, not {found}")
+
+    def _demand_own_status(
+        self, catalog: Catalog, account: Account, command: AnyCommand
+    ) -> None:
+        service_id = account.sent.service_id
+        slot = catalog.slot_of(catalog.registration(service_id))
+        shown = slot.ids, slot.status is Status.HEALTHY, _passes(catalog, service_id)
+        if shown != ((service_id,), account.is_well, account.passes):
+            self._judge.violated(
+                f"NOT ITS OWN STATUS: {slot} with {shown[2]} after {command}; {account}"
+            )
+        failing = {check for check, passes in account.passes.items() if not passes}
+        if BODY in slot.cause or dict(catalog.bodies(service_id)).keys() - failing:
+            self._judge.violated(f"a body is out of place after {command}: {slot}")
+        former, account.failure = account.failure, None
+        if slot.cause.startswith("check_failed"):
+            account.failure = (failing, slot.cause, slot.since_ms)
+        if former is not None and former[0] == failing and former != account.failure:
+            self._judge.violated(f"CAUSE LOST: {former} became {slot} by {command}")
+
+    def _is_taken_off(self, account: Account) -> bool:
+        if account.is_in_maintenance or account.key in self._drained:
+            return True
+        names = set(account.sent.machine or (account.sent.host,))
+        is_blocked = any(
+            not record.sent.name
+            and (record.is_in_maintenance or not record.is_well)
+            and not names.isdisjoint(record.sent.machine)
+            and any(fnmatchcase(account.sent.name, tag) for tag in record.sent.tags)
+            for record in self._accounts.values()
+        )
+        self._judge.counts["seen off by a machine"] += is_blocked
+        return is_blocked
+
+
+def _passes(catalog: Catalog, service_id: ServiceId) -> dict[str, bool]:
+    results = catalog.results(service_id)
+    return {each.check_id: each.state is not CheckState.FAILING for each in results}
