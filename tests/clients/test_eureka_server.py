@@ -9,6 +9,8 @@ import pytest
 from tests.clients.eureka_server import SERVER, eureka_server
 from tests.clients.running import installed
 from tests.clients.site import Site
+from tests.integration.eureka.reading.replicas import instances_of
+from tests.integration.eureka.writing.test_fields import GIVEN_BACK
 from tests.support.processes.http import ask
 
 pytestmark = pytest.mark.clients
@@ -58,7 +60,25 @@ WRITES = (
     ("DELETE", INSTANCE, None),
     ("DELETE", INSTANCE, None),
 )
-READS = ("/apps/", "/apps/delta", "/apps/shop", INSTANCE, f"/instances/{ID}")
+# Neither server gives these back.
+NOT_GIVEN_BACK: tuple[dict[str, object], ...] = (
+    {"colour": "red", "sid": "unknown", "actionType": "DELETED"},
+    {"isCoordinatingDiscoveryServer": True},
+    {"leaseInfo": {"renewalIntervalInSecs": 0, "durationInSecs": -1}},
+    {
+        "dataCenterInfo": {
+            "@class": "com.netflix.appinfo.MyDataCenterInfo",
+            "name": "MyOwn",
+        }
+    },
+)
+READS: tuple[str, ...] = (
+    "/apps/",
+    "/apps/delta",
+    "/apps/shop",
+    INSTANCE,
+    f"/instances/{ID}",
+)
 READS += ("/vips/shop", "/svips/shop")
 # Only their types are compared. Clients treat ADDED and MODIFIED alike.
 OWN_VALUES = ("Timestamp", "versions__delta", "actionType")
@@ -85,10 +105,10 @@ def xml_fields(element: ElementTree.Element, path: str = "") -> Fields:
         yield from xml_fields(child, path)
 
 
-def answers(url: str) -> dict[str, object]:
+def answers(url: str, reads: tuple[str, ...] = READS) -> dict[str, object]:
     """Return each field of each read, in both formats."""
     found: dict[str, object] = {}
-    for path in READS:
+    for path in reads:
         for accepted in (JSON, XML):
             # Without a User-Agent we would get the delta for eureka-js-client.
             headers = {"Accept": accepted, "User-Agent": "Java"}
@@ -115,21 +135,58 @@ def answers(url: str) -> dict[str, object]:
     return found
 
 
+def write(urls: tuple[str, str], method: str, path: str, body: object = None) -> None:
+    headers = {"Content-Type": JSON}
+    our_status, their_status = (
+        ask(url, f"/eureka{path}", method=method, body=body, headers=headers).status
+        for url in urls
+    )
+    assert our_status == their_status, (method, path, body)
+
+
+def route(url: str) -> object:
+    """Return the hash code and the statuses of a list, which has no fixed order."""
+    reply = ask(url, "/eureka/vips/shop", headers={"Accept": JSON})
+    listed = json.loads(reply.body)["applications"]
+    return listed["apps__hashcode"], {
+        each["instanceId"]: (each["status"], each["overriddenStatus"])
+        for each in instances_of(listed)
+    }
+
+
+def compare_one_instance(urls: tuple[str, str]) -> None:
+    for method, path, body in WRITES:
+        write(urls, method, path, body)
+        assert answers(urls[0]) == answers(urls[1]), (method, path)
+
+
+def compare_fields(urls: tuple[str, str]) -> None:
+    for sent in (*GIVEN_BACK, *NOT_GIVEN_BACK):
+        instance = REGISTRATION | sent | {"instanceId": ID}
+        write(urls, "POST", "/apps/SHOP", {"instance": instance})
+        ours, theirs = (answers(url, ("/apps/shop",)) for url in urls)
+        assert ours == theirs, sent
+        write(urls, "DELETE", INSTANCE)
+
+
+def compare_three_instances_at_one_route(site: Site, urls: tuple[str, str]) -> None:
+    for own, status in (("a", "UP"), ("b", "UP"), ("c", "STARTING"), ("c", "DOWN")):
+        instance = REGISTRATION | {"instanceId": own, "status": status}
+        write(urls, "POST", "/apps/SHOP", {"instance": instance})
+        assert route(urls[0]) == route(urls[1])
+        assert site.listed() == {9000}
+    for method, path in (("PUT", "b/status?value=OUT_OF_SERVICE"), ("DELETE", "c")):
+        write(urls, method, f"/apps/SHOP/{path}")
+        assert route(urls[0]) == route(urls[1])
+        assert site.listed() == {9000}
+
+
 def test_our_answers_have_the_fields_and_values_of_eurekas(site: Site) -> None:
     installed(SERVER)
     site.start()
-    ours = site.replica.url
+    # One test for all, as the start of the server takes most of the time.
     with eureka_server(site.folder) as theirs:
-        for method, path, body in WRITES:
-            our_status, their_status = (
-                ask(
-                    url,
-                    f"/eureka{path}",
-                    method=method,
-                    body=body,
-                    headers={"Content-Type": JSON},
-                ).status
-                for url in (ours, theirs)
-            )
-            assert our_status == their_status, (method, path)
-            assert answers(ours) == answers(theirs), (method, path)
+        urls = site.replica.url, theirs
+        compare_one_instance(urls)
+        compare_fields(urls)
+        compare_three_instances_at_one_route(site, urls)
