@@ -164,15 +164,18 @@ class AsyncRegistry:
         return claim.service_id
 
     async def heartbeat(
-        self, service_id: str, *, status: str = "", note: str = ""
+        self, service_id: str, *, status: str = "", note: str = "", check: str = ""
     ) -> None:
         """Send a heartbeat for a registration.
 
         ``status`` can be ``healthy`` or ``unhealthy``, to report the health of the
-        service with a ``note``. Raises UnknownServiceId if the registration has ended;
-        then register again.
+        service with a ``note``. With the id of a reported ``check`` it is the status of
+        that check, and can also be ``warning``. Raises UnknownServiceId if the
+        registration has ended; then register again.
         """
         report = {"status": status, "note": note} if status else None
+        if check:
+            report = {"check": check, "status": status, "note": note}
         path = f"/heartbeat/{quote(service_id, safe='')}"
         await self._asker.renew(path, report, timeout_s=self._timeout_s)
 

@@ -398,6 +398,7 @@ class RegistryNode:
                 ttl_seconds=config.service_ttl_seconds,
                 initial_status=Status(config.health_check.initial_status),
                 exclusive=config.registration.exclusive_address == "replace",
+                checks=self._check_settings,
             ),
             checks=CheckRules(
                 kinds={kind: available(kind) for kind in KINDS},

@@ -9,7 +9,8 @@ import asyncio
 import os
 from collections import OrderedDict
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, field
 
 import msgspec
 import structlog
@@ -20,6 +21,7 @@ from registry.catalog.cause_texts import REPORTED
 from registry.catalog.commands import (
     ADDRESSES_BY_VALUE,
     LENIENT_CHECKS,
+    SEPARATE_INSTANCES,
     AnyCommand,
     Deregister,
     Register,
@@ -46,8 +48,10 @@ from registry.errors import (
     UnknownServiceId,
 )
 from registry.health.leases.heartbeats import HeartbeatBatcher, Renewed
+from registry.health.plan import CheckSettings
 from registry.model import (
     Check,
+    CheckState,
     Finding,
     RegistrationRequest,
     ServiceId,
@@ -68,6 +72,8 @@ SHARED_WARNING_S = 300.0
 SHARED_WARNED = 1_000
 # The number of services that a warning names.
 SHARED_NAMED = 8
+
+_NO_SUCH_CHECK = "check is not the id of a reported check of this registration"
 
 _log = structlog.stdlib.get_logger("registry")
 
@@ -211,6 +217,17 @@ class StatusReport(msgspec.Struct, frozen=True, gc=False):
 
     status: Status
     note: str = ""
+    # The id of the reported check that it is for; empty: the whole instance.
+    check: str = ""
+    # Set if the status was sent in a word that only a check can have.
+    state: CheckState | None = None
+
+    @property
+    def finding(self) -> Finding:
+        """The result of its check."""
+        is_healthy = self.status is Status.HEALTHY
+        state = self.state or (CheckState.PASSING if is_healthy else CheckState.FAILING)
+        return Finding(self.check, state, self.note)
 
 
 @dataclass(frozen=True, slots=True)
@@ -222,6 +239,7 @@ class Settings:
     initial_status: Status = Status.HEALTHY
     # Whether a registration ends those of other services at its address.
     exclusive: bool = False
+    checks: CheckSettings = field(default_factory=CheckSettings)
 
 
 # The index of several renewals, and the outcome of each. It fails like a proposal.
@@ -258,10 +276,14 @@ class Registrar:
         self._catalog = context.catalog
         self._clock = context.clock
         self._new_id = new_id
-        self._settings = settings
+        self.settings = settings
         self._checks = checks
         self._shared = SharedAddresses(context.catalog, context.clock)
         self._queue = RegistrationQueue(context.clock, self.has_leader)
+
+    def separates(self) -> bool:
+        """True unless the upgrade to schema 9 is known not to be finalized."""
+        return self._proposals.agreed_schema() >= SEPARATE_INSTANCES
 
     async def register(
         self,
@@ -299,7 +321,7 @@ class Registrar:
         for check in request.checks:
             if not check.is_reported:
                 self._checks.judge(check.kind, check.host or request.host)
-        settings, status = self._settings, Status.HEALTHY
+        settings, status = self.settings, Status.HEALTHY
         if request.check is not None and request.check.is_lenient:
             lenient = self._usable(request.check, request.host)
             request = msgspec.structs.replace(request, check=lenient)
@@ -391,6 +413,7 @@ class Registrar:
         deadline_s: float,
         report: StatusReport | None = None,
         name: str = "",
+        warn: Callable[[str], None] = lambda _: None,
     ) -> int:
         """Renew the lease, then set the reported status if it differs.
 
@@ -403,7 +426,30 @@ class Registrar:
         index = self.renewed(service_id, renewal)
         if report is None:
             return index
+        if report.check:
+            doubt = self._doubt_of(service_id, report.check)
+            if not doubt:
+                # The check is unknown only if the id was registered again meanwhile.
+                with suppress(UnknownCheck):
+                    return await self.report_check(
+                        service_id, report.finding, deadline_s=deadline_s, name=name
+                    )
+                doubt = _NO_SUCH_CHECK
+            # As in the versions that ignored the field.
+            if report.state is not None:
+                warn(f"{doubt}; the heartbeat counts without its status")
+                return index
+            warn(f"{doubt}; the status counts for the whole instance")
         return max(index, await self._report(service_id, report, deadline_s, name))
+
+    def _doubt_of(self, service_id: ServiceId, check_id: str) -> str:
+        """Return why a heartbeat cannot report this check, or ''."""
+        if not self.separates():
+            return "check does not count until `registry upgrade finalize` has been run"
+        registration = self._catalog.registration(service_id)
+        checks = () if registration is None else registration.checks
+        is_known = any(one.id == check_id and one.is_reported for one in checks)
+        return "" if is_known else _NO_SUCH_CHECK
 
     async def report_check(
         self,

@@ -22,6 +22,8 @@ class Details(TypedDict, total=False):
     health_endpoint: str
     # Details of the check, such as ``{"kind": "tcp", "interval_seconds": 5}``.
     check: Mapping[str, object]
+    # Several checks, such as ``[{"id": "db", "kind": "reported", "ttl_seconds": 60}]``.
+    checks: Sequence[Mapping[str, object]]
     metadata: Mapping[str, MetadataValue]
     tags: Sequence[str]
     zone: str
@@ -30,6 +32,10 @@ class Details(TypedDict, total=False):
     version: str
     # ``starting``: not listed before its check passes for the first time.
     initial_status: Literal["healthy", "starting"]
+    # True: it has its own status, even if the service is registered at this address.
+    separate: bool
+    # False: it neither ends other services at its address, nor is ended by them.
+    exclusive: bool
 
 
 class Claim(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -49,6 +55,9 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     version: str = ""
     # None: as in the settings of the registry.
     initial_status: str | None = None
+    checks: Sequence[Mapping[str, object]] = ()
+    separate: bool = False
+    exclusive: bool | None = None
 
 
 def claim_of(

@@ -93,6 +93,12 @@ class Registered(Protocol):
     def report(self, status: str, note: str = "") -> None:
         """Report ``healthy`` or ``unhealthy``, now and with each heartbeat."""
 
+    def report_check(self, check: str, status: str, note: str = "") -> None:
+        """Report ``healthy``, ``warning`` or ``unhealthy`` for a reported check.
+
+        The report is not repeated, so the check fails when its own TTL is over.
+        """
+
 
 class Renewal:
     """Decides when a registration sends its next heartbeat. Pure.
@@ -156,6 +162,9 @@ class Keeper:
         self.drain_s = drain_s
         self._renewal = Renewal(claim.ttl_seconds or 0.0, random.random)
         self._report: dict[str, str] | None = None
+        # The last report of each check, and the ids of those that are still to be sent.
+        self._checks: dict[str, dict[str, str]] = {}
+        self._unsent: set[str] = set()
         # True if the present outage is in the log already.
         self._is_logged = False
         self._due_s = 0.0
@@ -226,6 +235,17 @@ class Keeper:
         self._report = {"status": status, "note": note}
         if self._status is not RegistrationStatus.LEFT:
             self._loop.call_soon_threadsafe(self.wake)
+
+    def report_check(self, check: str, status: str, note: str = "") -> None:
+        """See Registered."""
+        if self._status is not RegistrationStatus.LEFT:
+            report = {"check": check, "status": status, "note": note}
+            self._loop.call_soon_threadsafe(self._add_report, report)
+
+    def _add_report(self, report: dict[str, str]) -> None:
+        self._checks[report["check"]] = report
+        self._unsent.add(report["check"])
+        self.wake()
 
     def wake(self) -> None:
         """Send a heartbeat now."""
@@ -333,13 +353,20 @@ class Keeper:
             self.claim = msgspec.structs.replace(self.claim, host=host)
         left_s = max(MIN_TRY_S, sent_s + timeout_s - now_s())
         await self._asker.write("POST", "/register", self.claim, timeout_s=left_s)
-        if self._report is not None:  # A new registration has no reported status.
+        self._unsent.update(self._checks)
+        if self._report or self._unsent:  # A new registration has no reported status.
             await self._renew(timeout_s)
         self._on_acknowledged(sent_s)
 
     async def _renew(self, timeout_s: float) -> None:
         path = f"/heartbeat/{quote(self.service_id, safe='')}"
-        await self._asker.renew(path, self._report, timeout_s=timeout_s)
+        if self._report or not self._unsent:
+            await self._asker.renew(path, self._report, timeout_s=timeout_s)
+        for check in sorted(self._unsent):
+            report = self._checks[check]
+            await self._asker.renew(path, report, timeout_s=timeout_s)
+            if self._checks[check] is report:
+                self._unsent.discard(check)
 
     def _on_acknowledged(self, sent_s: float) -> None:
         self._due_s = self._renewal.acknowledged(sent_s)

@@ -71,11 +71,19 @@ class Registrations:
                 await keeper.leave()
             else:
                 await keeper.start(timeout_s=self._timeout_s)
+                self._renew_others_at(keeper)
             if self._is_closed:
                 raise ClientClosed("this client is closed")
         except (Exception, asyncio.CancelledError):
             await self.end(keeper)  # A cancelled request may still take effect.
             raise
+
+    def _renew_others_at(self, new: Keeper) -> None:
+        """Revive the other services at its address, which it may have replaced."""
+        for one in self._kept:
+            is_there = (one.host, one.port) == (new.host, new.port)
+            if is_there and one.claim.name != new.claim.name:
+                one.wake()
 
     async def end(self, keeper: Keeper) -> None:
         """End a registration. It never raises."""

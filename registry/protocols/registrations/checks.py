@@ -82,7 +82,7 @@ def _path(value: object, field: str, reading: _Checking) -> str:
 
 # The other words are those of Consul, Nomad, Kubernetes, docker compose, Eureka and
 # load balancers. Here they are translated, not only suggested.
-_ROWS: Table = (
+ROWS: Table = (
     Field(
         "kind",
         Kind(_kind, {**text(MAX_KIND_LENGTH, 1).schema, "default": DEFAULT_KIND}),
@@ -131,7 +131,7 @@ _ROWS: Table = (
     ),
 )
 # Go writes an empty text or 0 for what is not set.
-_TABLE = tuple(replace(field, unset=("", 0)) for field in _ROWS)
+_TABLE = tuple(replace(field, unset=("", 0)) for field in ROWS)
 SCHEMA = described(
     "Check",
     "How an instance is checked. Defaults come from the registry's settings.",

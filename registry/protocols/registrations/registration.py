@@ -9,10 +9,12 @@ from dataclasses import replace
 from functools import partial
 from urllib.parse import urlsplit
 
+import msgspec
 import orjson
 
 from registry.addresses import canonical_host, is_loopback, is_wildcard
 from registry.catalog import limits
+from registry.errors import InvalidField
 from registry.fields import (
     FLAG,
     HEALTHY_WORDS,
@@ -37,6 +39,7 @@ from registry.fields import (
     text,
     unfilled,
 )
+from registry.health.plan import LENIENT_PROBES_PER_TTL, plans_of
 from registry.http.reading.hosts import ENDPOINT_RULE, HOST_RULE, is_endpoint, is_host
 from registry.http.reading.json_body import Fields, json_object
 from registry.http.reading.known_fields import KnownFields
@@ -45,9 +48,20 @@ from registry.labels import (
     PLAIN_NAMES,
     ZONE,
 )
-from registry.model import Check, MetadataValue, RegistrationRequest, Status
-from registry.protocols.registrations import checks
+from registry.model import (
+    Check,
+    CheckState,
+    MetadataValue,
+    NamedCheck,
+    Registration,
+    RegistrationRequest,
+    ServiceId,
+    Status,
+    description_of,
+)
+from registry.protocols.registrations import check_list, checks
 from registry.protocols.registrations.typical_registration import typical
+from registry.services.registration import DEFAULT_KIND, Settings
 
 # The statuses that a registration may begin with.
 INITIAL = {status.value: status for status in (Status.HEALTHY, Status.STARTING)}
@@ -59,6 +73,21 @@ _ONE_TAG = re.compile(r"[^\s,;\[{][^\s,;]*")
 # How loopback and wildcard hosts begin.
 _NEAR = ("0", ":", "[", "127.", "l", "L")
 
+_NOT_YET = "does not count until `registry upgrade finalize` has been run"
+
+
+class Terms(msgspec.Struct, frozen=True, gc=False):
+    """What the registry offers to the client of a registration."""
+
+    settings: Settings = Settings(ttl_seconds=0.0)
+    # False until the upgrade to schema 9 is finalized.
+    separates: bool = True
+    # Whether the client may end the registrations of other services.
+    may_replace: bool = True
+
+
+_ANY_TERMS = Terms()
+
 
 class Registering(Reading, gc=False):
     """A registration while it is checked."""
@@ -68,32 +97,102 @@ class Registering(Reading, gc=False):
     peer: str = ""
     # The names of the fields as they were sent, in any spelling.
     names: Container[str] = ()
+    terms: Terms = _ANY_TERMS
 
 
-def parse(body: bytes, warn: Warn = ignore, peer: str = "") -> RegistrationRequest:
+def parse(
+    body: bytes, warn: Warn = ignore, peer: str = "", terms: Terms = _ANY_TERMS
+) -> RegistrationRequest:
     """Parse the body of ``POST /register``. Raises InvalidJson or InvalidField.
 
     ``peer`` is the address of the client.
     """
     found = parse_typical(body)
-    return _by_rules(body, warn, peer) if found is None else found
+    return _by_rules(body, warn, peer, terms) if found is None else found
 
 
-def _by_rules(body: bytes, warn: Warn, peer: str) -> RegistrationRequest:
+def _by_rules(
+    body: bytes, warn: Warn, peer: str, terms: Terms = _ANY_TERMS
+) -> RegistrationRequest:
     sent = json_object(body)
     if len(sent) == 1 and isinstance(next(iter(sent.values())), dict):
         rule = (
             "is missing: all fields belong directly into the body, not into an object"
         )
         raise invalid("host", rule)
-    return _KNOWN.read(sent, partial(_parse, warn, peer, sent.keys()), warn)
+    request = _KNOWN.read(sent, partial(_parse, warn, peer, terms, sent.keys()), warn)
+    if request.checks:
+        request = _with_first_status(request, terms.settings)
+    if request.check is not None or request.checks:
+        _warn_of_changes(request, terms.settings, warn)
+    return request
 
 
 def _parse(
-    warn: Warn, peer: str, names: Container[str], sent: Fields
+    warn: Warn, peer: str, terms: Terms, names: Container[str], sent: Fields
 ) -> RegistrationRequest:
-    reading = Registering(sent, {}, warn, peer, names)
-    return RegistrationRequest(**reading.values(FIELDS))
+    found = Registering(sent, {}, warn, peer, names, terms).values(FIELDS)
+    is_separate = found.pop("separate", None) is True
+    shares = found.pop("exclusive", None) is False
+    return RegistrationRequest(**found, is_separate=is_separate, shares_address=shares)
+
+
+def _with_first_status(
+    request: RegistrationRequest, settings: Settings
+) -> RegistrationRequest:
+    """Let all of ``checks`` begin as passing, or all wait for their first result."""
+    status, named = request.initial_status or settings.initial_status, request.checks
+    if status is Status.HEALTHY:
+        passing = partial(msgspec.structs.replace, initial_state=CheckState.PASSING)
+        named = tuple(passing(one) if one.is_reported else one for one in named)
+    elif not _has_full_check(request.check, request.health_endpoint) and all(
+        one.is_reported for one in named
+    ):
+        # No probe would end "starting". The reported checks keep it off the list.
+        status = Status.HEALTHY
+    return msgspec.structs.replace(request, checks=named, initial_status=status)
+
+
+def _has_full_check(check: Check | None, health_endpoint: str) -> bool:
+    return bool(health_endpoint or (check and not check.is_lenient))
+
+
+def _warn_of_changes(
+    request: RegistrationRequest, settings: Settings, warn: Warn
+) -> None:
+    """Name each number of the request that its checks will not obey."""
+    ttl_s, check = request.ttl_seconds, request.check
+    if check is not None and check.expected_status and check.kind != DEFAULT_KIND:
+        warn(f"check.expected_status does not count for a check of kind {check.kind}")
+    is_lenient = request.has_lenient_check
+    if not ttl_s and not is_lenient:
+        return
+    registration = Registration(
+        *description_of(request),
+        service_id=ServiceId(""),
+        generation=0,
+        registered_at_ms=0,
+        ttl_seconds=settings.ttl_seconds if ttl_s is None else ttl_s,
+    )
+    for plan in plans_of(registration, settings.checks)[:1]:
+        if ttl_s and plan.lease_s > ttl_s:
+            warn(
+                f"ttl_seconds {ttl_s:g} counts as {plan.lease_s:g}, as a check needs so"
+                " long for its verdict: send a shorter interval_seconds and"
+                " timeout_seconds, or a longer ttl_seconds"
+            )
+        if check is None or not plan.is_lenient:
+            return
+        for name, sent_s, used_s in (
+            ("interval_seconds", check.interval_seconds, plan.interval_s),
+            ("timeout_seconds", check.timeout_seconds, plan.timeout_s),
+        ):
+            if sent_s > used_s:
+                warn(
+                    f"check.{name} {sent_s:g} counts as {used_s:g}: a lenient check"
+                    f" runs at least {LENIENT_PROBES_PER_TTL} times within ttl_seconds,"
+                    " and ends within its interval"
+                )
 
 
 def _identifier(pattern: re.Pattern[str], max_length: int, rule: str) -> Kind[str]:
@@ -275,6 +374,46 @@ def _check(value: object, _: str, reading: Registering) -> Check | None:
     return checks.parse_check(value, checked, reading.warn)
 
 
+def _checks(value: object, field: str, reading: Registering) -> tuple[NamedCheck, ...]:
+    if not reading.terms.separates:
+        reading.warn(f"{field} {_NOT_YET}")
+        return ()
+    own = checks.Checked(reading.parsed["host"], reading.parsed["port"], "")
+    return check_list.parse_checks(value, own, reading.warn)
+
+
+def _new_flag(value: object, field: str, reading: Registering) -> bool | None:
+    """Check a flag. Earlier versions ignored it, so a wrong value is no error."""
+    try:
+        return FLAG.check(value, field, reading)
+    except InvalidField as error:
+        reading.warn(f"{error.detail}; it does not count")
+        return None
+
+
+def _separate(value: object, field: str, reading: Registering) -> bool | None:
+    is_separate = _new_flag(value, field, reading)
+    if is_separate and not reading.terms.separates:
+        reading.warn(f"{field} {_NOT_YET}")
+    return is_separate
+
+
+def _exclusive(value: object, field: str, reading: Registering) -> bool | None:
+    is_exclusive, terms = _new_flag(value, field, reading), reading.terms
+    if is_exclusive is False and not terms.separates:
+        reading.warn(f"{field} {_NOT_YET}")
+    elif is_exclusive and not terms.settings.exclusive:
+        reading.warn(
+            f"{field} true has no effect, as the setting registration.exclusive_address"
+            " is not replace"
+        )
+    elif is_exclusive and not terms.may_replace:
+        reading.warn(
+            f"{field} true has no effect: it needs the right to register every service"
+        )
+    return is_exclusive
+
+
 def _initial_status(value: object, field: str, reading: Registering) -> Status | None:
     word = any_case(value) if isinstance(value, str) else ""
     status = Status.HEALTHY if word in HEALTHY_WORDS else INITIAL.get(word)
@@ -293,8 +432,8 @@ def _is_unintended(field: str, reading: Registering) -> bool:
     If neither applies, the service may intend to end the status with a heartbeat.
     """
     parsed = reading.parsed
-    check = parsed.get("check")
-    if (check and not check.is_lenient) or parsed.get("health_endpoint"):
+    endpoint = parsed.get("health_endpoint", "")
+    if _has_full_check(parsed.get("check"), endpoint) or parsed.get("checks"):
         return False
     return _was_ignored(field, reading) or "check" in parsed
 
@@ -365,16 +504,34 @@ _ROWS: Table = (
     Field(ZONE.name, text(limits.MAX_LABEL_LENGTH)),
     Field("weight", Kind(_weight, _WEIGHT.schema), other_words=("weights",)),
     *(Field(name, text(limits.MAX_LABEL_LENGTH)) for name in PLAIN_NAMES),
-    Field("check", Kind(_check, checks.SCHEMA), other_words=("checks", "health_check")),
+    Field("check", Kind(_check, checks.SCHEMA), other_words=("health_check",)),
+    Field(
+        "checks",
+        Kind(_checks, check_list.SCHEMA),
+        "Several checks, all of which must pass. A list in another form is ignored",
+        unset=([], {}),
+    ),
     Field(
         "initial_status",
         Kind(_initial_status, {"enum": list(INITIAL)}),
-        "With `starting`, the instance is not listed until its check has passed once",
+        "With `starting`, the instance is not listed until its checks have passed once",
         other_words=("status",),
+    ),
+    Field(
+        "separate",
+        Kind(_separate, FLAG.schema),
+        "With `true` it is an instance of its own, with its own status and checks, even"
+        " if other registrations of the service have the same host and port",
+    ),
+    Field(
+        "exclusive",
+        Kind(_exclusive, FLAG.schema),
+        "With `false` it neither ends other services at its host and port, nor is ended"
+        " by them, whatever the registry's setting says",
     ),
 )
 # Serializers write an empty text for what is not set.
-FIELDS = tuple(replace(field, unset=("",)) for field in _ROWS)
+FIELDS = tuple(replace(field, unset=("", *field.unset)) for field in _ROWS)
 SCHEMA = described(
     "Registration",
     "An instance of a service. Sending the same name, host and port again renews it.",

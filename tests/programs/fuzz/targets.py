@@ -150,16 +150,29 @@ _ODD_REGISTRATIONS = (
     b"name=web&host=10.0.0.1&port=80&tags=a&tags=b&ttlSeconds=PT30S",
     '{"name":"web","host":"h","port":80,"zone":"grün"}'.encode("utf-16"),
 )
+_WITH_CHECKS = (
+    b'{"name":"web","host":"fd00::a","port":80,"separate":true,"exclusive":false,'
+    b'"ttl_seconds":5,"checks":[{"id":"a","name":"A","notes":"b","host":"h","port":81,'
+    b'"path":"/a?b","method":"post","headers":{"A":["1","2"],"B":"3"},"body":"{}",'
+    b'"tls":true,"tls_server_name":"h","tls_skip_verify":true,"warning_status":429}]}',
+    b'{"name":"web","host":"h","port":80,"initial_status":"starting","checks":['
+    b'{"kind":"reported","ttl_seconds":"1m","remove_after_seconds":600},'
+    b'{"Kind":"grpc","path":"a.B","intervalSeconds":1,"failures":2,"successes":2},'
+    b'{"path":"https://h:80/","timeout_seconds":0.5,"expected_status":204}]}',
+    b'{"name":"web","host":"h","port":80,"checks":[{"HTTP":"http://h/"},["CMD"]],'
+    b'"ttl_seconds":8,"check":{"test":["CMD"],"interval":"30s","timeout":"5s"}}',
+)
 
 TARGETS: dict[str, Target] = {
     "registration": Target(
         (_REGISTRATION, *_ODD_REGISTRATIONS), registration.parse, (RegistryError,)
     ),
+    "registration-checks": Target(_WITH_CHECKS, registration.parse, (RegistryError,)),
     "consul-filter": Target(
         consul_filters.SAMPLES, consul_filters.read, (RegistryError,)
     ),
     "heartbeat": Target(
-        (b'{"status":"unhealthy","note":"full"}',),
+        (b'{"status":"unhealthy","note":"full"}', b'{"check":"db","status":"warning"}'),
         heartbeat.status_report,
         (RegistryError,),
     ),

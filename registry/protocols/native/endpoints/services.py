@@ -32,6 +32,7 @@ from registry.protocols.native.messages import (
 )
 from registry.protocols.native.messages.render import written_response
 from registry.protocols.registrations import registration
+from registry.protocols.registrations.registration import Terms
 from registry.protocols.writes import Rights
 from registry.services.discovery import EVERY as EVERY_INSTANCE
 from registry.services.discovery import HEALTHY, PLAIN, InstanceFilter
@@ -49,16 +50,19 @@ class ServicesApi(Endpoints):
     @handles("POST /register")
     async def register(self, request: web.Request) -> web.Response:
         body = await self._context.read_body(request)
-        wanted = registration.parse(body, partial(warn, request), request.remote or "")
+        registrar, peer = self._context.registrar, request.remote or ""
+        may_replace = may(request, Right.REGISTER, EVERY)
+        terms = Terms(registrar.settings, registrar.separates(), may_replace)
+        wanted = registration.parse(body, partial(warn, request), peer, terms)
         if wanted.health_endpoint or wanted.check or wanted.checks:
             wanted = Rights(request).confined(wanted)
         permit(request, Right.REGISTER, wanted.name)
         permit_found(request, Right.REGISTER, *self._former(wanted.service_id))
         connection = cast(ApiProtocol, request.protocol)
-        service_id, index = await self._context.registrar.register(
+        service_id, index = await registrar.register(
             wanted,
             deadline_s=self._context.deadline_s(),
-            may_replace=may(request, Right.REGISTER, EVERY),
+            may_replace=may_replace,
             is_abandoned=partial(connection.has_given_up, self._context.clock.now_s()),
         )
         return written_response(service_id, "registered", index)
@@ -83,6 +87,7 @@ class ServicesApi(Endpoints):
             service_id,
             deadline_s=self._context.deadline_s(),
             report=report,
+            warn=partial(warn, request),
             name=judged_service(request),
         )
         return written_response(service_id, "ok", index)

@@ -122,7 +122,7 @@ class FastRegistrations:
         size_bytes, prepare = 0, self._registrar.prepare
         for one in arrived:
             try:
-                prepared = prepare(one.request or _parse(one))
+                prepared = prepare(one.request or self._parse(one))
             except Exception as error:
                 self._refuse(one, error)
                 continue
@@ -186,9 +186,11 @@ class FastRegistrations:
         subject = parse.claimed(one.body)
         self._answers.refuse(one.caller, one.peer, error, subject, one.noted or ())
 
-
-def _parse(one: _Arrival) -> RegistrationRequest:
-    one.noted = []
-    request = registration.parse(one.body, one.noted.append, remote_of(one.peer) or "")
-    # The peer of a Unix socket is a path.
-    return confined(request, one.origin, is_by_socket=isinstance(one.peer, str))
+    def _parse(self, one: _Arrival) -> RegistrationRequest:
+        one.noted, peer = [], remote_of(one.peer) or ""
+        terms = registration.Terms(
+            self._registrar.settings, self._registrar.separates()
+        )
+        request = registration.parse(one.body, one.noted.append, peer, terms)
+        # The peer of a Unix socket is a path.
+        return confined(request, one.origin, is_by_socket=isinstance(one.peer, str))

@@ -1,10 +1,10 @@
-"""The optional body of a heartbeat: the status that the service reports of itself."""
+"""The optional body of a heartbeat: the status of the service, or of one check."""
 
 from functools import partial
 
 from aiohttp import web
 
-from registry.catalog.limits import MAX_CAUSE_LENGTH
+from registry.catalog.limits import MAX_CAUSE_LENGTH, MAX_CHECK_ID_LENGTH
 from registry.errors import BodyTimeout, BodyTooLarge, EncodedBody, InvalidJson
 from registry.fields import (
     HEALTHY_WORDS,
@@ -14,17 +14,21 @@ from registry.fields import (
     Table,
     described,
     remark,
+    reordered,
     text,
 )
 from registry.http.reading.json_body import optional_object
 from registry.http.reading.known_fields import KnownFields
 from registry.http.reading.parse import read_body
 from registry.http.warnings import Warn, ignore, warn
-from registry.model import Status
+from registry.model import CheckState, Status
 from registry.services.registration import StatusReport
 from registry.texts.spelling import Names
 
 _REPORTED = (Status.HEALTHY.value, Status.UNHEALTHY.value)
+_WARNING = CheckState.WARNING.value
+# These words count only for a check.
+_OF_CHECKS = Names((_WARNING, CheckState.FAILING.value), also={"warn": _WARNING})
 _STATUSES = Names(
     _REPORTED,
     also={
@@ -40,13 +44,27 @@ class _Heartbeat(Reading, gc=False, kw_only=True):
     warn: Warn
 
 
+def _check(value: object, field: str, reading: _Heartbeat) -> str:
+    if not isinstance(value, str):
+        reading.warn(f"{field} must be the id of a check; it does not count")
+        return ""
+    if reading.sent.get("status") in (None, ""):
+        reading.warn(f"{field} needs a status; the heartbeat counts without it")
+    return value
+
+
 def _status(value: object, field: str, reading: _Heartbeat) -> Status | None:
-    reported = _STATUSES.meant(value) if isinstance(value, str) else None
-    if reported is None:
-        rule = 'must be "healthy" or "unhealthy"; the heartbeat counts without it'
-        reading.warn(f"{field} {rule}")
-        return None
-    return Status(reported)
+    word, words = value if isinstance(value, str) else "", '"healthy"'
+    if (reported := _STATUSES.meant(word)) is not None:
+        return Status(reported)
+    if reading.parsed.get("check"):
+        if (state := _OF_CHECKS.meant(word)) is not None:
+            reading.parsed["state"] = CheckState(state)
+            return Status.HEALTHY if state == _WARNING else Status.UNHEALTHY
+        words += ', "warning"'
+    rule = f'must be {words} or "unhealthy"; the heartbeat counts without it'
+    reading.warn(f"{field} {rule}")
+    return None
 
 
 def _note(value: object, field: str, reading: _Heartbeat) -> str:
@@ -59,10 +77,23 @@ def _note(value: object, field: str, reading: _Heartbeat) -> str:
 
 # These checks warn instead of raising.
 _FIELDS: Table = (
-    Field("status", Kind(_status, {"enum": list(_REPORTED)}), unset=("",)),
+    Field(
+        "check",
+        Kind(_check, text(MAX_CHECK_ID_LENGTH).schema),
+        "The id of the reported check that the status is for",
+        unset=("",),
+    ),
+    Field(
+        "status",
+        Kind(_status, {"enum": [*_REPORTED, _WARNING]}),
+        "`warning` is only for a check",
+        unset=("",),
+    ),
     Field("note", Kind(_note, text(MAX_CAUSE_LENGTH).schema), "Shown as the cause"),
 )
-SCHEMA = described("Heartbeat", "The service's own status.", _FIELDS)
+SCHEMA = described(
+    "Heartbeat", "The service's own status.", reordered(_FIELDS, "status", "note")
+)
 _KNOWN = KnownFields(_FIELDS)
 
 

@@ -1,0 +1,277 @@
+"""The field ``checks`` of a registration: several checks, each with its own result.
+
+People also send the lists of Consul or Docker under this name, and earlier versions
+ignored the field. So a list counts only if it is in our form: each check has a ``kind``
+or a ``path``, and no field that is unknown. Any other is ignored with a warning. In our
+form a wrong value is refused, as in ``check``.
+"""
+
+import re
+from dataclasses import replace
+from typing import Any
+
+import msgspec
+
+from registry.addresses import host_port
+from registry.catalog import limits
+from registry.fields import (
+    FLAG,
+    STRING,
+    Field,
+    Kind,
+    Reading,
+    Table,
+    any_case,
+    any_text,
+    described,
+    integer,
+    invalid,
+    list_schema,
+    map_schema,
+    matching,
+    one_of,
+    remark,
+    seconds,
+    tested,
+    text,
+)
+from registry.http.reading.hosts import HOST_RULE, is_endpoint, is_host
+from registry.http.reading.json_body import Fields
+from registry.http.reading.known_fields import MAX_SHOWN_CHARS
+from registry.http.warnings import Warn
+from registry.model import REPORTED_KIND, NamedCheck
+from registry.protocols.registrations import checks
+from registry.services.registration import DEFAULT_KIND
+from registry.texts.spelling import Names
+
+MAX_TEXT_LENGTH = 512
+MAX_HEADERS = 64
+EXAMPLE = '[{"id": "db", "kind": "http", "path": "/health/db"}]'
+
+_HTTP = (DEFAULT_KIND,)
+_PROBED = (DEFAULT_KIND, "tcp", "grpc")
+_KINDS = (*_PROBED, REPORTED_KIND)
+# The name of a header (RFC 9110).
+_TOKEN = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
+_METHOD = re.compile(r"[A-Za-z][A-Za-z_-]{0,15}")
+# The probe frames its request itself.
+_FRAMING = frozenset(("content-length", "transfer-encoding", "trailer"))
+
+
+def _method(value: object, field: str, reading: Reading) -> str:
+    method = _ANY_METHOD.check(value, field, reading).upper()
+    if method == "CONNECT":
+        raise invalid(field, "must not be CONNECT")
+    return "" if method == "GET" else method
+
+
+def _headers(value: object, field: str, _: object) -> tuple[tuple[str, str], ...]:
+    if not isinstance(value, dict) or len(value) > MAX_HEADERS:
+        raise invalid(field, f"must be an object with at most {MAX_HEADERS} headers")
+    headers = []
+    for name, sent in value.items():
+        if _TOKEN.fullmatch(name) is None:
+            raise invalid(field, "has an invalid header name")
+        if name.lower() in _FRAMING:
+            raise invalid(field, f"must not have {name}: the probe sets it")
+        for one in sent if isinstance(sent, list) else [sent]:
+            if not isinstance(one, str) or not one.isprintable():
+                raise invalid(field, "must hold printable strings, or lists of them")
+            headers.append((name, one.strip()))
+    return tuple(headers)
+
+
+_ANY_METHOD = matching(_METHOD, "must be a method such as GET or POST")
+_HOST = tested(
+    HOST_RULE,
+    text(limits.MAX_HOST_LENGTH).schema,
+    lambda value: isinstance(value, str) and is_host(value),
+)
+_HEADER = {"anyOf": [STRING.schema, list_schema(STRING.schema, MAX_HEADERS)]}
+_LONG_TIME = seconds(limits.MIN_TTL_SECONDS, limits.MAX_TTL_SECONDS)
+_OF_CHECK = {field.name: field for field in checks.ROWS}
+
+# Each row with the kinds of checks that it counts for.
+_ROWS: tuple[tuple[Field[Any], tuple[str, ...]], ...] = (
+    (
+        Field(
+            "id",
+            text(limits.MAX_CHECK_ID_LENGTH),
+            "Unique within the registration. Default: `check-1`, `check-2` and so on",
+        ),
+        _KINDS,
+    ),
+    (Field("name", text(MAX_TEXT_LENGTH), "For people"), _KINDS),
+    (
+        Field(
+            "notes",
+            any_text(MAX_TEXT_LENGTH).then(lambda sent: remark(sent, MAX_TEXT_LENGTH)),
+            "For people",
+        ),
+        _KINDS,
+    ),
+    (
+        Field(
+            "kind",
+            one_of(_KINDS, any_case),
+            "Default: `http`. The service itself reports a `reported` check",
+        ),
+        _KINDS,
+    ),
+    (Field("host", _HOST, "Default: the registered host"), _PROBED),
+    (
+        Field(
+            "port",
+            integer(limits.MIN_PORT, limits.MAX_PORT),
+            "Default: the registered port",
+        ),
+        _PROBED,
+    ),
+    (
+        Field(
+            "path",
+            text(limits.MAX_HEALTH_ENDPOINT_LENGTH),
+            "For http a path, or a URL of its host and port; for grpc the service",
+        ),
+        (DEFAULT_KIND, "grpc"),
+    ),
+    (Field("method", Kind(_method, _ANY_METHOD.schema), "Default: GET"), _HTTP),
+    (Field("headers", Kind(_headers, map_schema(_HEADER, MAX_HEADERS, 1))), _HTTP),
+    (Field("body", any_text(limits.MAX_CHECKS_BYTES)), _HTTP),
+    (Field("tls", FLAG, "Connect with TLS"), _PROBED),
+    (
+        Field("tls_server_name", _HOST, "The name in the certificate, if not the host"),
+        _PROBED,
+    ),
+    (Field("tls_skip_verify", FLAG, "Accept any certificate"), _PROBED),
+    (_OF_CHECK["expected_status"], _HTTP),
+    (
+        Field(
+            "warning_status",
+            integer(*checks.HTTP_STATUS),
+            "A status that passes with a warning, such as 429",
+        ),
+        _HTTP,
+    ),
+    (_OF_CHECK["interval_seconds"], _PROBED),
+    (_OF_CHECK["timeout_seconds"], _PROBED),
+    (_OF_CHECK["failures"], _PROBED),
+    (_OF_CHECK["successes"], _PROBED),
+    (
+        Field(
+            "ttl_seconds",
+            _LONG_TIME,
+            "How long a report holds. Default: until the next one",
+        ),
+        (REPORTED_KIND,),
+    ),
+    (
+        Field(
+            "remove_after_seconds",
+            _LONG_TIME,
+            "The registration ends when this check has failed for so long",
+        ),
+        _KINDS,
+    ),
+)
+# Serializers write these for what is not set; 0 is equal to false.
+_UNSET: tuple[object, ...] = ("", 0, [], {})
+_TABLE: Table = tuple(replace(field, unset=_UNSET) for field, _ in _ROWS)
+_COUNTS_FOR = {field.name: kinds for field, kinds in _ROWS}
+_NAMES = Names(_COUNTS_FOR)
+# The fields that a ``NamedCheck`` calls differently.
+_IN_MODEL = {
+    "tls": "uses_tls",
+    "tls_server_name": "server_name",
+    "tls_skip_verify": "skips_verification",
+}
+SCHEMA = list_schema(
+    described(
+        "NamedCheck",
+        "One of several checks. It needs a `kind` or a `path`. Defaults come from the"
+        " registry's settings.",
+        _TABLE,
+    ),
+    limits.MAX_CHECKS,
+)
+
+
+class _OtherForm(Exception):
+    """The list is not ours. The text says what shows that."""
+
+
+def parse_checks(
+    value: object, own: checks.Checked, warn: Warn
+) -> tuple[NamedCheck, ...]:
+    """Parse the field; empty if it is not in our form. Raises InvalidField."""
+    try:
+        if not isinstance(value, list):
+            raise _OtherForm("it is no list")
+        sent = [_in_our_form(one, f"checks[{n}]") for n, one in enumerate(value)]
+    except _OtherForm as why:
+        warn(f"checks does not count, as {why}. Its form is {EXAMPLE}")
+        return ()
+    if len(sent) > limits.MAX_CHECKS:
+        raise invalid("checks", f"may hold at most {limits.MAX_CHECKS}")
+    found: dict[str, NamedCheck] = {}
+    for place, fields in enumerate(sent):
+        check = _parse(fields, place, own, warn)
+        if found.setdefault(check.id, check) is not check:
+            raise invalid(f"checks[{place}].id", "is already used by another check")
+    parsed = tuple(found.values())
+    if len(msgspec.msgpack.encode(parsed)) > limits.MAX_CHECKS_BYTES:
+        rule = f"may have at most {limits.MAX_CHECKS_BYTES} bytes together"
+        raise invalid("checks", rule)
+    return parsed
+
+
+def _in_our_form(sent: object, field: str) -> Fields:
+    """Return the fields of a check under their documented names."""
+    if not isinstance(sent, dict):
+        raise _OtherForm(f"{field} is no object")
+    fields: Fields = {}
+    for name, value in sent.items():
+        if value is None:
+            continue
+        meant, shown = _NAMES.meant(name), f"{field}.{name[:MAX_SHOWN_CHARS]}"
+        if meant is None:
+            raise _OtherForm(f"{shown} is unknown")
+        if fields.setdefault(meant, value) != value:
+            raise _OtherForm(f"{shown} was sent twice")
+    kind = fields.get("kind") or (fields.get("path") and DEFAULT_KIND)
+    if not isinstance(kind, str) or any_case(kind) not in _KINDS:
+        raise _OtherForm(f"{field}.kind is none of {', '.join(_KINDS)}")
+    return fields
+
+
+def _parse(sent: Fields, place: int, own: checks.Checked, warn: Warn) -> NamedCheck:
+    path = f"checks[{place}]."
+    found = Reading(sent).values(_TABLE, path)
+    kind = found.setdefault("kind", DEFAULT_KIND)
+    found.setdefault("id", f"check-{place + 1}")
+    for name in [name for name in found if kind not in _COUNTS_FOR[name]]:
+        warn(f"{path}{name} does not count for a check of kind {kind}")
+        del found[name]
+    if kind == DEFAULT_KIND:
+        found["path"] = _endpoint(found, own, f"{path}path")
+    elif kind != REPORTED_KIND and not found.get("tls"):
+        for name in sorted(found.keys() & {"tls_server_name", "tls_skip_verify"}):
+            warn(f"{path}{name} does not count without tls")
+    return NamedCheck(**{_IN_MODEL.get(name, name): found[name] for name in found})
+
+
+def _endpoint(found: dict[str, Any], own: checks.Checked, field: str) -> str:
+    """Return what an HTTP check requests. Its scheme replaces ``tls`` in ``found``."""
+    host, port = found.get("host", own.host), found.get("port", own.port)
+    endpoint: str = found.get("path", checks.DEFAULT_PATH)
+    if not is_endpoint(endpoint, host, port):
+        rule = (
+            "must be a path (begin with one / and hold no space), or an http(s) URL of"
+            " the check's host and port"
+        )
+        raise invalid(field, rule)
+    if not found.pop("tls", False) or endpoint.lower().startswith("https:"):
+        return endpoint
+    if not endpoint.startswith("/"):
+        raise invalid(field, "must be a path or an https URL, as tls is true")
+    return f"https://{host_port(host, port)}{endpoint}"

@@ -1,0 +1,277 @@
+"""`checks` in a registration, reports by heartbeat, and the rights of their probes."""
+
+from collections.abc import AsyncIterator
+from typing import Any
+
+import pytest
+
+from registry.catalog.commands import SEPARATE_INSTANCES
+from registry.model import FROM_ELSEWHERE, NamedCheck, Registration, Status
+from registry.services.registration import Settings
+from tests.support.api.harness import LOOPBACK, Answer, Harness, running
+from tests.support.api.tokens import SHOP, by, gate_of
+
+FINALIZE = "registry upgrade finalize"
+REPORTED = {"id": "db", "kind": "reported", "ttl_seconds": 60}
+POST = {"id": "deep", "path": "/deep", "method": "POST"}
+
+
+@pytest.fixture(params=["fast", "ordinary"])
+async def api(request: pytest.FixtureRequest) -> AsyncIterator[Harness]:
+    async with running(plain=request.param == "ordinary") as harness:
+        yield harness
+
+
+async def register(api: Harness, headers: Any = None, **fields: Any) -> Answer:
+    return await api.request("POST", "/register", body=SHOP | fields, headers=headers)
+
+
+async def beat(api: Harness, headers: Any = None, **body: Any) -> Answer:
+    return await api.request("POST", "/heartbeat/shop-1", body=body, headers=headers)
+
+
+def warnings(answer: Answer) -> str:
+    assert answer.status == 200, answer.body
+    found: Any = answer.json.get("warnings", ())
+    return "\n".join(found)
+
+
+def stored(api: Harness) -> Registration:
+    registration = api.cases.machine.catalog.registration("shop-1")
+    assert registration is not None
+    return registration
+
+
+async def shown(api: Harness) -> tuple[str, str]:
+    listed: Any = (await api.get("/services/shop?status=all")).json["instances"]
+    return listed[0]["status"], listed[0]["cause"]
+
+
+async def test_every_field_of_a_check_is_stored(api: Harness) -> None:
+    http = {
+        "id": "deep", "name": "Deep", "notes": "asks\nthe db", "host": "fd00::7",
+        "port": 8443, "path": "/deep?a", "method": "post", "body": "{}",
+        "headers": {"A": ["1", "2"], "B": "3"}, "tls": True, "tls_skip_verify": True,
+        "tls_server_name": "shop.example", "expected_status": 204,
+        "warning_status": 429, "interval_seconds": "5m", "timeout_seconds": 30,
+        "failures": 10, "successes": 4, "remove_after_seconds": 5,
+    }  # fmt: skip
+    # As a serializer writes it.
+    tcp = {"Kind": "TCP", "Port": 0, "Path": "", "Tls": True, "Headers": {}, "X": None}
+
+    assert not warnings(await register(api, checks=[http, tcp]))
+    assert stored(api).checks == (
+        NamedCheck(
+            id="deep", name="Deep", notes="asks the db", host="fd00::7", port=8443,
+            path="https://[fd00::7]:8443/deep?a", method="POST", body="{}",
+            headers=(("A", "1"), ("A", "2"), ("B", "3")), skips_verification=True,
+            server_name="shop.example", expected_status=204, warning_status=429,
+            interval_seconds=300, timeout_seconds=30, failures=10, successes=4,
+            remove_after_seconds=5,
+        ),
+        NamedCheck(id="check-2", kind="tcp", uses_tls=True),
+    )  # fmt: skip
+
+
+@pytest.mark.parametrize(
+    "checks",
+    [
+        [{"id": "api", "name": "API", "http": "http://10.0.0.1/", "interval": "10s"}],
+        [{"TTL": "30s"}],
+        [{"type": "http", "path": "/health", "port": "web"}],
+        [{"test": ["CMD", "true"]}],
+        [{"kind": "script"}],
+        [{"kind": ["http"]}],
+        [{"name": "db"}],
+        [{"kind": "tcp"}, {"kind": "tcp", "intervall_seconds": 5}],
+        [{"id": "db", "kind": "http", "state": "passing", "output": "200"}],
+        [{"TTL": "30s"}] * 100,
+        ["db", "disk"],
+        {"kind": "tcp"},
+        "db",
+        True,
+    ],
+)
+async def test_list_in_another_form_is_ignored_with_a_warning(
+    api: Harness, checks: object
+) -> None:
+    assert "checks does not count" in warnings(await register(api, checks=checks))
+    assert stored(api).checks == ()
+
+
+@pytest.mark.parametrize(
+    ("checks", "field"),
+    [
+        ([{"kind": "tcp", "interval_seconds": 0.01}], "checks[0].interval_seconds"),
+        ([{"kind": "tcp", "host": "a/b"}], "checks[0].host"),
+        ([{"path": "http://elsewhere/"}], "checks[0].path"),
+        ([{"path": "http://10.0.0.1/", "tls": True}], "checks[0].path"),
+        ([{"path": "/", "method": "CONNECT"}], "checks[0].method"),
+        ([{"path": "/", "headers": {"A": "1\r\nB: 2"}}], "checks[0].headers"),
+        ([{"path": "/", "headers": {"Content-Length": "1"}}], "checks[0].headers"),
+        ([REPORTED, REPORTED], "checks[1].id"),
+        ([{"kind": "tcp"}] * 17, "checks"),
+        ([{"path": "/", "body": "x" * 9000}] * 2, "checks"),
+    ],
+)
+async def test_wrong_value_in_our_form_is_refused(
+    api: Harness, checks: object, field: str
+) -> None:
+    answer = await register(api, checks=checks)
+
+    assert (answer.code, answer.json["field"]) == ("invalid_field", field)
+
+
+async def test_check_of_a_forbidden_network_is_refused(api: Harness) -> None:
+    # This harness has no prober, so nothing is ever sent there.
+    answer = await register(api, checks=[{"kind": "tcp", "host": "169.254.7.7"}])
+
+    assert answer.code == "address_denied"
+
+
+async def test_field_of_another_kind_is_named_in_a_warning(api: Harness) -> None:
+    answer = await register(api, checks=[{"kind": "tcp", "ttl_seconds": 5}])
+
+    assert "checks[0].ttl_seconds does not count" in warnings(answer)
+    assert stored(api).checks[0].ttl_seconds == 0
+
+
+async def test_new_fields_wait_for_the_finalize(api: Harness) -> None:
+    api.consensus.write_schema(SEPARATE_INSTANCES - 1)
+    wrong = [{"kind": "tcp", "failures": -1}]
+    for fields in (
+        {"checks": [REPORTED]},
+        {"checks": wrong},
+        {"separate": True},
+        {"exclusive": False},
+    ):
+        assert FINALIZE in warnings(await register(api, **fields))
+        assert stored(api).checks == ()
+
+    assert FINALIZE in warnings(await beat(api, check="db", status="warning"))
+    assert (await shown(api))[0] == "healthy"
+    assert FINALIZE in warnings(await beat(api, check="db", status="unhealthy"))
+    assert (await shown(api))[0] == "unhealthy"
+
+
+async def test_heartbeat_reports_one_check(api: Harness) -> None:
+    await register(api, checks=[REPORTED, {"id": "disk", "kind": "reported"}])
+    assert (await shown(api))[0] == "healthy"
+
+    assert not warnings(await beat(api, check="db", status="unhealthy", note="full"))
+    await beat(api, check="disk", status="healthy")
+    await beat(api, status="healthy")
+    assert await shown(api) == ("unhealthy", "check_failed: db: full")
+
+    await beat(api, check="db", status="warning", note="slow")
+    assert await shown(api) == ("healthy", "warning: db: slow")
+    await beat(api, check="db", status="failing")
+    assert (await shown(api))[0] == "unhealthy"
+
+
+async def test_report_that_names_no_reported_check_is_warned_of(api: Harness) -> None:
+    await register(api, checks=[REPORTED, POST])
+
+    assert "needs a status" in warnings(await beat(api, check="db"))
+    assert "must be the id" in warnings(await beat(api, check=7))
+    answer = await beat(api, check="deep", status="unhealthy")
+    assert "counts for the whole instance" in warnings(answer)
+    assert (await shown(api))[0] == "unhealthy"
+
+
+@pytest.mark.parametrize("by_setting", [False, True])
+@pytest.mark.parametrize("separate", [False, True])
+async def test_starting_instance_waits_for_its_checks(
+    by_setting: bool, separate: bool
+) -> None:
+    first = Status.STARTING if by_setting else Status.HEALTHY
+    fields = {"separate": separate, "initialStatus": None if by_setting else "starting"}
+    async with running(settings=Settings(300.0, initial_status=first)) as api:
+        assert not warnings(await register(api, checks=[REPORTED], **fields))
+        assert await shown(api) == ("starting", "waiting: db: no report yet")
+        await beat(api, check="db", status="healthy")
+        assert (await shown(api))[0] == "healthy"
+
+        await register(api, port=81, checks=[POST], **fields)
+        assert (await shown(api))[0] == "starting"
+
+
+@pytest.mark.parametrize("through", ["", "X-Forwarded-For", "via", "X-Registry-Probe"])
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"health_endpoint": "/health"},
+        {"check": {"kind": "http"}},
+        {"checks": [POST]},
+    ],
+)
+async def test_client_behind_a_proxy_gets_no_rights_of_this_machine(
+    api: Harness, through: str, fields: dict[str, object]
+) -> None:
+    # The fast path remembers the head of a request for the next one.
+    for port in (80, 81):
+        await register(
+            api, through and {through: LOOPBACK} or None, port=port, **fields
+        )
+
+        assert stored(api).origin == ("" if through else LOOPBACK)
+        for check in stored(api).checks:
+            assert (FROM_ELSEWHERE in check.headers) is bool(through)
+
+
+@pytest.mark.parametrize("fields", [{}, {"check": "tcp"}, {"checks": [REPORTED]}])
+async def test_origin_is_kept_only_for_http_checks(
+    api: Harness, fields: dict[str, object]
+) -> None:
+    await register(api, **fields)
+
+    assert not stored(api).origin
+
+
+async def test_token_reports_only_for_its_own_service() -> None:
+    settings = Settings(300.0, exclusive=True)
+    async with running(gate=gate_of("shop", "guest"), settings=settings) as api:
+        headers = by("shop") | {"Via": "proxy"}
+        answer = await register(api, headers, checks=[REPORTED, POST], exclusive=True)
+
+        assert "right to register every service" in warnings(answer)
+        assert FROM_ELSEWHERE in stored(api).checks[1].headers
+        assert (await beat(api, by("guest"), check="db", status="down")).status == 403
+        assert not warnings(await beat(api, by("shop"), check="db", status="down"))
+
+
+@pytest.mark.parametrize(
+    ("fields", "warning"),
+    [
+        ({"ttl_seconds": 15, "check": {"kind": "tcp"}}, "ttl_seconds 15 counts as 103"),
+        ({"ttl_seconds": 15, "checks": [POST]}, "ttl_seconds 15 counts as 103"),
+        ({"check": {"test": "x", "interval": "5m"}}, "_seconds 300 counts as 75"),
+        (
+            {"ttl_seconds": 8, "check": {"test": "x", "timeout": 5}},
+            "check.timeout_seconds 5 counts as 2",
+        ),
+        ({"check": {"kind": "tcp", "expected_status": 200}}, "expected_status does"),
+        ({"exclusive": True}, "registration.exclusive_address"),
+        ({"separate": "by id"}, "separate must be true or false"),
+    ],
+)
+async def test_what_is_not_obeyed_is_named_in_a_warning(
+    api: Harness, fields: dict[str, object], warning: str
+) -> None:
+    assert warning in warnings(await register(api, **fields))
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"check": {"interval_seconds": 3600}},
+        {"ttl_seconds": 0, "check": {"interval_seconds": 3600}},
+        {"ttl_seconds": 15, "check": {"interval_seconds": 1, "timeout_seconds": 2}},
+        {"ttl_seconds": 15, "checks": [REPORTED]},
+        {"checks": [], "separate": False, "exclusive": False},
+    ],
+)
+async def test_what_is_obeyed_causes_no_warning(
+    api: Harness, fields: dict[str, object]
+) -> None:
+    assert not warnings(await register(api, **fields))
