@@ -19,6 +19,8 @@ from tests.support.processes.waiting import wait_for, wait_until
 
 pytestmark = pytest.mark.e2e
 
+FORBIDDEN = "127.0.0.9"
+
 
 class Pages(BaseHTTPRequestHandler):
     server: "Service"
@@ -86,6 +88,7 @@ def replica(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Replica]:
         "SERVICE_REGISTRY_DNS_BIND": f"{LOOPBACK}:{dns_port}",
         "SERVICE_REGISTRY_XDS_BIND": f"{LOOPBACK}:{reserved_port()}",
         "SERVICE_REGISTRY_EXCLUSIVE_ADDRESS": "replace",
+        "HEALTH_CHECK_DENY": FORBIDDEN,
     }
     folder = tmp_path_factory.mktemp("replica")
     with process_cluster(folder, size=1, settings=lambda _: settings) as one:
@@ -126,6 +129,16 @@ def test_role_whose_check_passes_is_found(replica: Replica, service: Service) ->
     wait_until(lambda: found() == master, "the master alone")
     service.failing = {"/master"}
     wait_until(lambda: found()[:2] == (["replica"], [1, 0, 1]), "the replica alone")
+
+
+def test_check_of_a_forbidden_network_is_refused(replica: Replica) -> None:
+    checks = [{"kind": "tcp", "host": FORBIDDEN}]
+    body = {"name": "far", "host": LOOPBACK, "port": reserved_port(), "checks": checks}
+
+    assert (
+        ask(replica.url, "/register", method="POST", body=body)["code"]
+        == "address_denied"
+    )
 
 
 def test_each_check_has_its_own_interval(replica: Replica, service: Service) -> None:

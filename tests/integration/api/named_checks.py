@@ -1,7 +1,10 @@
 """An instance with a named check, and its reports."""
 
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from typing import Any
 
+from registry.catalog.commands import SEPARATE_INSTANCES
 from registry.model import (
     CheckState,
     Finding,
@@ -10,10 +13,19 @@ from registry.model import (
     ServiceId,
     ServiceName,
 )
-from tests.support.api.harness import Harness
+from tests.support.api.harness import Harness, running
 
 ID = ServiceId("shop-1")
 ALIVE = NamedCheck(id="alive", name="Alive", kind="reported", ttl_seconds=30)
+
+
+@asynccontextmanager
+async def finalized(**options: Any) -> AsyncIterator[Harness]:
+    """Run a server whose cluster has agreed on schema 9."""
+    async with running(**options) as harness:
+        harness.consensus.write_schema(SEPARATE_INSTANCES)
+        harness.cases.machine.agreed(SEPARATE_INSTANCES)
+        yield harness
 
 
 async def register(harness: Harness, **changes: Any) -> None:

@@ -1,6 +1,5 @@
 """`checks` in a registration, reports by heartbeat, and the rights of their probes."""
 
-from collections.abc import AsyncIterator
 from typing import Any
 
 import pytest
@@ -8,18 +7,14 @@ import pytest
 from registry.catalog.commands import SEPARATE_INSTANCES
 from registry.model import FROM_ELSEWHERE, NamedCheck, Registration, Status
 from registry.services.registration import Settings
+from tests.integration.api.named_checks import finalized
 from tests.support.api.harness import LOOPBACK, Answer, Harness, running
 from tests.support.api.tokens import SHOP, by, gate_of
 
 FINALIZE = "registry upgrade finalize"
 REPORTED = {"id": "db", "kind": "reported", "ttl_seconds": 60}
 POST = {"id": "deep", "path": "/deep", "method": "POST"}
-
-
-@pytest.fixture(params=["fast", "ordinary"])
-async def api(request: pytest.FixtureRequest) -> AsyncIterator[Harness]:
-    async with running(plain=request.param == "ordinary") as harness:
-        yield harness
+on_both_paths = pytest.mark.parametrize("plain", [False, True])
 
 
 async def register(api: Harness, headers: Any = None, **fields: Any) -> Answer:
@@ -47,7 +42,8 @@ async def shown(api: Harness) -> tuple[str, str]:
     return listed[0]["status"], listed[0]["cause"]
 
 
-async def test_every_field_of_a_check_is_stored(api: Harness) -> None:
+@on_both_paths
+async def test_every_field_of_a_check_is_stored(plain: bool) -> None:
     http = {
         "id": "deep", "name": "Deep", "notes": "asks\nthe db", "host": "fd00::7",
         "port": 8443, "path": "/deep?a", "method": "post", "body": "{}",
@@ -59,7 +55,8 @@ async def test_every_field_of_a_check_is_stored(api: Harness) -> None:
     # As a serializer writes it.
     tcp = {"Kind": "TCP", "Port": 0, "Path": "", "Tls": True, "Headers": {}, "X": None}
 
-    assert not warnings(await register(api, checks=[http, tcp]))
+    async with finalized(plain=plain) as api:
+        assert not warnings(await register(api, checks=[http, tcp]))
     assert stored(api).checks == (
         NamedCheck(
             id="deep", name="Deep", notes="asks the db", host="fd00::7", port=8443,
@@ -92,11 +89,13 @@ async def test_every_field_of_a_check_is_stored(api: Harness) -> None:
         True,
     ],
 )
+@on_both_paths
 async def test_list_in_another_form_is_ignored_with_a_warning(
-    api: Harness, checks: object
+    plain: bool, checks: object
 ) -> None:
-    assert "checks does not count" in warnings(await register(api, checks=checks))
-    assert stored(api).checks == ()
+    async with finalized(plain=plain) as api:
+        assert "checks does not count" in warnings(await register(api, checks=checks))
+        assert stored(api).checks == ()
 
 
 @pytest.mark.parametrize(
@@ -114,69 +113,74 @@ async def test_list_in_another_form_is_ignored_with_a_warning(
         ([{"path": "/", "body": "x" * 9000}] * 2, "checks"),
     ],
 )
+@on_both_paths
 async def test_wrong_value_in_our_form_is_refused(
-    api: Harness, checks: object, field: str
+    plain: bool, checks: object, field: str
 ) -> None:
-    answer = await register(api, checks=checks)
+    async with finalized(plain=plain) as api:
+        answer = await register(api, checks=checks)
 
-    assert (answer.code, answer.json["field"]) == ("invalid_field", field)
-
-
-async def test_check_of_a_forbidden_network_is_refused(api: Harness) -> None:
-    # This harness has no prober, so nothing is ever sent there.
-    answer = await register(api, checks=[{"kind": "tcp", "host": "169.254.7.7"}])
-
-    assert answer.code == "address_denied"
+        assert (answer.code, answer.json["field"]) == ("invalid_field", field)
 
 
-async def test_field_of_another_kind_is_named_in_a_warning(api: Harness) -> None:
-    answer = await register(api, checks=[{"kind": "tcp", "ttl_seconds": 5}])
+@on_both_paths
+async def test_field_of_another_kind_is_named_in_a_warning(plain: bool) -> None:
+    async with finalized(plain=plain) as api:
+        answer = await register(api, checks=[{"kind": "tcp", "ttl_seconds": 5}])
 
-    assert "checks[0].ttl_seconds does not count" in warnings(answer)
-    assert stored(api).checks[0].ttl_seconds == 0
-
-
-async def test_new_fields_wait_for_the_finalize(api: Harness) -> None:
-    api.consensus.write_schema(SEPARATE_INSTANCES - 1)
-    wrong = [{"kind": "tcp", "failures": -1}]
-    for fields in (
-        {"checks": [REPORTED]},
-        {"checks": wrong},
-        {"separate": True},
-        {"exclusive": False},
-    ):
-        assert FINALIZE in warnings(await register(api, **fields))
-        assert stored(api).checks == ()
-
-    assert FINALIZE in warnings(await beat(api, check="db", status="warning"))
-    assert (await shown(api))[0] == "healthy"
-    assert FINALIZE in warnings(await beat(api, check="db", status="unhealthy"))
-    assert (await shown(api))[0] == "unhealthy"
+        assert "checks[0].ttl_seconds does not count" in warnings(answer)
+        assert stored(api).checks[0].ttl_seconds == 0
 
 
-async def test_heartbeat_reports_one_check(api: Harness) -> None:
-    await register(api, checks=[REPORTED, {"id": "disk", "kind": "reported"}])
-    assert (await shown(api))[0] == "healthy"
+@on_both_paths
+async def test_new_fields_wait_for_the_finalize(plain: bool) -> None:
+    async with running(plain=plain) as api:
+        api.consensus.write_schema(SEPARATE_INSTANCES - 1)
+        wrong = [{"kind": "tcp", "failures": -1}]
+        for fields in (
+            {"checks": [REPORTED]},
+            {"checks": wrong},
+            {"separate": True},
+            {"exclusive": False},
+        ):
+            assert FINALIZE in warnings(await register(api, **fields))
+            assert stored(api).checks == ()
 
-    assert not warnings(await beat(api, check="db", status="unhealthy", note="full"))
-    await beat(api, check="disk", status="healthy")
-    await beat(api, status="healthy")
-    assert await shown(api) == ("unhealthy", "check_failed: db: full")
-
-    await beat(api, check="db", status="warning", note="slow")
-    assert await shown(api) == ("healthy", "warning: db: slow")
-    await beat(api, check="db", status="failing")
-    assert (await shown(api))[0] == "unhealthy"
+        assert FINALIZE in warnings(await beat(api, check="db", status="warning"))
+        assert (await shown(api))[0] == "healthy"
+        assert FINALIZE in warnings(await beat(api, check="db", status="unhealthy"))
+        assert (await shown(api))[0] == "unhealthy"
 
 
-async def test_report_that_names_no_reported_check_is_warned_of(api: Harness) -> None:
-    await register(api, checks=[REPORTED, POST])
+@on_both_paths
+async def test_heartbeat_reports_one_check(plain: bool) -> None:
+    async with finalized(plain=plain) as api:
+        await register(api, checks=[REPORTED, {"id": "disk", "kind": "reported"}])
+        assert (await shown(api))[0] == "healthy"
 
-    assert "needs a status" in warnings(await beat(api, check="db"))
-    assert "must be the id" in warnings(await beat(api, check=7))
-    answer = await beat(api, check="deep", status="unhealthy")
-    assert "counts for the whole instance" in warnings(answer)
-    assert (await shown(api))[0] == "unhealthy"
+        assert not warnings(
+            await beat(api, check="db", status="unhealthy", note="full")
+        )
+        await beat(api, check="disk", status="healthy")
+        await beat(api, status="healthy")
+        assert await shown(api) == ("unhealthy", "check_failed: db: full")
+
+        await beat(api, check="db", status="warning", note="slow")
+        assert await shown(api) == ("healthy", "warning: db: slow")
+        await beat(api, check="db", status="failing")
+        assert (await shown(api))[0] == "unhealthy"
+
+
+@on_both_paths
+async def test_report_that_names_no_reported_check_is_warned_of(plain: bool) -> None:
+    async with finalized(plain=plain) as api:
+        await register(api, checks=[REPORTED, POST])
+
+        assert "needs a status" in warnings(await beat(api, check="db"))
+        assert "must be the id" in warnings(await beat(api, check=7))
+        answer = await beat(api, check="deep", status="unhealthy")
+        assert "counts for the whole instance" in warnings(answer)
+        assert (await shown(api))[0] == "unhealthy"
 
 
 @pytest.mark.parametrize("by_setting", [False, True])
@@ -186,7 +190,7 @@ async def test_starting_instance_waits_for_its_checks(
 ) -> None:
     first = Status.STARTING if by_setting else Status.HEALTHY
     fields = {"separate": separate, "initialStatus": None if by_setting else "starting"}
-    async with running(settings=Settings(300.0, initial_status=first)) as api:
+    async with finalized(settings=Settings(300.0, initial_status=first)) as api:
         assert not warnings(await register(api, checks=[REPORTED], **fields))
         assert await shown(api) == ("starting", "waiting: db: no report yet")
         await beat(api, check="db", status="healthy")
@@ -205,32 +209,36 @@ async def test_starting_instance_waits_for_its_checks(
         {"checks": [POST]},
     ],
 )
+@on_both_paths
 async def test_client_behind_a_proxy_gets_no_rights_of_this_machine(
-    api: Harness, through: str, fields: dict[str, object]
+    plain: bool, through: str, fields: dict[str, object]
 ) -> None:
-    # The fast path remembers the head of a request for the next one.
-    for port in (80, 81):
-        await register(
-            api, through and {through: LOOPBACK} or None, port=port, **fields
-        )
+    async with finalized(plain=plain) as api:
+        # The fast path remembers the head of a request for the next one.
+        for port in (80, 81):
+            await register(
+                api, {through: LOOPBACK} if through else None, port=port, **fields
+            )
 
-        assert stored(api).origin == ("" if through else LOOPBACK)
-        for check in stored(api).checks:
-            assert (FROM_ELSEWHERE in check.headers) is bool(through)
+            assert stored(api).origin == ("" if through else LOOPBACK)
+            for check in stored(api).checks:
+                assert (FROM_ELSEWHERE in check.headers) is bool(through)
 
 
 @pytest.mark.parametrize("fields", [{}, {"check": "tcp"}, {"checks": [REPORTED]}])
+@on_both_paths
 async def test_origin_is_kept_only_for_http_checks(
-    api: Harness, fields: dict[str, object]
+    plain: bool, fields: dict[str, object]
 ) -> None:
-    await register(api, **fields)
+    async with finalized(plain=plain) as api:
+        await register(api, **fields)
 
-    assert not stored(api).origin
+        assert not stored(api).origin
 
 
 async def test_token_reports_only_for_its_own_service() -> None:
     settings = Settings(300.0, exclusive=True)
-    async with running(gate=gate_of("shop", "guest"), settings=settings) as api:
+    async with finalized(gate=gate_of("shop", "guest"), settings=settings) as api:
         headers = by("shop") | {"Via": "proxy"}
         answer = await register(api, headers, checks=[REPORTED, POST], exclusive=True)
 
@@ -255,10 +263,12 @@ async def test_token_reports_only_for_its_own_service() -> None:
         ({"separate": "by id"}, "separate must be true or false"),
     ],
 )
+@on_both_paths
 async def test_what_is_not_obeyed_is_named_in_a_warning(
-    api: Harness, fields: dict[str, object], warning: str
+    plain: bool, fields: dict[str, object], warning: str
 ) -> None:
-    assert warning in warnings(await register(api, **fields))
+    async with finalized(plain=plain) as api:
+        assert warning in warnings(await register(api, **fields))
 
 
 @pytest.mark.parametrize(
@@ -271,7 +281,9 @@ async def test_what_is_not_obeyed_is_named_in_a_warning(
         {"checks": [], "separate": False, "exclusive": False},
     ],
 )
+@on_both_paths
 async def test_what_is_obeyed_causes_no_warning(
-    api: Harness, fields: dict[str, object]
+    plain: bool, fields: dict[str, object]
 ) -> None:
-    assert not warnings(await register(api, **fields))
+    async with finalized(plain=plain) as api:
+        assert not warnings(await register(api, **fields))

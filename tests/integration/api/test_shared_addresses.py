@@ -4,8 +4,10 @@ from typing import Any
 
 from registry.client import AsyncRegistry
 from registry.services.registration import Settings
+from tests.integration.api.named_checks import finalized
 from tests.integration.api.test_events import watching
-from tests.support.api.harness import Harness, running
+from tests.support.api.harness import Harness
+from tests.support.oracles.event_picture import EventPicture
 from tests.support.until import until
 
 HERE = {"host": "10.0.0.1", "port": 5432}
@@ -38,7 +40,7 @@ async def ids(api: Harness, query: str) -> list[str]:
 
 
 async def test_lists_filter_first_and_then_have_each_address_once() -> None:
-    async with running() as api:
+    async with finalized() as api:
         await two_roles(api)
         assert await ids(api, "pg") == await ids(api, "pg?status=all") == ["replica"]
         assert await ids(api, "pg?tag=master") == ["master"]
@@ -50,7 +52,7 @@ async def test_lists_filter_first_and_then_have_each_address_once() -> None:
 
 
 async def test_registrations_that_are_not_separate_stay_one_instance() -> None:
-    async with running() as api:
+    async with finalized() as api:
         for role in ("master", "replica"):
             await register(api, role, tags=[role])
         assert await ids(api, "pg?tag=master") == []
@@ -60,19 +62,16 @@ async def test_registrations_that_are_not_separate_stay_one_instance() -> None:
 
 
 async def test_events_have_one_entry_for_an_address() -> None:
-    async with running() as api:
+    async with finalized() as api:
         await two_roles(api)
         async with watching(api, "?service=pg") as watcher:
 
             async def speaks(service_id: str, *, is_listed: bool = True) -> None:
-                await watcher.until(
-                    lambda picture: (
-                        [(one["service_id"], one["listed"])]
-                        == [(service_id, is_listed)]
-                        if (one := picture.instances.get(KEY))
-                        else False
-                    )
-                )
+                def is_so(picture: EventPicture) -> bool:
+                    one = picture.instances.get(KEY, {"service_id": "", "listed": None})
+                    return (one["service_id"], one["listed"]) == (service_id, is_listed)
+
+                await watcher.until(is_so)
 
             await speaks("replica")
             await beat(api, "replica", status="unhealthy")
@@ -87,7 +86,7 @@ async def test_events_have_one_entry_for_an_address() -> None:
 
 
 async def test_heartbeat_revives_a_replaced_service_and_then_both_stay() -> None:
-    async with running(settings=REPLACE) as api:
+    async with finalized(settings=REPLACE) as api:
         checks = [{"id": "db", "kind": "reported"}]
         await register(api, "web-1", "web", checks=checks)
         await register(api, "admin-1", "admin")
@@ -101,7 +100,7 @@ async def test_heartbeat_revives_a_replaced_service_and_then_both_stay() -> None
 
 
 async def test_registration_that_is_not_exclusive_neither_ends_nor_is_ended() -> None:
-    async with running(settings=REPLACE) as api:
+    async with finalized(settings=REPLACE) as api:
         await register(api, "a", "a", exclusive=False)
         await register(api, "b", "b", exclusive=True)
         await register(api, "c", "c", exclusive=False)
@@ -112,7 +111,7 @@ async def test_registration_that_is_not_exclusive_neither_ends_nor_is_ended() ->
 async def test_library_keeps_two_names_at_one_port_listed() -> None:
     where: Any = {**HERE, "ttl_s": 3600, "drain_s": 0}
     async with (
-        running(settings=REPLACE) as api,
+        finalized(settings=REPLACE) as api,
         AsyncRegistry(api.url) as registry,
         registry.registered("web", **where),
         registry.registered("admin", **where),
@@ -124,7 +123,7 @@ async def test_library_reports_a_check_also_to_a_registry_that_lost_it() -> None
     checks = [{"id": "db", "kind": "reported"}]
     details: Any = {**HERE, "checks": checks, "separate": True, "exclusive": False}
     async with (
-        running() as api,
+        finalized() as api,
         AsyncRegistry(api.url) as registry,
         registry.registered("pg", drain_s=0, **details) as me,
     ):
