@@ -303,6 +303,7 @@ class State:
         """
         former = lease.registration
         service_id, slot = former.service_id, self.slot_of(former)
+        shared = self.instance(slot.key)
         registration = replace(former, is_separate=True, machine=machine)
         self.leases[service_id] = replace(lease, registration=registration)
         status, cause, since_ms = slot.status, slot.cause, slot.since_ms
@@ -319,7 +320,8 @@ class State:
                 each = zip(former.checks, results, begun, strict=True)
                 results = tuple([old if c.is_reported else new for c, old, new in each])
                 self.results.update(service_id, results)
-        self.show(SeparateSlot(slot.key, (service_id,), status, cause, since_ms), when)
+        own = SeparateSlot(slot.key, (service_id,), status, cause, since_ms)
+        self.show(own, when, split_from=shared)
         self._leave(former, when, "")
 
     def _pop_lease(self, service_id: ServiceId) -> Lease:
@@ -445,10 +447,13 @@ class State:
         service.view = None
         return former
 
-    def show(self, slot: Slot, when: When, why: str = "") -> None:
+    def show(
+        self, slot: Slot, when: When, why: str = "", split_from: Instance | None = None
+    ) -> None:
         """Set an instance, and note the change that readers see.
 
-        ``why``: see ``refresh``.
+        ``why``: see ``refresh``. An instance that is ``split_from`` another one is not
+        new to readers, so the history shows only how the two differ.
         """
         key = slot.key
         if not key[0]:
@@ -462,7 +467,7 @@ class State:
         before, after = self.put_slot(slot)
         self.announce(slot)
         was, cause = "", why or after.cause
-        if before is not None:
+        if (before := before or split_from) is not None:
             if before.status is after.status and before.cause == after.cause:
                 return  # Readers see no change.
             was = before.status._value_

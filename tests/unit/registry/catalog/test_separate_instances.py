@@ -148,7 +148,11 @@ def test_after_the_split_only_the_newest_keeps_its_status_and_results():
     ]  # fmt: skip
     assert log.catalog.results("never-probed")[0].output == "not probed yet"
     assert log.catalog.slot(KEY).ids == ("ours",)
-    assert all(line.after for line in log.catalog.history("web"))
+    lines = [t for t in log.catalog.history("web") if t.position == log.position]
+    assert [(t.service_id, t.before, t.after) for t in lines] == [
+        ("plain", "unhealthy", "healthy"),
+        ("never-probed", "unhealthy", "starting"),
+    ]
 
 
 def test_a_snapshot_keeps_instances_and_their_order(log):
