@@ -195,6 +195,26 @@ def test_another_spelling_joins_the_stored_instance(url: str, place: str) -> Non
 
 @pytest.mark.e2e
 @in_snapshot_and_log
+@pytest.mark.parametrize("pattern", ["consul-{}-full", "eureka-{}~full"])
+def test_a_stored_registration_becomes_an_instance_of_its_own(
+    url: str, place: str, pattern: str
+) -> None:
+    path = f"GET /instances/{pattern.format(place)}"
+    stored = send(url, path).json
+    name, host, port = (stored[key] for key in ("service_name", "host", "port"))
+    register(url, f"{name}-9", host, port=port)
+    send(url, f"POST /heartbeat/{name}-9", status="unhealthy")
+
+    def is_split() -> bool:
+        found = send(url, path).json
+        return (found["registrations"], found["status"]) == (1, "healthy")
+
+    wait_until(is_split, "an instance of its own")
+    assert send(url, f"GET /instances/{name}-9")["status"] == "unhealthy"
+
+
+@pytest.mark.e2e
+@in_snapshot_and_log
 def test_a_stored_check_takes_reports_and_keeps_its_ttl(url: str, place: str) -> None:
     name = f"consul-{place}"
     for check in ("db", "silent"):

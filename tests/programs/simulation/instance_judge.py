@@ -152,12 +152,11 @@ class InstanceJudge(LeaseJudge):
         account.passes = {
             check.id: check.initial_state is CheckState.PASSING for check in sent.checks
         }
-        if former is not None:
+        if former and former.key == account.key and former.sent.is_separate:
+            account.passes = former.passes
+        if former := self._revivable.pop(sent.service_id, former):
             account.is_in_maintenance = former.is_in_maintenance
-            if former.key == account.key and former.sent.is_separate:
-                account.passes = former.passes
         self._accounts[sent.service_id] = account
-        self._revivable.pop(sent.service_id, None)
 
     def _beat(
         self, catalog: Catalog, command: Renew, service_id: ServiceId, code: Code
@@ -215,6 +214,7 @@ class InstanceJudge(LeaseJudge):
         account.is_expired = True
         self._judge.counts["failing beyond the lease"] += bool(account.failure)
         if not is_kept:
+            account.is_in_maintenance = False
             self._revivable[service_id] = self._accounts.pop(service_id)
 
     def _split(

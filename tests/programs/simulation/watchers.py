@@ -39,6 +39,8 @@ class Watcher:
         self.names = names
         self.picture = JudgedPicture(names, truth, caller.judge)
         self.is_calm = False
+        # It reads all that comes from this time on, if it is calm.
+        self.reads_on_s = 0.0
 
     async def run(self) -> None:
         """Watch for ever, at one replica after the other."""
@@ -53,6 +55,8 @@ class Watcher:
         counts = self._caller.judge.counts
         lasts_s = self._random.uniform(*LASTS_S)
         stalls = not self.is_calm and self._random.random() < STALLS
+        if stalls:
+            self.reads_on_s = self._caller.now_s() + lasts_s * 0.6
 
         client = Client(self.picture)
 
@@ -110,7 +114,7 @@ class Watchers:
     async def check(self) -> None:
         """In the end everybody knows what a read would tell."""
         loop = asyncio.get_running_loop()
-        ends_s = loop.time() + TRUE_WITHIN_S
+        ends_s = max(loop.time(), *[w.reads_on_s for w in self.all]) + TRUE_WITHIN_S
         while wrong := self._wrong():
             if loop.time() > ends_s:
                 self._judge.violated(wrong)

@@ -324,6 +324,8 @@ def _check_gone(state: State) -> None:
             is_right = gone.registration.service_id == service_id
             _demand(is_right, "gone under a wrong id", gone)
             _demand(bool(gone.registration.name), "a tombstone of a record", gone)
+    is_kept = state.gone.maintenance.keys() <= state.gone.entries.keys()
+    _demand(is_kept, "maintenance of no tombstone")
     both = state.gone.entries.keys() & state.ended.entries.keys()
     _demand(not both, "expired and ended at once", both)
     _demand(len(state.drains) <= state.limits.drains, "too many drains")

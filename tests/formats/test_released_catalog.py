@@ -1,0 +1,86 @@
+"""Until the upgrade is finalized, the real code of a release can follow our log.
+
+Our commands carry the fields of schema 9 all the time. The release does not know them,
+and must reach the same outcomes and the same state. It must also read our snapshots.
+"""
+
+import subprocess
+import sys
+from random import Random
+
+import msgspec
+import pytest
+
+from registry.catalog.machine import CatalogMachine
+from tests.support.one_by_one import apply_one
+from tests.support.processes.other_version import unpack
+from tests.support.random_commands import RandomCommands
+from tests.support.releases import RELEASES
+
+SCHEMAS = {"0.1.0": 5, "0.2.0": 8}
+LOGS, COMMANDS = 20, 300
+NEW_FIELDS = (b"origin", b"machine", b"is_separate", b"shares_address", b"bodies")
+
+# Gets logs, each with our snapshot after it. Answers with its outcomes, its own
+# snapshot, and what it writes after it has read ours.
+REPLAY = """
+import sys, msgspec
+import registry
+from registry.catalog.machine import CatalogMachine
+assert registry.__file__.startswith(sys.argv[1]), registry.__file__
+answers = []
+for log, chunks in msgspec.msgpack.decode(sys.stdin.buffer.read()):
+    machine, restored, outcomes = CatalogMachine(), CatalogMachine(), []
+    if hasattr(machine, "agreed"):
+        machine.agreed(int(sys.argv[2]))
+    for index, command in enumerate(log, 1):
+        outcomes.append(machine.apply(index << 8, command))
+        machine.applied(index)
+    list(restored.restore(iter(chunks)))
+    answers.append((outcomes, list(machine.snapshot()), list(restored.snapshot())))
+sys.stdout.buffer.write(msgspec.msgpack.encode(answers))
+"""
+
+
+def history(seed, schema):
+    """Return a log, its outcomes here, and the snapshot after it."""
+    machine, log, outcomes = CatalogMachine(), [], []
+    machine.agreed(schema)
+    commands = RandomCommands(machine, Random(seed))
+    for index in range(1, COMMANDS):
+        log.append(msgspec.msgpack.encode(commands.draw(schema)))
+        outcomes.append(apply_one(machine, index << 8, log[-1]))
+        machine.applied(index)
+    return log, outcomes, list(machine.snapshot())
+
+
+def rewritten(chunks):
+    """Return a release's snapshot in our spelling, which leaves out defaults."""
+    machine = CatalogMachine()
+    list(machine.restore(iter(chunks)))
+    return list(machine.snapshot())
+
+
+@pytest.mark.e2e
+@pytest.mark.parametrize("release", RELEASES)
+def test_a_release_follows_our_log_and_reads_our_snapshots(release, tmp_path):
+    tree, schema = tmp_path.resolve() / "released", SCHEMAS[release]
+    unpack(RELEASES[release], tree)
+    ours = [history(seed, schema) for seed in range(LOGS)]
+    sent = msgspec.msgpack.encode([(log, chunks) for log, _, chunks in ours])
+    assert all(field in sent for field in NEW_FIELDS)
+
+    done = subprocess.run(
+        (sys.executable, "-c", REPLAY, str(tree), str(schema)),
+        cwd=tree,
+        input=sent,
+        capture_output=True,
+        check=False,
+        timeout=120,
+    )
+
+    assert done.returncode == 0, done.stderr.decode()
+    theirs = msgspec.msgpack.decode(done.stdout)
+    for (_, outcomes, chunks), (answered, own, read) in zip(ours, theirs, strict=True):
+        assert answered == outcomes
+        assert rewritten(own) == rewritten(read) == chunks
