@@ -43,6 +43,7 @@ SCENARIOS = {
     "failover": Scenario("failover", peers=("etcd",)),
     "recovery": Scenario("recovery"),
     "growth": Scenario("growth"),
+    "memory": Scenario("memory", takes_any_peer=True),
     "picking": Scenario("picking", takes_url=True),
     "reports": Scenario("reports"),
     "routing": Scenario("routing"),
