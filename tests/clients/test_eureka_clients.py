@@ -259,6 +259,8 @@ def test_a_client_registers_and_follows_the_instances(
     # What follows makes a client complain, with good reason.
     assert logged(first, client.complaint) + logged(second, client.complaint) == []
     assert_deltas_were_right(client, first)
+    for replica in site.cluster:
+        assert replica.logged("Request answered with a warning") == []
 
     # Its next heartbeat gets 404, so it registers again.
     site.ask("DELETE", f"/deregister/{id_of(site, caller)}")

@@ -127,7 +127,7 @@ async def test_what_clients_send_or_send_back_causes_no_warning() -> None:
     async with eureka_api() as eureka:
         send = eureka.api.request
         await eureka.register()
-        forms = ({}, {"Accept": "application/json"})
+        forms = ({"Accept": "application/xml"}, {"Accept": "application/json"})
         own = [(await eureka.api.get(INSTANCE, form)).body for form in forms]
         for body in (SPRING, XML, *own):
             answer = await send("POST", APP, raw=body)
