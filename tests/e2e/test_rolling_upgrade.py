@@ -5,6 +5,7 @@ It takes that code from the history of this clone.
 
 import http.client
 import signal
+import socket
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -39,6 +40,7 @@ pytestmark = pytest.mark.e2e
 WRITES = 50
 # Shorter than the test, so only heartbeats keep these instances listed.
 TTL_S = 10
+HOUR_S = 3_600
 # Each election is a toss of a coin between two replicas.
 ELECTIONS = 20
 # Together these instances fill more than one chunk of a snapshot.
@@ -48,9 +50,16 @@ HOSTS = {"large": "10.8.0.1", "beating": "10.9.0.1"}
 TRY_AGAIN = (503, 504)
 
 
+@pytest.fixture
+def crowds() -> Iterator["Crowds"]:
+    with socket.create_server(("127.0.0.1", 0)) as open_, socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        yield Crowds(open_.getsockname()[1], closed.getsockname()[1])
+
+
 @pytest.mark.parametrize("release", RELEASES)
 def test_upgrade_from_a_released_version_loses_nothing(
-    release: str, tmp_path: Path, tell: Tell
+    release: str, tmp_path: Path, crowds: "Crowds", tell: Tell
 ) -> None:
     unpack(RELEASES[release], tmp_path / "released")
     compile_packages(tmp_path / "released")
@@ -66,11 +75,15 @@ def test_upgrade_from_a_released_version_loses_nothing(
         def write_at(replica: ReplicaProcess) -> None:
             if old_schema >= NAMED_CHECKS:
                 others.register(replica.url)
+                crowds.register_again(replica.url)
+                crowds.wait_as_released(replica.url)
             load.wait_acknowledged(WRITES)
 
         with others:
             if old_schema >= NAMED_CHECKS:
                 others.register(urls[0])
+                crowds.register(urls[0])
+                crowds.note_the_answers(urls[0])
             fill_until_snapshots(cluster)
             beating = [f"beating-{port}" for port in (1, 2, 3)]
             for url, service_id in zip(urls, beating, strict=True):
@@ -85,14 +98,19 @@ def test_upgrade_from_a_released_version_loses_nothing(
                 # Until then it is read as the release did.
                 as_released = {"kind": "tcp"} if old_schema < NAMED_CHECKS else None
                 assert stored_check_of_another_port(urls[0]) == as_released
+                for url in urls if old_schema >= NAMED_CHECKS else ():
+                    crowds.wait_as_released(url)
                 finalize(cluster)
                 assert stored_check_of_another_port(urls[0])["lenient"]
                 assert agreed_schema(cluster) == SCHEMA
                 others.register(urls[0])
+                if old_schema < NAMED_CHECKS:
+                    crowds.register(urls[0])
                 load.wait_acknowledged(WRITES)
 
                 for replica in cluster:
                     others.verify(replica.url)
+                    crowds.wait_split(replica.url)
                     assert listed(replica.url, "beating") == set(beating)
 
         wait_until(lambda: have_equal_lists(cluster), "the same lists at all replicas")
@@ -236,6 +254,88 @@ class OtherProtocols(Background):
                 "healthy",
                 "draining",
             }
+
+
+class Crowds:
+    """Several ids at one address, by each API. The newest of each address is unwell."""
+
+    def __init__(self, open_port: int, closed_port: int) -> None:
+        self._ports = {"master": open_port, "replica": closed_port}
+        self._released: dict[str, object] = {}
+
+    def register(self, url: str) -> None:
+        self._register_role(url, "master")
+        self.register_again(url)
+
+    def register_again(self, url: str) -> None:
+        """Each version writes these, and the other one must apply them alike."""
+        self._register_role(url, "replica")
+        for number, status in enumerate(("UP", "STARTING", "UP", "DOWN")):
+            body = instance_body(
+                "ROUTE",
+                instanceId=f"route-{number}",
+                status=status,
+                leaseInfo={"durationInSecs": HOUR_S},
+            )
+            send(url, "POST /eureka/apps/ROUTE", body)
+        for service_id in ("twin-a", "twin-b"):
+            twin = {"name": "twin", "host": "10.6.0.1", "port": 80, "ttl_seconds": 0}
+            send(url, "POST /register", twin | {"service_id": service_id})
+
+    def _register_role(self, url: str, role: str) -> None:
+        check = {"TCP": f"127.0.0.1:{self._ports[role]}", "Interval": "1s"}
+        service = {"ID": f"pg-{role}", "Name": "pg", "Tags": [role], "Check": check}
+        address = {"Address": "127.0.0.1", "Port": self._ports["master"]}
+        send(url, "PUT /v1/agent/service/register", service | address)
+
+    def note_the_answers(self, url: str) -> None:
+        """Ask the release, when its checks have run."""
+        failed = [("pg-replica", "unhealthy", 2)]
+        wait_until(lambda: self._answers(url)["pg"] == failed, "a failed check")
+        self._released = self._answers(url)
+
+    def wait_as_released(self, url: str) -> None:
+        self._wait_for(url, self._released)
+
+    def wait_split(self, url: str) -> None:
+        statuses = ("UP", "STARTING", "UP", "DOWN")
+        expected = {
+            "consul": {"pg-master": ["passing"], "pg-replica": ["critical"]},
+            "eureka": {f"route-{n}": status for n, status in enumerate(statuses)},
+            "pg": [("pg-master", "healthy", 1)],
+            "route": [("route~route-2", "healthy", 1)],
+            "twin": [("twin-b", "healthy", 2)],
+        }
+        self._wait_for(url, expected)
+
+    def _wait_for(self, url: str, expected: dict[str, object]) -> None:
+        with suppress(AssertionError):  # The comparison below says more.
+            wait_until(lambda: self._answers(url) == expected, "the expected answers")
+            return
+        assert self._answers(url) == expected
+
+    def _answers(self, url: str) -> dict[str, object]:
+        entries: Any = send(url, "GET /v1/health/service/pg?consistent").json
+        route: Any = send(url, "GET /eureka/apps/ROUTE")["application"]
+        found: dict[str, object] = {
+            "consul": {
+                entry["Service"]["ID"]: [check["Status"] for check in entry["Checks"]]
+                for entry in entries
+            },
+            "eureka": {one["instanceId"]: one["status"] for one in route["instance"]},
+        }
+        for name in ("pg", "route", "twin"):
+            listed: Any = send(url, f"GET /services/{name}?status=all")["instances"]
+            found[name] = [
+                (one["service_id"], one["status"], sharing(url, one["service_id"]))
+                for one in listed
+            ]
+        return found
+
+
+def sharing(url: str, service_id: str) -> object:
+    """Return how many registrations stand behind an instance."""
+    return send(url, f"GET /instances/{service_id}")["registrations"]
 
 
 def send(url: str, request: str, body: object = None) -> Reply:
