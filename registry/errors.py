@@ -288,6 +288,15 @@ class UnknownMember(RegistryError):
     retry_safe = True
 
 
+class UnknownMachine(RegistryError):
+    """No machine that the client may know of has this name or address."""
+
+    status = 404
+    code = "unknown_machine"
+    title = "There is no such machine"
+    retry_safe = True
+
+
 class ServiceIdTaken(RegistryError):
     """The id is registered under another service name."""
 

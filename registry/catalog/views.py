@@ -227,6 +227,13 @@ class Catalog:
         """Return all instances of a service at an address, oldest first."""
         return self._instances(self._state.slots_at(key))
 
+    def count_at(self, key: Key) -> int:
+        """Return how many instances a service has at an address."""
+        if key not in self._state.slots:
+            return 0
+        crowd = self._state.services[key[0]].crowds.get(key)
+        return 1 if crowd is None else len(crowd.members)
+
     def _instances(self, slots: list[Slot]) -> list[Instance]:
         found = (self._state.instance(slot.instance_key) for slot in slots)
         return [instance for instance in found if instance is not None]
@@ -388,21 +395,25 @@ class Catalog:
         """Return the names of all services that have a history."""
         return self._state.history.names()
 
+    def gone_lately(self) -> list[Gone]:
+        """Return the registrations that ended last, a bounded number; a copy."""
+        found: list[Gone] = []
+        for gone_list in (self._state.gone, self._state.ended):
+            found += islice(reversed(gone_list.entries.values()), MAX_LOOKED_AT)
+        return found
+
     def gone_from(self, host: str, port: int | None = None) -> list[Gone]:
         """Return the registrations that ended lately at an address, newest first.
 
         Without a port: at all ports of the host.
         """
-        found: list[Gone] = []
         wanted = canonical_host(host)
-        for gone_list in (self._state.gone, self._state.ended):
-            newest = islice(reversed(gone_list.entries.values()), MAX_LOOKED_AT)
-            found += [
-                gone
-                for gone in newest
-                if port in (None, gone.registration.port)
-                and canonical_host(gone.registration.host) == wanted
-            ]
+        found = [
+            gone
+            for gone in self.gone_lately()
+            if port in (None, gone.registration.port)
+            and canonical_host(gone.registration.host) == wanted
+        ]
         return sorted(found, key=lambda gone: gone.position, reverse=True)
 
     def services_at(self, host: str, port: int) -> tuple[ServiceName, ...]:

@@ -39,6 +39,14 @@ class _Services(msgspec.Struct):
     next: str = ""
 
 
+class _Machine(msgspec.Struct):
+    name: str
+
+
+class _Machines(msgspec.Struct):
+    machines: list[_Machine]
+
+
 class _Target(msgspec.Struct):
     targets: list[str]
     labels: dict[str, str]
@@ -56,9 +64,7 @@ def service_names(
     context: click.Context, parameter: click.Parameter, incomplete: str
 ) -> list[str]:
     """Suggest services."""
-    # The route lists what comes after a name, and the name itself is wanted, too.
-    before = incomplete and f"{incomplete[:-1]}{chr(ord(incomplete[-1]) - 1)}{LAST}"
-    found = _names_after(context, before, incomplete, limit=MAX_SHOWN)
+    found = _names_after(context, _just_before(incomplete), incomplete, limit=MAX_SHOWN)
     if len(found) < MAX_SHOWN:
         return found
     # A shell inserts the prefix that all suggestions share. So if a name that we left
@@ -93,12 +99,26 @@ def anything_known(
     return services + instance_names(context, parameter, incomplete)
 
 
+def machine_names(
+    context: click.Context, parameter: click.Parameter, incomplete: str
+) -> list[str]:
+    """Suggest machines."""
+    path = path_of("machines", after=_just_before(incomplete.lower()))
+    machines = _ask(context, path, _Machines).machines
+    return _some((one.name for one in machines), incomplete)
+
+
 def member_names(
     context: click.Context, parameter: click.Parameter, incomplete: str
 ) -> list[str]:
     """Suggest replicas."""
     members = _ask(context, "/cluster", _Cluster).members
     return _some((one.node_id for one in members), incomplete)
+
+
+def _just_before(name: str) -> str:
+    """A route lists what comes after a name, and the name itself is wanted, too."""
+    return name and f"{name[:-1]}{chr(ord(name[-1]) - 1)}{LAST}"
 
 
 def _instances(context: click.Context, incomplete: str, *, status: str) -> list[str]:

@@ -61,8 +61,20 @@ def services(name: str | None, every: bool, url: str, output: str) -> None:
         return
     if instances := answer.items("instances"):
         print_objects(INSTANCE_COLUMNS, instances)
+    if any(one.get("separate") for one in instances):
+        _explain_shared(urls, name)
     if not instances or not every:
         _explain_missing(urls, name, listed=len(instances), every=every)
+
+
+def _explain_shared(urls: list[str], name: str) -> None:
+    """Say if the table, which has each address once, leaves out registrations."""
+    path = path_of("services", name, "registrations", shared="true", limit=1)
+    if total := ask(urls, "GET", path).field("total"):
+        say(
+            f"{plain(total)} registrations share addresses, and each address is shown"
+            f" once. `registry why {plain(name)}` shows them."
+        )
 
 
 def _explain_missing(urls: list[str], name: str, *, listed: int, every: bool) -> None:
@@ -139,7 +151,7 @@ def register(
     body = {name: v for name, v in fields.items() if v not in (None, "", (), {})}
     answer = ask(parse_urls(url), "POST", "/register", body, has="service_id")
     made = answer.name("service_id")
-    _say_warnings(answer)
+    say_warnings(answer)
     print_result(output, answer.body, made)
 
 
@@ -178,11 +190,11 @@ def _register_again(ended: Target) -> str:
     if port == 0:  # `registry register` needs a port.
         return "it comes back when its service registers again"
     words = (ended.service, host.strip("[]"), str(port), "--id", ended.service_id)
-    command = _to_copy("register", *words)
+    command = to_copy("register", *words)
     return f"{command}, with the options that it had, brings it back"
 
 
-def _to_copy(*words: str) -> str:
+def to_copy(*words: str) -> str:
     """Return a command to copy, with the --url that the user has typed."""
     context = click.get_current_context()
     if context.get_parameter_source("url") is ParameterSource.COMMANDLINE:
@@ -208,7 +220,7 @@ def drain(
     body = {name: v for name, v in (("reason", reason), ("seconds", seconds)) if v}
     left = _order("drain", body, service_id, host, url, output, every=every)
     named = ["--host", host] if host else [service_id, *["--all"] * every]
-    left.warn(f"{_to_copy('undrain', *map(str, named))} ends the drain")
+    left.warn(f"{to_copy('undrain', *map(str, named))} ends the drain")
 
 
 @click.command()
@@ -224,7 +236,7 @@ def undrain(
     SERVICE_ID is the id of the instance or its HOST:PORT.
     """
     left = _order("undrain", {}, service_id, host, url, output, every=every)
-    left.warn(f"{_to_copy('why', left.lost[0].service)} says why" if left.lost else "")
+    left.warn(f"{to_copy('why', left.lost[0].service)} says why" if left.lost else "")
 
 
 def _order(
@@ -246,7 +258,7 @@ def _order(
             raise WrongSetting("--host already means every instance on the host")
         answer = ask(urls, "POST", path_of("hosts", host, verb), body, has=f"{verb}ed")
         left, count = left_on_host(host, answer), answer.field(f"{verb}ed")
-        _say_warnings(answer)
+        say_warnings(answer)
         text = f"{host}: {count} instance{'s' * (count != 1)} {verb}ed"
         print_result(output, answer.fields() | {"none_healthy": left.names}, text)
         return left
@@ -271,14 +283,15 @@ def _show_done(
     *, as_list: bool, output: str,
 ) -> None:  # fmt: skip
     for _, answer in done:
-        _say_warnings(answer)
+        say_warnings(answer)
     bodies = [answer.fields() for _, answer in done]
     fields = {"registrations": bodies} if as_list else bodies[0]
     lines = (f"{target} {what}" for target, _ in done)
     print_result(output, fields | {"none_healthy": left.names}, *lines)
 
 
-def _say_warnings(answer: JsonAnswer) -> None:
+def say_warnings(answer: JsonAnswer) -> None:
+    """Write the warnings of an answer to stderr."""
     for text in answer.texts("warnings"):
         say(f"registry: {text}", err=True)
 

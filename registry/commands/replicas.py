@@ -227,12 +227,15 @@ def _tell_age(age_ms: int) -> None:
         say(f"registry: {text}; `registry doctor` says why", err=True)
 
 
-def ask_pages(urls: list[str], name: str, **query: object) -> list[dict[str, object]]:
-    """Read all pages of the list at ``/name``, whose field is ``name``, too."""
+def ask_pages(
+    urls: list[str], *segments: str, **query: object
+) -> list[dict[str, object]]:
+    """Read all pages of the list at a path, whose last segment names its field."""
+    name = segments[-1]
     listed: list[dict[str, object]] = []
     after = ""
     for _ in range(MAX_PAGES):
-        path = path_of(name, **query, limit=PAGE, after=after or None)
+        path = path_of(*segments, **query, limit=PAGE, after=after or None)
         answer = ask(urls, "GET", path, has=name)
         listed += answer.items(name)
         following = answer.field("next")

@@ -21,6 +21,7 @@ COMMANDS = {
     "history": "registrations:history",
     "import": "importing.command:import_",
     "keygen": "keygen:keygen",
+    "machine": "machine:machine",
     "member": "member:member",
     "policy": "policy:policy",
     "recover": "snapshot:recover",

@@ -16,12 +16,14 @@ from registry.addresses import host_port, split_host_port
 from registry.commands.answer import JsonAnswer
 from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.output import address_of, plain
-from registry.commands.replicas import ask, path_of
+from registry.commands.replicas import ask, ask_pages, path_of
 from registry.errors import NotDrained
 from registry.model import Status
 
 SEE_IDS = "`registry services NAME` shows the ids"
 MAX_LISTED = 20
+# An answer of `GET /why` names no more services than this.
+MAX_SERVICES = 50
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,7 +121,7 @@ def is_address(text: str) -> bool:
 def registrations_at(urls: list[str], address: str) -> list[Target]:
     """Return every registration at an address. Raises CommandFailed."""
     found = []
-    for one in _look_up(urls, address).items("instances"):
+    for one in _look_up(urls, address)[1]:
         ids = one.get("service_ids") or [one.get("service_id")]
         count = one.get("registrations")
         if not isinstance(ids, list) or (isinstance(count, int) and count > len(ids)):
@@ -132,15 +134,18 @@ def registrations_at(urls: list[str], address: str) -> list[Target]:
 
 
 def instances_at(urls: list[str], address: str) -> list[Target]:
-    """Return one registration of each instance at an address.
+    """Return one registration of each service at an address: a drain holds for all.
 
     If no instance is left, use the instances that were there lately: drains remain.
     Raises CommandFailed.
     """
-    answer = _look_up(urls, address)
-    present = [_target(one, one.get("service_id")) for one in answer.items("instances")]
+    answer, instances = _look_up(urls, address)
+    present: dict[str, Target] = {}
+    for one in sorted(instances, key=lambda one: one.get("status") != Status.DRAINING):
+        target = _target(one, one.get("service_id"))
+        present.setdefault(target.service, target)
     if present:
-        return present
+        return list(present.values())
     missing = set(answer.texts("names"))
     former = []
     for line in answer.items("gone"):
@@ -154,7 +159,7 @@ def instances_at(urls: list[str], address: str) -> list[Target]:
 
 
 def drained_at(urls: list[str], address: str) -> list[Target]:
-    """Return one registration of each instance at an address that may be drained."""
+    """Return one registration of each service at an address that may be drained."""
     found = instances_at(urls, address)
     # An instance that is gone may have left a drain behind.
     drained = [one for one in found if one.status in (Status.DRAINING, "gone")]
@@ -171,7 +176,10 @@ def look_up_id(urls: list[str], service_id: str, timeout_s: float = 8.0) -> Targ
     return _target(answer.fields(), service_id)
 
 
-def _look_up(urls: list[str], address: str) -> JsonAnswer:
+def _look_up(
+    urls: list[str], address: str
+) -> tuple[JsonAnswer, list[dict[str, object]]]:
+    """Return what `why` says of an address, and all instances there."""
     path = path_of("why", q=address, consistent="true")
     answer = ask(urls, "GET", path, absent=HTTPStatus.FORBIDDEN, has="matched")
     if answer.status == HTTPStatus.FORBIDDEN:
@@ -186,11 +194,19 @@ def _look_up(urls: list[str], address: str) -> JsonAnswer:
     listed = answer.items("instances")
     counts = answer.field("counts")
     total = counts.get("instances") if isinstance(counts, dict) else None
-    if isinstance(total, int) and total > len(listed):
+    if not isinstance(total, int) or total <= len(listed):
+        return answer, listed
+    names = answer.texts("names")
+    if not 0 < len(names) < MAX_SERVICES:
         raise CommandFailed(
             f"{total} services use {address}: give the id of each one that you mean"
         )
-    return answer
+    place = answer.name("query")
+    return answer, [
+        one | {"registrations": 1}  # This list has each registration by itself.
+        for name in names
+        for one in ask_pages(urls, "services", name, "registrations", address=place)
+    ]
 
 
 def _target(fields: dict[str, object], service_id: object) -> Target:

@@ -1,5 +1,7 @@
 """`registry why`: asks every replica, and says once what they agree on."""
 
+from collections.abc import Iterator
+
 import click
 
 from registry.commands.all_replicas import ask_each, member_places
@@ -13,6 +15,9 @@ from registry.model import CUT_OFF
 MAX_LINES = 60
 MAX_QUERY_CHARS = 512
 
+_PLAN = ("interval_seconds", "timeout_seconds", "failures", "successes")
+_CHECKS_MATTER = ("unhealthy", "starting")
+
 
 @click.command()
 @click.argument("query", shell_complete=anything_known)
@@ -20,7 +25,8 @@ MAX_QUERY_CHARS = 512
 def why(query: str, url: str, output: str) -> None:
     """Say why a service or an instance is listed, or not.
 
-    QUERY is a service name, a service id, HOST:PORT or HOST. Every replica is asked.
+    QUERY is a service name, an id, HOST:PORT, a host or a machine. An id may be ours,
+    or the one that a client of Consul or Eureka has sent. Every replica is asked.
     """
     if not 1 <= len(query) <= MAX_QUERY_CHARS:
         raise WrongSetting(f"QUERY must have 1 to {MAX_QUERY_CHARS} characters")
@@ -64,17 +70,24 @@ def merged_lines(
 def answer_lines(answer: dict[str, object]) -> list[str]:
     """Render the answer of one replica."""
     counts = answer.get("counts")
-    well = [
-        i for i in objects_in(answer.get("instances")) if i.get("status") == "healthy"
-    ]
+    instances = objects_in(answer.get("instances"))
+    machines = objects_in(answer.get("machines"))
+    well = [i for i in instances if i.get("status") == "healthy"]
     lines = []
     if answer.get("matched") != "nothing" and isinstance(counts, dict):
         healthy, total = plain(counts.get("healthy")), plain(counts.get("instances"))
-        of = "" if answer.get("matched") == "service" else plain(answer.get("names"))
+        names = answer.get("matched") != "service" and answer.get("names")
+        of = plain(names) if names else ""
         what = f"{plain(answer.get('query'))}{of and f' ({of})'}"
         out = sum(str(one.get("breaker")) in CUT_OFF for one in well)
         cut = f", {out} of them cut off by their breakers" if out else ""
         lines.append(f"{what}: {healthy} of {total} healthy{cut}")
+        if instances and len(instances) != counts.get("instances"):
+            lines.append(
+                f"only {len(instances)} are shown, those with problems first; ask for"
+                " an id to see another"
+            )
+    lines += (f"- {machine_line(machine)}" for machine in machines)
     lines += map(_healthy_line, well)
     for finding in objects_in(answer.get("findings")):
         if lines and finding.get("code") == "none_healthy":
@@ -83,11 +96,63 @@ def answer_lines(answer: dict[str, object]) -> list[str]:
         advice = finding.get("advice")
         suffix = f"\n    try: {plain(advice)}" if advice else ""
         lines.append(f"- {plain(finding.get('text'))}{suffix}")
+    for one in instances:
+        lines += _details(one, is_asked_for=answer.get("matched") == "registration")
+    for machine in machines:
+        for check in objects_in(machine.get("checks")):
+            if "body" in check:
+                name = f"{plain(check.get('id'))} of {plain(machine.get('name'))}"
+                lines.append("\n".join((f"- check {name}:", *probe_lines(check))))
     return lines
+
+
+def machine_line(machine: dict[str, object]) -> str:
+    """Say how a machine is, and how many instances it takes off the list."""
+    status = machine.get("status")
+    state = "in maintenance" if status == "draining" else plain(status)
+    text = f"machine {plain(machine.get('name'))} is {state}"
+    if status == "healthy":
+        return text
+    off, count = plain(machine.get("taken_off")), plain(machine.get("instance_count"))
+    return f"{text}, and takes {off} of its {count} instances off the list"
+
+
+def probe_lines(probe: dict[str, object]) -> Iterator[str]:
+    """Say how a check is probed, and how its last failing answer began; indented."""
+    every, timeout, failures, successes = (
+        f"{value:g}" if isinstance(value, float) else plain(value)
+        for value in map(probe.get, _PLAN)
+    )
+    yield (
+        f"    {plain(probe.get('kind'))} every {every} s, time-out {timeout} s;"
+        f" failures to fail: {failures}, passes to recover: {successes}"
+    )
+    if "body" in probe:
+        yield f"    it answered: {plain(probe['body'])}"
+
+
+def _details(one: dict[str, object], *, is_asked_for: bool) -> Iterator[str]:
+    """Yield an instance's other registrations, and its checks where they matter."""
+    who = f"{address_of(one)} ({plain(one.get('service_id'))})"
+    ids, client_ids = one.get("service_ids"), one.get("client_ids")
+    if isinstance(ids, list):
+        known = client_ids if isinstance(client_ids, dict) else {}
+        older = (_ids(i, known.get(i)) for i in ids if i != one.get("service_id"))
+        yield f"- {who} also stands for older registrations: {'; '.join(older)}"
+    for probe in objects_in(one.get("probes")):
+        if is_asked_for or "body" in probe or one.get("status") in _CHECKS_MATTER:
+            name = f" {plain(probe['check_id'])}" if probe.get("check_id") else ""
+            yield "\n".join((f"- check{name} of {who}:", *probe_lines(probe)))
+
+
+def _ids(service_id: object, client_id: object) -> str:
+    theirs = f", client's id {plain(client_id)}" if client_id else ""
+    return plain(service_id) + theirs
 
 
 def _healthy_line(one: dict[str, object]) -> str:
     since = f" since {plain(one['since'])}" if one.get("since") else ""
     breaker = f", breaker {plain(one['breaker'])}" if one.get("breaker") else ""
-    details = f"{plain(one.get('cause'))} ({plain(one.get('service_id'))}{breaker})"
+    ids = _ids(one.get("service_id"), one.get("client_id"))
+    details = f"{plain(one.get('cause'))} ({ids}{breaker})"
     return f"- {address_of(one)} is healthy{since}: {details}"

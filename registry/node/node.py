@@ -43,7 +43,7 @@ from registry.node.signals import Signals
 from registry.node.tls_and_tokens import Protection
 from registry.pacer import Pacer
 from registry.ports import ClusterView, Vitals
-from registry.protocols import PROTOCOLS
+from registry.protocols import PROTOCOLS, known_ids
 from registry.protocols.frontend import CannotListen, Context
 from registry.protocols.host_addresses import HostAddresses
 from registry.protocols.native.endpoints.status import all_degraded
@@ -380,6 +380,7 @@ class RegistryNode:
                 refusals,
                 self._check_settings,
                 hosts.failure_of,
+                known_ids,
             ),
             activity=Activity(self._metrics, shared.clock),
             consensus=self.consensus,

@@ -7,11 +7,15 @@ their folders.
 
 from collections.abc import Callable
 
+from registry.model import Registration
+from registry.protocols.consul import annotations
 from registry.protocols.consul.frontend import ConsulFrontend
 from registry.protocols.dns.frontend import DnsFrontend
 from registry.protocols.eureka.frontend import EurekaFrontend
+from registry.protocols.eureka.stored import original_of
 from registry.protocols.frontend import Context, Frontend
 from registry.protocols.native.frontend import NativeFrontend
+from registry.protocols.scope import wanted_id
 from registry.protocols.xds.frontend import XdsFrontend
 
 PROTOCOLS: tuple[Callable[[Context], Frontend], ...] = (
@@ -21,3 +25,15 @@ PROTOCOLS: tuple[Callable[[Context], Frontend], ...] = (
     EurekaFrontend,
     XdsFrontend,
 )
+
+
+def known_ids(registration: Registration) -> tuple[str, ...]:
+    """Return the ids of a registration besides ours: its client's own id first."""
+    if not registration.annotations:
+        return ()
+    original = original_of(registration)
+    sent = (
+        original.instance_id if original else annotations.consul_id(registration),
+        wanted_id(registration),
+    )
+    return tuple(one for one in dict.fromkeys(sent) if one != registration.service_id)

@@ -278,6 +278,9 @@ ADVICE = {
     "unresolved": "register the IP address, or a name that the registry's machines can"
     " resolve; in Spring, set prefer-ip-address",
     "shared_address": "deregister the service that has left this address",
+    "replaced": "if it still runs, its next heartbeat brings it back, and then both"
+    " services stay. A process with several names at one port should register with"
+    " `exclusive: false`",
     "starting": "it waits for its first passing check, or for a heartbeat that says"
     " that it is healthy",
     "draining": "registry undrain {id}",
@@ -319,6 +322,16 @@ ADVICE = {
     "check_unknown_host": "the registry's machines cannot resolve {host}",
     "check_failed": "{path} must answer {expected}: is the path right, and does the"
     " service work?",
+    "no_body": "The body of its answer is kept only if it is not empty, and comes from"
+    " the address that registered it or from health_check.keep_body_from",
+    # A machine, and the instances that it takes off the list.
+    "machine_draining": "`registry machine maintenance {machine} --end` ends it",
+    "machine_unhealthy": "it is listed again when the checks of its machine pass: see"
+    " `registry machine show {machine}`",
+    "machine_starting": "it waits for the first passing check of its machine: see"
+    " `registry machine show {machine}`",
+    "machine_check": "repair the machine, or drop its checks with `registry machine"
+    " remove {machine}`",
     # An instance with named checks.
     "maintenance": "its service has begun a maintenance and should end it; or end it"
     " yourself with `registry undrain {id}`",

@@ -14,24 +14,13 @@ from dataclasses import dataclass
 
 import orjson
 
-from registry.addresses import canonical_host
 from registry.catalog.commands import Key
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.records import key_of
 from registry.errors import IndexNotReached
 from registry.model import Drain, Instance, MetadataValue, Status
-from registry.pacer import Lane
 from registry.ports import Consensus
 from registry.replication.readiness import answer_age_ms, not_caught_up
-
-
-async def keys_of_host(host: str, keys: list[Key], lane: Lane) -> list[Key]:
-    """Return the keys at a host, in any spelling."""
-    wanted = canonical_host(host)
-    found: list[Key] = []
-    async for part in lane.slices(keys):
-        found += [key for key in part if canonical_host(key[1]) == wanted]
-    return found
 
 
 @dataclass(frozen=True, slots=True)
@@ -206,13 +195,25 @@ class Discovery:
             listed = view.preferring(wanted.matches).instances
         return ServiceAnswer(name, view.index, listed)
 
+    def every_candidate(self, name: str, wanted: InstanceFilter) -> Iterable[Instance]:
+        """Like ``candidates``, with all instances of each address, and unfiltered."""
+        view, speakers = self._catalog.service(name), self.candidates(name, wanted)
+        if view is None or not view.crowds:
+            return speakers.instances
+        return (
+            instance
+            for speaker in speakers.instances
+            for instance in view.crowds.get(key_of(speaker.registration), (speaker,))
+        )
+
     def name_of(self, service_id: str) -> str | None:
         """Return the service of an id, also of one that ended not long ago."""
         catalog = self._catalog
         found = catalog.registration(service_id)
         if found is None and (gone := catalog.gone(service_id)) is not None:
             found = gone.registration
-        return None if found is None else found.name
+        # The record of a machine has no name, and is no registration for clients.
+        return None if found is None else found.name or None
 
     def holder_of(self, service_id: str) -> str | None:
         """Return the service that keeps others from using this id."""

@@ -8,12 +8,14 @@ Ids and hosts are looked up in this replica's catalog. So the caller must first 
 until it holds every write that was acknowledged before (``Discovery.reach``).
 """
 
+import shlex
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
 import msgspec
 import structlog
 
+from registry.addresses import canonical_host
 from registry.catalog.commands import Drain, Key, Undrain
 from registry.catalog.outcomes import Code
 from registry.catalog.records import key_of
@@ -24,13 +26,15 @@ from registry.errors import (
     TooManyDrains,
     UnknownServiceId,
 )
-from registry.model import ServiceId, Status
+from registry.model import Instance, Registration, ServiceId, Status
 from registry.replication.context import ReplicaContext
-from registry.services.discovery import keys_of_host
+from registry.services.advice import ADVICE
 
 # The keys in one command: few enough to forward it, and to apply it without a pause.
 KEYS_AT_ONCE = 200
 UNDRAINED = "undrained"
+# How many machines in maintenance an answer names.
+MAX_MACHINES = 5
 
 _log = structlog.stdlib.get_logger("registry")
 
@@ -87,14 +91,15 @@ class Drains:
         command = self._undrain((self._key(service_id, name),))
         undrained = await self._propose(command, deadline_s)
         if not undrained.count:
-            raise NotDrained(f"the instance of {service_id} is not drained")
+            text = f"the instance of {service_id} is not drained"
+            raise NotDrained("; ".join((text, *self.still_held(service_id))))
         return undrained.index
 
     async def drain_host(
         self, host: str, request: DrainRequest, *, deadline_s: float
     ) -> Drained:
         """Drain every instance of a host. After an error, only some may be drained."""
-        keys = await keys_of_host(host, self._catalog.keys(), self._lane)
+        keys = await self._at_host(host, self._catalog.keys_of_host(host))
         commands = [self._drain(part, request) for part in _parts(keys)]
         drained = await self._propose_all(commands, deadline_s)
         _log.info("Host drained", host=host, instances=drained.count)
@@ -103,17 +108,49 @@ class Drains:
     async def undrain_host(self, host: str, *, deadline_s: float) -> Drained:
         """End every drain and maintenance of a host, also drains of what is gone."""
         drained = [key for key, _ in self._catalog.drains()]
-        present = await keys_of_host(host, self._catalog.keys(), self._lane)
-        keys = await keys_of_host(host, drained, self._lane)
+        present = await self._at_host(host, self._catalog.keys_of_host(host))
+        keys = await self._at_host(host, drained)
         keys = list(dict.fromkeys((*keys, *filter(self._is_draining, present))))
         commands = [self._undrain(part) for part in _parts(keys)]
         undrained = await self._propose_all(commands, deadline_s)
         _log.info("Host undrained", host=host, instances=undrained.count)
         return replace(undrained, services=frozenset(name for name, *_ in keys))
 
+    def still_held(self, service_id: str) -> list[str]:
+        """Say which machines keep an instance off the list by their maintenance."""
+        registration = self._catalog.registration(service_id)
+        if registration is None:
+            return []
+        return _maintenances(self._catalog.machine_records_over(registration))
+
+    async def still_held_at(self, host: str) -> list[str]:
+        """Like ``still_held``, for a host and all of its instances."""
+        catalog = self._catalog
+        records = catalog.machine_records(host)
+        kinds: dict[tuple[str, ...], Registration] = {}
+        async for key in self._lane.paced(catalog.keys_of_host(host)):
+            for r in (each.registration for each in catalog.instances_at(key)):
+                kinds[r.name, *r.machine] = r
+        async for registration in self._lane.paced(kinds.values()):
+            records += catalog.machine_records_over(registration)
+        return _maintenances(records)
+
+    def others_at(self, service_id: ServiceId) -> int:
+        """Return how many other instances share the address, and so the drain."""
+        own = self._catalog.registration(service_id)
+        return 0 if own is None else self._catalog.count_at(key_of(own)) - 1
+
+    async def _at_host(self, host: str, keys: list[Key]) -> list[Key]:
+        """The catalog's index also ignores letter case in the zone of an address."""
+        wanted = canonical_host(host)
+        found: list[Key] = []
+        async for part in self._lane.slices(keys):
+            found += [key for key in part if canonical_host(key[1]) == wanted]
+        return found
+
     def _is_draining(self, key: Key) -> bool:
-        instance = self._catalog.shown(key)
-        return instance is not None and instance.status is Status.DRAINING
+        instances = self._catalog.instances_at(key)
+        return any(instance.status is Status.DRAINING for instance in instances)
 
     def _key(self, service_id: ServiceId, name: str) -> Key:
         registration = self._catalog.last_holder(service_id)
@@ -160,3 +197,12 @@ class Drains:
 def _parts(keys: list[Key]) -> list[tuple[Key, ...]]:
     starts = range(0, len(keys), KEYS_AT_ONCE)
     return [tuple(keys[start : start + KEYS_AT_ONCE]) for start in starts]
+
+
+def _maintenances(records: Iterable[Instance]) -> list[str]:
+    names = {r.registration.machine[0] for r in records if r.status is Status.DRAINING}
+    return [
+        f"machine {name} is in maintenance, which keeps its instances off the list: "
+        + ADVICE["machine_draining"].format(machine=shlex.quote(name))
+        for name in sorted(names)[:MAX_MACHINES]
+    ]

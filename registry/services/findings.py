@@ -1,5 +1,7 @@
 """One replica's answer to `registry why`: what is wrong, and what to try."""
 
+import re
+import shlex
 from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime
 from urllib.parse import urlsplit
@@ -31,6 +33,7 @@ from registry.services.advice import (
     Finding,
     finding,
 )
+from registry.services.machines import Machine
 from registry.services.refusals import Refusal, Warned
 from registry.texts.enumerations import listed
 
@@ -54,6 +57,8 @@ CAUSES = (
 )
 # The same for a named check that is probed, by a phrase of its output.
 OUTPUTS = (("certificate", "check_tls"), ("TLS", "check_tls"), *CAUSES)
+# In the output of a probe that got an answer with the wrong status.
+_BY_STATUS = re.compile(r"\b(HTTP|status|answered) [1-5]\d\d\b")
 _FAILED_TOO_LONG = "deregistered: failing for"
 
 # What a breaker means for its instance; "since" and the time follow.
@@ -101,6 +106,14 @@ class Explanation(msgspec.Struct, frozen=True):
     in_maintenance: frozenset[ServiceId] = frozenset()
     # Hosts that this replica has failed to resolve for DNS or xDS, and why.
     unresolved: tuple[tuple[str, str], ...] = ()
+    # The id that a registration's client knows, where it differs from ours.
+    client_ids: Mapping[ServiceId, str] = {}
+    # The machines that the query names, and those in trouble under its instances.
+    machines: tuple[Machine, ...] = ()
+    # The registrations and checks of which the body of an answer is kept.
+    with_body: frozenset[tuple[ServiceId, str]] = frozenset()
+    # Those in ``gone`` that a heartbeat brings back.
+    revivable: frozenset[ServiceId] = frozenset()
 
 
 def findings_of(known: Explanation, settings: CheckSettings) -> Iterator[Finding]:
@@ -110,20 +123,23 @@ def findings_of(known: Explanation, settings: CheckSettings) -> Iterator[Finding
         meant = f"did you mean {', '.join(known.nearest)}?" if known.nearest else ""
         text = f"nothing is known as {known.query}"
         yield Finding("unknown", text, meant or ADVICE["unknown"])
-    elif not known.total:
+    elif not known.total and not known.machines:
         yield finding("none_left", f"{known.query}: no instance is registered now")
-    elif not known.healthy:
+    elif known.total and not known.healthy:
         yield Finding("none_healthy", f"{known.healthy} of {known.total} healthy")
     for name in known.panicking:
         text = f"{name}: all healthy instances are cut off, so they are listed anyway"
         yield finding("panic", text)
+    for machine in known.machines:
+        yield from _of_machine(machine, known, settings)
     for instance in filter(_is_unwell, known.instances):
         yield from _of_instance(instance, known, settings)
-    yield from (f for i in known.instances for f in _of_breaker(i))
+    # The instances at one address share their breaker.
+    yield from dict.fromkeys(f for i in known.instances for f in _of_breaker(i))
     for host, reason in known.unresolved:
         text = f"{host} has no address ({reason}), so DNS and xDS leave it out"
         yield finding("unresolved", text)
-    yield from map(_gone, known.gone[:MAX_GONE])
+    yield from (_gone(end, known) for end in known.gone[:MAX_GONE])
     for address, names in known.shared:
         text = (
             f"{address} is used by {len(names)} services: {listed(names, MAX_SHARING)}"
@@ -148,13 +164,40 @@ def _of_replica(view: ClusterView) -> Iterator[Finding]:
         yield finding(EVICTIONS_HELD, COMPLAINTS[EVICTIONS_HELD])
 
 
-def _gone(end: Transition) -> Finding:
+def _gone(end: Transition, known: Explanation) -> Finding:
     code = "expired" if end.cause.startswith("lease_expired") else "gone"
-    instance = f"{end.service_id} ({host_port(end.host, end.port)})"
+    instance = f"{_ids(end.service_id, known)} ({host_port(end.host, end.port)})"
     text = f"{instance} is gone since {_time(end.at_ms)}: {end.cause}"
+    if end.cause.startswith(cause_texts.REPLACED) and end.service_id in known.revivable:
+        return Finding(code, text, ADVICE["replaced"])
     if end.cause.startswith(_FAILED_TOO_LONG):
         return Finding(code, text, ADVICE["failed_too_long"])
     return Finding(code, text, ADVICE.get(code, ""))
+
+
+def _ids(service_id: ServiceId, known: Explanation) -> str:
+    client_id = known.client_ids.get(service_id)
+    return f"{service_id}, client's id {client_id}" if client_id else service_id
+
+
+def _of_machine(
+    machine: Machine, known: Explanation, settings: CheckSettings
+) -> Iterator[Finding]:
+    name = shlex.quote(machine.name)
+    for record in machine.records:
+        r, maintenance = record.shown.registration, record.maintenance
+        if maintenance is not None:
+            since = _time(maintenance.at_ms)
+            text = f"machine {machine.name} is in maintenance since {since}"
+            text = ": ".join(filter(None, (text, maintenance.reason)))
+            yield finding("machine_draining", text, machine=name)
+        for check, result in _troubled_checks(record.shown):
+            state = result.state.value
+            text = f"machine {machine.name}: {cause_texts.of_check(state, result)}"
+            advice = ADVICE["machine_check"].format(machine=name)
+            if result.state is CheckState.WARNING or not check.is_reported:
+                advice = _advice_on_check(r, check, result, known, settings)
+            yield Finding(f"machine_check_{state}", text, advice)
 
 
 def _refused(refusals: tuple[Refusal, ...]) -> Finding:
@@ -173,27 +216,33 @@ def _of_instance(
     """Yield a finding about the status, then one for each other check in trouble."""
     r, status = instance.registration, instance.status
     address = host_port(r.host, r.port)
+    if r.is_separate or r.service_id in known.client_ids:
+        address += f" ({_ids(r.service_id, known)})"
     # ``since_ms`` is 0 if an older version wrote the status without a time.
     since = f" since {_time(instance.since_ms)}" if instance.since_ms else ""
     text = f"{address} is {status.value}{since}: {instance.cause}"
     troubled = _troubled_checks(instance)
     blamed = next((pair for pair in troubled if _is_cause(instance, *pair)), None)
-    if blamed is not None:
+    machine = next((each for each in known.machines if each.holds(instance)), None)
+    if machine is not None:
+        name = shlex.quote(machine.name)
+        advice = ADVICE[f"machine_{status.value}"].format(machine=name)
+    elif blamed is not None:
         troubled.remove(blamed)
         if f": {blamed[0].id}" not in instance.cause:
             text += f"; the check is {blamed[0].id}"
-        advice = _advice_on_check(r, *blamed, settings)
+        advice = _advice_on_check(r, *blamed, known, settings)
     elif r.service_id in known.in_maintenance:
         advice = ADVICE["maintenance"].format(id=r.service_id)
     elif status in (Status.DRAINING, Status.STARTING):
         advice = ADVICE[status.value].format(id=r.service_id)
     else:
-        advice = _advice_on_cause(instance, settings)
+        advice = _advice_on_cause(instance, known, settings)
     yield Finding(status.value, text, advice)
     for check, result in troubled:
         state = result.state.value
         text = f"{address}: {cause_texts.of_check(state, result)}"
-        advice = _advice_on_check(r, check, result, settings)
+        advice = _advice_on_check(r, check, result, known, settings)
         yield Finding(f"check_{state}", text, advice)
 
 
@@ -220,7 +269,11 @@ def _is_cause(instance: Instance, check: NamedCheck, result: CheckResult) -> boo
 
 
 def _advice_on_check(
-    r: Registration, check: NamedCheck, result: CheckResult, settings: CheckSettings
+    r: Registration,
+    check: NamedCheck,
+    result: CheckResult,
+    known: Explanation,
+    settings: CheckSettings,
 ) -> str:
     if result.state is CheckState.WARNING:
         return ADVICE["check_warning"]
@@ -234,7 +287,17 @@ def _advice_on_check(
         return ADVICE[code].format(ttl_s=check.ttl_seconds)
     codes = (code for phrase, code in OUTPUTS if phrase in result.output)
     target = next((p.target for p in plans_of(r, settings) if p.check is check), None)
-    return _filled(next(codes, "check_failed"), r, target, settings)
+    advice = _filled(next(codes, "check_failed"), r, target, settings)
+    return _about_body(advice, result.output, (r.service_id, check.id), known)
+
+
+def _about_body(
+    advice: str, output: str, check: tuple[ServiceId, str], known: Explanation
+) -> str:
+    """Add why no body may be kept, if a check failed by the status of its answer."""
+    if check in known.with_body or not _BY_STATUS.search(output):
+        return advice
+    return f"{advice} {ADVICE['no_body']}"
 
 
 def _of_breaker(instance: Instance) -> Iterator[Finding]:
@@ -246,7 +309,9 @@ def _of_breaker(instance: Instance) -> Iterator[Finding]:
         yield finding(code, text)
 
 
-def _advice_on_cause(instance: Instance, settings: CheckSettings) -> str:
+def _advice_on_cause(
+    instance: Instance, known: Explanation, settings: CheckSettings
+) -> str:
     r = instance.registration
     cause = instance.cause.partition(cause_texts.BEFORE)[0]
     code = next((code for phrase, code in CAUSES if phrase in cause), None)
@@ -255,7 +320,10 @@ def _advice_on_cause(instance: Instance, settings: CheckSettings) -> str:
     plan = plan_of(r, settings)
     if plan is not None and plan.is_lenient and code.startswith("check"):
         return _advice_on_lenient(r, plan.target)
-    return _filled(code, r, plan.target if plan else None, settings)
+    advice = _filled(code, r, plan.target if plan else None, settings)
+    if code != "check_failed" or plan is None:
+        return advice
+    return _about_body(advice, cause, (r.service_id, plan.check_id), known)
 
 
 def _advice_on_lenient(r: Registration, own: Target) -> str:

@@ -1,13 +1,15 @@
 """Why something is, or is not, in the list: one replica's answer to `registry why`.
 
 It collects what the catalog, the refused writes and the cluster view know about a name,
-a service id, an address or a host; `findings` turns that into text. All of it is of one
-moment, except for the instances of a host and similar names, which take a search.
+an id, an address, a host or a machine; `findings` turns that into text. All of it is of
+one moment, except for the ids of clients and similar names, which take a search.
 """
 
+import heapq
 import re
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain, islice
+from typing import NamedTuple
 
 import msgspec
 
@@ -17,7 +19,7 @@ from registry.catalog.commands import Key
 from registry.catalog.records import key_of
 from registry.catalog.tombstones import Gone
 from registry.errors import NotPermitted
-from registry.health.plan import CheckSettings, Plan, plan_of
+from registry.health.plan import CheckSettings, Plan, plans_of
 from registry.model import (
     Drain,
     Instance,
@@ -27,8 +29,8 @@ from registry.model import (
     Transition,
 )
 from registry.replication.context import ReplicaContext
-from registry.services.discovery import keys_of_host
 from registry.services.findings import Explanation, findings_of, is_well
+from registry.services.machines import Machine, Sees, machine_named, machines_known_as
 from registry.services.nearest import nearest_names
 from registry.services.refusals import Refusal, Refusals, Sent, Warned
 
@@ -40,15 +42,22 @@ MAX_WARNINGS = 10
 MAX_HISTORY = 10
 MAX_NEAREST = 5
 MAX_UNRESOLVED = 10
+MAX_MACHINES = 5
+# The search for a client's id ends when it has found so many registrations.
+MAX_NAMESAKES = 10_000
 
 # What ``cause_texts.replaced`` returns. A long one is cut, perhaps within the name.
 _REPLACED = re.compile(r"replaced: (\S+) belongs to (\S+)( now)?")
 
-# How the query matched, the instances, and without any, the ended registrations.
-Matched = tuple[str, list[Instance], list[Gone]]
 
+class _Match(NamedTuple):
+    """What a query names."""
 
-Sees = Callable[[str], bool]
+    # See ``Explanation.matched``.
+    kind: str
+    found: Sequence[Instance] = ()
+    left: Sequence[Gone] = ()
+    machines: Sequence[Machine] = ()
 
 
 def sees_all(_name: str) -> bool:
@@ -76,8 +85,13 @@ class Why:
         refusals: Refusals,
         settings: CheckSettings,
         look_up_failure: Callable[[str], str] = lambda _host: "",
+        known_ids: Callable[[Registration], tuple[str, ...]] = lambda _: (),
     ) -> None:
-        """``look_up_failure`` says why DNS and xDS have no address for a host."""
+        """``look_up_failure`` says why DNS and xDS have no address for a host.
+
+        ``known_ids`` returns a registration's ids besides ours, its client's first.
+        """
+        self._known_ids = known_ids
         self._look_up_failure = look_up_failure
         self.catalog = context.catalog
         self._lane = context.pacer.lane("why")
@@ -85,30 +99,40 @@ class Why:
         self._view = context.view
         self._settings = settings
 
-    async def explain(self, query: str, sees: Sees = sees_all) -> Explanation:
-        """Explain a service name, a service id, ``host:port`` or a host.
+    async def explain(
+        self, query: str, sees: Sees = sees_all, *, is_exact: bool = False
+    ) -> Explanation:
+        """Explain a service name, an id, ``host:port``, a host or a machine.
 
         ``sees(name)`` tells whether the client may know of a service. The answer is as
-        if there were no others.
+        if there were no others. ``is_exact``: do not search the ids of clients.
         """
-        of_host: list[Key] | None = None
         nearest: tuple[str, ...] = ()
-        if self._match(query, sees)[0] == "nothing":
-            of_host = await keys_of_host(query, self.catalog.keys(), self._lane)
-            if self._match(query, sees, of_host)[0] == "nothing":
+        match = self._match(query, sees)
+        if match.kind in ("registration", "nothing"):
+            namesakes = [] if is_exact else await self._namesakes(query, sees)
+            if match.kind == "nothing" and not namesakes:
                 known = chain(self.catalog.names(), self.catalog.historic_names())
                 nearest = await nearest_names(
                     query, filter(sees, known), MAX_NEAREST, self._lane
                 )
-        # Again after the search, so that the whole answer is of one moment.
-        matched, found, left = self._match(query, sees, of_host)
-        claims = [each.registration for each in found or left]
+            # Again after the search, so that the whole answer is of one moment.
+            match = self._match(query, sees, namesakes)
+        matched, found, left, _ = match
+        claims = [each.registration for each in found]
+        claims += [each.registration for each in left]
         names = (query,) if matched == "service" else _names(claims)
         lines = self._lines(query, matched, names, claims)
         # Instances with problems come first, so that they are not cut off the answer.
         listed = tuple(sorted(found, key=is_well)[:MAX_INSTANCES])
         ids = {claim.service_id for claim in claims}
         ends = tuple(map(_end_of, left[:MAX_INSTANCES])) or self._gone(lines)
+        sharing = self._sharing(listed)
+        shown = [each.registration.service_id for each in listed]
+        named = (*shown, *chain(*sharing.values()), *(end.service_id for end in ends))
+        machines = self._machines(match.machines, listed, sees)
+        records = (r.shown.registration for one in machines for r in one.records)
+        checked = (*shown, *(record.service_id for record in records))
 
         def may_show(sent: Sent) -> bool:
             # Heartbeats have only an id. Without a name, "" stands for any service.
@@ -124,7 +148,7 @@ class Why:
             healthy=sum(i.status is Status.HEALTHY for i in found),
             instances=listed,
             drains=self._drains(listed),
-            sharing=self._sharing(listed),
+            sharing=sharing,
             gone=tuple(line_for(end, sees) for end in ends),
             history=tuple(line_for(line, sees) for line in lines[:MAX_HISTORY]),
             shared=self._shared(listed, sees),
@@ -136,15 +160,90 @@ class Why:
             warnings=tuple(each for each in warnings if may_show(each[0])),
             in_maintenance=frozenset(self._in_maintenance(listed)),
             unresolved=tuple(islice(self._unresolved(found), MAX_UNRESOLVED)),
+            client_ids={i: own for i in named if (own := self.client_id(i))},
+            machines=machines,
+            with_body=frozenset(
+                (i, check_id) for i in checked for check_id, _ in self.catalog.bodies(i)
+            ),
+            revivable=frozenset(
+                end.service_id for end in ends if self.catalog.holder(end.service_id)
+            ),
         )
         findings = tuple(findings_of(explanation, self._settings))
         return msgspec.structs.replace(explanation, findings=findings)
 
-    def plan(self, registration: Registration) -> Plan | None:
-        """Return how a registration is checked, with the defaults filled in."""
-        return plan_of(registration, self._settings)
+    def plans(self, registration: Registration) -> list[Plan]:
+        """Return how each check of a registration is probed, with the defaults."""
+        return plans_of(registration, self._settings)
 
-    def _unresolved(self, instances: list[Instance]) -> Iterator[tuple[str, str]]:
+    def client_id(self, service_id: str) -> str:
+        """Return the id that a registration's client knows; empty if it is ours."""
+        registration = self.catalog.last_holder(service_id)
+        ids = () if registration is None else self._known_ids(registration)
+        return ids[0] if ids else ""
+
+    async def page(
+        self,
+        name: str,
+        *,
+        after: str,
+        limit: int,
+        address: tuple[str, int] | None = None,
+        shared: bool = False,
+    ) -> tuple[list[ServiceId], int]:
+        """Return a page of a service's ids, sorted, and how many all pages have.
+
+        ``shared``: only at addresses that have several. Some may have ended meanwhile.
+        """
+        catalog = self.catalog
+        keys: Iterable[Key] = ()
+        if address is not None:
+            keys = catalog.keys_of(name, *address)
+        elif (view := catalog.service(name)) is not None:
+            keys = (key_of(each.registration) for each in view.instances)
+        ids: list[ServiceId] = []
+        total = 0
+        async for part in self._lane.slices(keys):
+            for key in part:
+                here = [i for slot in catalog.slots_at(key) for i in slot.ids]
+                if len(here) > 1 or not shared:
+                    total += len(here)
+                    ids += [service_id for service_id in here if service_id > after]
+            if len(ids) > 2 * limit:
+                ids = heapq.nsmallest(limit, ids)
+        return heapq.nsmallest(limit, ids), total
+
+    async def _namesakes(self, query: str, sees: Sees) -> list[ServiceId]:
+        """Search for present and ended registrations whose client has this id."""
+        catalog = self.catalog
+        slots = (slot for key in catalog.keys() for slot in catalog.slots_at(key))  # noqa: SIM118
+        present = (catalog.registration(i) for slot in slots for i in slot.ids)
+        ended = (gone.registration for gone in catalog.gone_lately())
+        found: list[ServiceId] = []
+        async for part in self._lane.slices(chain(present, ended)):
+            found += [
+                r.service_id
+                for r in part
+                if r is not None and query in self._known_ids(r) and sees(r.name)
+            ]
+            if len(found) >= MAX_NAMESAKES:
+                break
+        return found
+
+    def _machines(
+        self, named: Sequence[Machine], instances: Iterable[Instance], sees: Sees
+    ) -> tuple[Machine, ...]:
+        """Add the machines that are in trouble under these instances."""
+        machines = {one.name.lower(): one for one in named if one.records}
+        for instance in instances:
+            for record in self.catalog.machine_records_over(instance.registration):
+                name = record.registration.machine[0]
+                is_new = name.lower() not in machines and len(machines) < MAX_MACHINES
+                if is_new and record.status is not Status.HEALTHY:
+                    machines[name.lower()] = machine_named(self.catalog, name, sees)
+        return tuple(machines.values())
+
+    def _unresolved(self, instances: Iterable[Instance]) -> Iterator[tuple[str, str]]:
         for host in dict.fromkeys(each.registration.host for each in instances):
             if reason := self._look_up_failure(host):
                 yield host, reason
@@ -153,36 +252,41 @@ class Why:
         view = self.catalog.service(name)
         return view is not None and view.is_panic
 
-    def _match(
-        self, query: str, sees: Sees, of_host: list[Key] | None = None
-    ) -> Matched:
-        """``of_host``: the instances at this host; None before the search for them."""
+    def _match(self, query: str, sees: Sees, namesakes: Sequence[str] = ()) -> _Match:
+        """``namesakes``: the registrations whose clients know them by this query."""
         catalog = self.catalog
         service = catalog.service(query)
         if (service is not None or catalog.history(query)) and sees(query):
-            return "service", list(service.instances if service else ()), []
-        instance = catalog.instance(query)
-        if instance is not None and sees(instance.registration.name):
-            return "registration", [instance], []
-        gone = catalog.gone(ServiceId(query))
-        if gone is not None and sees(gone.registration.name):
-            return "registration", [], [gone]
+            return _Match("service", list(service.every() if service else ()))
+        ids = dict.fromkeys((query, *namesakes))
+        # Several registrations may stand behind one instance.
+        instances = {
+            each.registration.service_id: each
+            for each in map(catalog.instance, ids)
+            if each is not None and sees(each.registration.name)
+        }
+        left = _seen(filter(None, map(catalog.gone, ids)), sees)
+        if instances or left:
+            return _Match("registration", list(instances.values()), left)
         place = _place(query)
         if place is not None:
             if found := self._shown(catalog.keys_at(*place), sees):
-                return "address", found, []
+                return _Match("address", found)
             if left := _seen(catalog.gone_from(*place), sees):
-                return "address", [], left
-        if of_host is not None:
-            found = self._shown(of_host, sees)
-            left = [] if found else _seen(catalog.gone_from(query), sees)
-            if found or left:
-                return "host", found, left
-        return "nothing", [], []
+                return _Match("address", (), left)
+        machines = machines_known_as(catalog, query, sees)
+        on_it = chain(
+            self._shown(catalog.keys_of_host(query), sees),
+            *(machine.instances for machine in machines),
+        )
+        found = list({each.registration.service_id: each for each in on_it}.values())
+        left = [] if found else _seen(catalog.gone_from(query), sees)
+        kind = "host" if found or left or machines else "nothing"
+        return _Match(kind, found, left, machines)
 
     def _shown(self, keys: Iterable[Key], sees: Sees) -> list[Instance]:
-        shown = (self.catalog.shown(key) for key in keys if sees(key[0]))
-        return [instance for instance in shown if instance is not None]
+        at = self.catalog.instances_at
+        return [instance for key in keys if sees(key[0]) for instance in at(key)]
 
     def _lines(
         self, query: str, matched: str, names: Iterable[str], claims: list[Registration]
@@ -245,8 +349,7 @@ class Why:
         self, instances: tuple[Instance, ...]
     ) -> dict[ServiceId, tuple[ServiceId, ...]]:
         shared = (i.registration for i in instances if i.registrations > 1)
-        slots = ((r.service_id, self.catalog.slot(key_of(r))) for r in shared)
-        return {service_id: slot.ids for service_id, slot in slots if slot is not None}
+        return {r.service_id: self.catalog.slot_of(r).ids for r in shared}
 
     def _shared(
         self, instances: tuple[Instance, ...], sees: Sees

@@ -22,6 +22,7 @@ from registry.commands.service_state import (
     ServiceState,
     service_state,
 )
+from registry.commands.why import machine_line
 from registry.model import CUT_OFF, Status
 from registry.services.advice import ADVICE, Finding
 from registry.texts.enumerations import listed
@@ -88,6 +89,7 @@ def services_of(state: ClusterState, named: Sequence[str]) -> Services:
     notes = (
         *_without_healthy(urls, none_healthy, len(healthy)),
         *_all_cut_off(urls, healthy, breakers),
+        *_machines(urls),
     )
     return Services(len(healthy), none_healthy, notes)
 
@@ -142,6 +144,18 @@ def _all_cut_off(
     if len(suspects) > MAX_EXAMINED or breakers.field("next"):
         text = "so many breakers are open that not all of their services were checked"
         yield ServiceNote("services_unknown", text, "`registry breakers`")
+
+
+def _machines(urls: list[str]) -> Iterator[ServiceNote]:
+    """Machines that take instances off the list. Older replicas know no machines."""
+    with suppress(CommandFailed):
+        path = "/machines?troubled=true"
+        answer = ask(urls, "GET", path, has="machines", timeout_s=READ_TIMEOUT_S)
+        if found := [one for one in answer.items("machines") if one.get("taken_off")]:
+            count = f"{len(found)}{' or more' if answer.field('next') else ''}"
+            text = f"machines that take instances off the list: {count}"
+            lines = tuple(map(machine_line, found[:MAX_DESCRIBED]))
+            yield ServiceNote("machines", text, "`registry machine list`", lines)
 
 
 def _examined(urls: list[str], names: Sequence[str]) -> Iterator[ServiceState]:

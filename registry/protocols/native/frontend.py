@@ -12,6 +12,7 @@ from registry.protocols.native.endpoints.access import AccessApi
 from registry.protocols.native.endpoints.breakers import BreakerApi
 from registry.protocols.native.endpoints.drains import DrainingApi
 from registry.protocols.native.endpoints.explain import ExplainApi
+from registry.protocols.native.endpoints.machines import MachinesApi
 from registry.protocols.native.endpoints.members import MembersApi
 from registry.protocols.native.endpoints.policies import PolicyApi
 from registry.protocols.native.endpoints.prometheus import PrometheusApi
@@ -38,6 +39,7 @@ _GROUPS = (
     DocsApi,
     DrainingApi,
     ExplainApi,
+    MachinesApi,
     MembersApi,
     PolicyApi,
     PrometheusApi,

@@ -38,6 +38,9 @@ READ_ID = Rule(Right.DISCOVER, is_by_id=True)
 WRITE_ID = Rule(Right.REGISTER, is_by_id=True)
 RENEW = Rule(Right.REGISTER, is_by_id=True, is_routine=True)
 DRAIN = Rule(Right.REGISTER, is_by_id=True, is_local=True)
+# The handlers keep to the services of the client's token.
+READ_MACHINE = Rule(Right.DISCOVER)
+WRITE_MACHINE = Rule(Right.REGISTER, is_local=True)
 SET_POLICY = Rule(Right.POLICY, named, is_local=True)
 
 RULES: dict[str, Rule] = {
@@ -72,6 +75,7 @@ RULES: dict[str, Rule] = {
     "GET /services": ALL,
     "GET /services/{service_name}": READ,
     "GET /services/{service_name}/history": READ,
+    "GET /services/{service_name}/registrations": READ,
     "GET /services/{service_name}/policy": READ,
     "PUT /services/{service_name}/policy": SET_POLICY,
     "DELETE /services/{service_name}/policy": SET_POLICY,
@@ -84,6 +88,11 @@ RULES: dict[str, Rule] = {
     "POST /instances/{service_id}/undrain": DRAIN,
     "POST /hosts/{host}/drain": ADMIN,
     "POST /hosts/{host}/undrain": ADMIN,
+    "GET /machines": READ_MACHINE,
+    "GET /machines/{machine}": READ_MACHINE,
+    "DELETE /machines/{machine}": WRITE_MACHINE,
+    "PUT /machines/{machine}/maintenance": WRITE_MACHINE,
+    "DELETE /machines/{machine}/maintenance": WRITE_MACHINE,
     "GET /why": Rule(Right.DISCOVER),
     "GET /refusals": ALL,
     "GET /breakers": Rule(Right.DISCOVER, filtered),
@@ -98,6 +107,9 @@ PRIORITIES: dict[str, Priority] = {
     "GET /events": Priority.WATCH,
     "GET /services": Priority.COSTLY,
     "GET /services/{service_name}/history": Priority.COSTLY,
+    "GET /services/{service_name}/registrations": Priority.COSTLY,
+    "GET /machines": Priority.COSTLY,
+    "GET /machines/{machine}": Priority.COSTLY,
     "GET /history": Priority.COSTLY,
     "GET /sd/prometheus": Priority.COSTLY,
     "GET /snapshot": Priority.COSTLY,

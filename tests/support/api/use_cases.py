@@ -21,6 +21,7 @@ from registry.model import (
 )
 from registry.node.routing import Routing
 from registry.ports import Applied, Clock, Vitals
+from registry.protocols import known_ids
 from registry.replication.proposals import Proposals
 from registry.services.discovery import Discovery
 from registry.services.drains import Drains
@@ -106,7 +107,9 @@ class UseCases:
         )
         self.watch = Watch(self.machine, self.consensus, self.clock)
         self.refusals = Refusals()
-        self.why = Why(self.context, self.refusals, CheckSettings())
+        self.why = Why(
+            self.context, self.refusals, CheckSettings(), known_ids=known_ids
+        )
         # Codes of what a duty would call wrong.
         self.troubles: tuple[str, ...] = ()
         self.vitals = Vitals(

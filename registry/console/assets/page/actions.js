@@ -157,8 +157,9 @@ export function undrain(one) {
 export function deregister(told) {
   const { service_name: name, service_id: id } = told, at = address(told);
   const look = (policy, now) => {
-    const { status, registrations } = now ?? told;
+    const { status, registrations, instances_at_address: instances } = now ?? told;
     if (status === "gone") return [{ key: "gone", isBad: true, text: `${id} is no longer registered.` }];
+    if (instances > 1) return [{ key: "stays", isBad: false, text: `${at} stays registered with ${plural(instances - 1, "other instance")}. It is listed while one of its instances is healthy.` }];
     return registrations > 1
       ? [{ key: "stays", isBad: false, text: `${at} stays registered: ${plural(registrations - 1, "other process has", "other processes have")} registered the same address.` }]
       : withoutInstances(name, new Set([at]), policy);

@@ -3,7 +3,8 @@
 import { useAnswer } from "./answer.js";
 import { html, useEffect, useState } from "./dom.js";
 import { link } from "./router.js";
-import { Advice } from "./words.js";
+import { Registered } from "./sharing.js";
+import { Advice, plural } from "./words.js";
 
 const FIRST = 4;
 const TYPED_MS = 300;
@@ -19,11 +20,13 @@ function useTyped(text) {
 }
 
 // state: see useAnswer(). without: codes of findings that the view shows in another way.
-export function Explanation({ query, state, without = [] }) {
-  const { body } = useAnswer(`why?q=${encodeURIComponent(useTyped(query))}`, state);
+// withMatches: the query was typed, so it may be a client's own id, and what it finds is listed.
+export function Explanation({ query, state, without = [], withMatches = false }) {
+  const { body } = useAnswer(`why?q=${encodeURIComponent(useTyped(query))}${withMatches ? "" : "&exact=true"}`, state);
   const [isWhole, setWhole] = useState(false);
   const findings = (body?.findings ?? []).filter((one) => !without.includes(one.code));
-  if (!findings.length) return null;
+  const matches = (withMatches && body?.instances) || [];
+  if (!findings.length && !matches.length) return null;
   const more = findings.length - FIRST;
   const advice = (one) => {
     if (one.code !== "unknown") return one.advice && html`<${Advice}>${one.advice}<//>`;
@@ -32,6 +35,11 @@ export function Explanation({ query, state, without = [] }) {
   };
   return html`
     <section class="card findings" aria-label="Explanation">
+      ${matches.length > 0 && html`
+        <div class="sharing">
+          <p>${body.query} names ${plural(body.counts.instances, "instance")}${matches.length < body.counts.instances && `; these are the first ${matches.length}`}:</p>
+          <ul>${matches.map((one) => html`<${Registered} key=${one.service_id} one=${one} />`)}</ul>
+        </div>`}
       ${findings.slice(0, isWhole ? undefined : FIRST).map((one) => html`
         <p>${one.text}<br />${advice(one)}</p>`)}
       ${more > 0 && html`<button type="button" onClick=${() => setWhole(!isWhole)}>${isWhole ? "Show less" : `Show ${more} more`}</button>`}

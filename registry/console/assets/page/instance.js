@@ -10,6 +10,7 @@ import { Explanation } from "./explanation.js";
 import { History } from "./history.js";
 import { link, replace } from "./router.js";
 import { forbidden, stateOf } from "./service.js";
+import { Sharing } from "./sharing.js";
 import { siteOf } from "./site.js";
 import { hasBreakerCause, judge, reason } from "./verdicts.js";
 import { LABELS, Mark, Since, address, capitalized, causeText, duration, plural, useClock } from "./words.js";
@@ -19,9 +20,16 @@ const MAX_NEIGHBOURS = 20;
 // Findings that this view shows in its own words.
 const TOLD = ["none_left", "none_healthy", "gone", "expired", "draining", "breaker_open", "breaker_half_open", "breaker_forced_open", "breaker_disabled", "breaker_monitor"];
 
-function checkText({ kind, path: at, interval_seconds: interval, timeout_seconds: timeout, failures, successes, expected_status: status }) {
+// A check may run more often than once a second.
+const exactly = (seconds) => seconds < 100 ? `${Number(seconds.toFixed(2))} s` : duration(seconds);
+
+const planText = ({ interval_seconds: interval, timeout_seconds: timeout, failures, successes }) =>
+  `every ${exactly(interval)}, time-out ${exactly(timeout)}. Unhealthy after ${plural(failures, "failure")}, healthy again after ${plural(successes, "pass", "passes")}.`;
+
+function checkText(check) {
+  const { kind, path: at, expected_status: status } = check;
   const what = { tcp: "TCP connection to its port", grpc: `gRPC health check${at ? ` of ${at}` : ""}` }[kind] ?? `GET ${at} must return ${status || "2xx"}`;
-  return `${what}; every ${duration(interval)}, time-out ${duration(timeout)}. Unhealthy after ${plural(failures, "failure")}, healthy again after ${plural(successes, "pass", "passes")}.`;
+  return `${what}; ${planText(check)}`;
 }
 
 function leaseText({ ttl_seconds: ttl, expired }, hasCheck, checks) {
@@ -43,39 +51,37 @@ function Until({ time }) {
 
 const endOf = ({ at, limit_seconds: seconds }) => new Date(Date.parse(at) + seconds * 1000).toISOString();
 
-// The other registrations at the same address.
-function Processes({ told }) {
-  const { body } = useAnswer(`why?q=${encodeURIComponent(told.service_id)}`, String(told.registrations));
-  const ids = (body?.instances[0]?.service_ids ?? []).filter((id) => id !== told.service_id);
-  return html`${told.registrations} processes have registered this address. They count as one instance, which stays until the last of them leaves.
-    ${ids.length > 0 && html` The others: ${ids.map((id, place) => html`${place ? ", " : ""}<a href=${link(["services", told.service_name, id])}>${id}</a>`)}`}`;
-}
+// The service wrote this text, so it is only ever shown as text.
+const Body = ({ probe }) => probe?.body && html`<div class="dim">Its last failing answer began:</div><pre class="answered">${probe.body}</pre>`;
 
 const CHECK_LEVELS = { passing: "ok", warning: "warn", failing: "bad" };
 
-const NamedCheck = ({ one: { name, kind, state, output, since } }) => html`
+const NamedCheck = ({ one: { name, kind, state, output, since }, probe }) => html`
   <${Mark} level=${CHECK_LEVELS[state]}>${state}<//> ${output}${" "}
-  <span class="dim">${name && `${name} · `}${kind === "reported" ? "reported by the service" : kind} · for <${Since} time=${since} /></span>`;
+  <span class="dim">${name && `${name} · `}${kind === "reported" ? "reported by the service" : kind} · for <${Since} time=${since} /></span>
+  ${probe && html`<div class="dim">${capitalized(planText(probe))}</div><${Body} probe=${probe} />`}`;
 
 function Facts({ told }) {
   const { check, checks, drain: drained, lease, registrations } = told;
+  const probeOf = (id) => told.probes?.find((probe) => probe.check_id === id);
   return html`
     <section class="card" aria-label="Registration">
       <h2>Registration</h2>
       <${Known} rows=${[
         ["Id", html`<code>${told.service_id}</code>`],
+        ["Client's id", told.client_id && html`<code>${told.client_id}</code>`],
         ["Last seen", html`<${Since} time=${told.last_heartbeat} /> ago`],
         ["Lease", leaseText(lease, Boolean(check || checks?.some(({ kind }) => kind !== "reported")), checks)],
-        ["Check", check ? checkText(check) : !checks && "none: heartbeats only"],
+        ["Check", check ? html`${checkText(check)}<${Body} probe=${probeOf("")} />` : !checks && "none: heartbeats only"],
         ["Drained", drained && html`<${Since} time=${drained.at} /> ago: ${drained.reason || "no reason given"}`],
         ["Drain ends", drained && (drained.limit_seconds ? html`<${Until} time=${endOf(drained)} />` : "when ended manually")],
         ...LABELS.map((label) => [capitalized(label), told[label]]),
         ["Weight", told.weight],
         ["Tags", told.tags?.join(", ")],
         ["Registered", html`<${Since} time=${told.registered_at} /> ago`],
-        ["Processes", registrations > 1 && html`<${Processes} told=${told} />`],
+        ["Processes", registrations > 1 && `${registrations} processes have registered this address. They count as one instance, which stays until the last of them leaves.`],
       ]} />
-      ${checks && html`<h3>Checks</h3><${Known} rows=${checks.map((one) => [one.id, html`<${NamedCheck} one=${one} />`])} />`}
+      ${checks && html`<h3>Checks</h3><${Known} rows=${checks.map((one) => [one.id, html`<${NamedCheck} one=${one} probe=${probeOf(one.id)} />`])} />`}
       ${told.metadata && html`<h3>Metadata</h3><${Known} rows=${Object.entries(told.metadata).map(([key, value]) => [key, String(value)])} />`}
     </section>`;
 }
@@ -134,8 +140,10 @@ function Gone({ told, now }) {
   return html`
     <section class="card" aria-label="Registration">
       <p>${isExpired ? "The instance stopped sending heartbeats. A heartbeat within about a day brings it back."
+        : told.revivable ? "Another service took its address. If the instance still runs, its next heartbeat brings it back, and then both stay."
         : "The instance will not come back by itself: it must register again."}</p>
       <${Known} rows=${[
+        ["Client's id", told.client_id && html`<code>${told.client_id}</code>`],
         ["Why", causeText(told.cause)],
         ["When", html`<${Since} time=${told.at} /> ago`],
         ["Last seen", html`<${Since} time=${told.last_heartbeat} /> ago`],
@@ -155,8 +163,11 @@ export function Instance({ name, id }) {
     if (told && told.service_name !== name) replace(["services", told.service_name, id]);
   }, [told, name]);
   const at = told && address(told);
-  const now = told ? instances.get(at) : catalog.instance(name, id);
   const isGone = told?.status === "gone";
+  // Events show one instance of each address, which may be another one than this.
+  const speaker = told ? instances.get(at) : catalog.instance(name, id);
+  const isOther = speaker && told?.instances_at_address > 1 && speaker.service_id !== id;
+  const now = isOther ? { ...told, breaker_cause: speaker.breaker_cause, listed: speaker.listed && told.status === "healthy" } : speaker;
   const [level, word] = isGone ? ["warn", "gone"] : now ? judge(now) : ["calm", refused ? "unknown" : "…"];
   const site = now && !isGone && siteOf(now);
   const hindrance = forbidden(catalog, name);
@@ -171,7 +182,7 @@ export function Instance({ name, id }) {
     </div>
     ${hindrance ?? (refused && html`<p class="refused">${refused.status === 404 ? `No instance has the id ${id}. Removed instances are remembered for about a day.` : `This instance cannot be shown now: ${refused.message}.`}</p>`)}
     ${now && !isGone && html`
-      <p>${now.listed ? `This instance is listed: callers of ${name} can use it.` : `This instance is not listed: callers of ${name} do not see it.`}${" "}
+      <p>${now.listed ? `This instance is listed: callers of ${name} can use it.` : `This instance is not listed: callers of ${name} ${speaker.listed ? "get its address only for another instance there" : "do not see it"}.`}${" "}
         <span class="dim">${reason(now)} · <${Since} time=${isCut ? breaker?.since : now.since} /> ago</span></p>
       <${Buttons} id="instance" of=${[
         now.drain ? { label: "End the drain …", act: () => undrain(now), why: OBSTACLES.drain(name) }
@@ -180,6 +191,7 @@ export function Instance({ name, id }) {
       ].filter(Boolean)} />`}
     <${Explanation} query=${id} state=${state} without=${TOLD} />
     ${told && (isGone ? html`<${Gone} told=${told} now=${now} />` : html`<${Facts} told=${told} />`)}
+    ${(told?.instances_at_address > 1 || told?.registrations > 1) && html`<${Sharing} key=${at} name=${name} at=${at} state=${state} />`}
     ${now && !isGone && html`<${Breaker} one=${now} found=${breaker} /><${Host} one=${now} />`}
-    <${History} name=${name} state=${state} of=${(line) => line.service_id === id || address(line) === at} />`;
+    <${History} name=${name} state=${state} of=${(line) => line.service_id === id || (address(line) === at && !told?.instances_at_address)} />`;
 }

@@ -14,6 +14,7 @@ import { Policy } from "./policy.js";
 import { go, link, replace } from "./router.js";
 import { Filter } from "./services.js";
 import { may, session } from "./session.js";
+import { Sharing } from "./sharing.js";
 import { byLevel, hasBreakerCause, judge, reason } from "./verdicts.js";
 import { LongList, useNarrow } from "./virtual.js";
 import { LABELS, Mark, Since, address, capitalized, duration, plural } from "./words.js";
@@ -162,6 +163,7 @@ export function Service({ name, query }) {
     ${verdict
       ? html`<${Explanation} query=${name} state=${state} without=${["gone", "expired", "draining"]} /><${Instances} name=${name} instances=${instances} query=${kept} />`
       : html`<${Empty} name=${name} />`}
+    ${verdict && html`<${Sharing} key=${name} name=${name} state=${state} />`}
     <${History} name=${name} state=${state} />
     <${Policy} name=${name} />`;
 }

@@ -82,6 +82,6 @@ export function Services({ query }) {
     <${LongList} items=${rows} height=${isNarrow ? 64 : 44} keyOf=${(row) => row.name} label="Services"
       draw=${(row) => html`<${Row} ...${row} query=${kept} />`} />
     ${isKnown && !rows.length && (isFiltered
-      ? html`<p>No service matches this filter.</p>${kept.text && html`<${Explanation} query=${kept.text} />`}`
+      ? html`<p>No service matches this filter.</p>${kept.text && html`<${Explanation} query=${kept.text} withMatches />`}`
       : html`<p>Nothing is registered.</p>`)}`;
 }

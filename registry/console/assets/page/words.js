@@ -47,6 +47,7 @@ const CAUSES = [
   [/^registered elsewhere/, "its id was registered again with another address or service"],
   [/^merged with another spelling of its address/, "merged with an instance that has the same address, written differently"],
   [/^the same address as (.*)/, "merged with $1, which is the same address written differently"],
+  [/^waiting: machine /, "waiting for machine "],
   [/^waiting: /, "waiting for check "],
 ];
 

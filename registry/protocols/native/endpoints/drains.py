@@ -35,6 +35,9 @@ class DrainingApi(Endpoints):
         index = await self._context.drains.drain(
             service_id, wanted, deadline_s=deadline_s, name=judged_service(request)
         )
+        if others := self._context.drains.others_at(service_id):
+            text = "a drain belongs to the address, so it drains all instances of this"
+            warn(request, f"{text} service there: {others + 1}")
         return render.written_response(service_id, "draining", index)
 
     @handles("POST /instances/{service_id}/undrain")
@@ -44,6 +47,8 @@ class DrainingApi(Endpoints):
         index = await self._context.drains.undrain(
             service_id, deadline_s=deadline_s, name=judged_service(request)
         )
+        for text in self._context.drains.still_held(service_id):
+            warn(request, text)
         return render.written_response(service_id, "undrained", index)
 
     @handles("POST /hosts/{host}/drain")
@@ -64,6 +69,8 @@ class DrainingApi(Endpoints):
         host = parameters.HOST.read(request)
         deadline_s = await self._caught_up()
         done = await self._context.drains.undrain_host(host, deadline_s=deadline_s)
+        for text in await self._context.drains.still_held_at(host):
+            warn(request, text)
         return await self._done(host, "undrained", done, deadline_s)
 
     async def _request(self, request: web.Request) -> DrainRequest:

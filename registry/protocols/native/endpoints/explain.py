@@ -10,7 +10,7 @@ import orjson
 from aiohttp import web
 from msgspec.structs import asdict, replace
 
-from registry.catalog.records import POSITION_BITS, Lease
+from registry.catalog.records import POSITION_BITS
 from registry.errors import UnknownServiceId
 from registry.fields import NAME
 from registry.health.plan import Plan
@@ -18,15 +18,22 @@ from registry.http.access.grants import EVERY, Right
 from registry.http.answers import json_response, read_headers
 from registry.http.guard import may, permit, permit_found
 from registry.http.problems import problem_response
-from registry.model import CheckResult, Drain, Instance, Transition
+from registry.model import Drain, Instance, Transition
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options, parameters
-from registry.protocols.native.messages.render import instance_fields, timestamp
+from registry.protocols.native.messages.explained import (
+    explained_fields,
+    listed_fields,
+    machine_fields,
+    registered_as,
+)
+from registry.protocols.native.messages.render import timestamp
 from registry.protocols.registrations.checks import lenient_fields
 from registry.replication.readiness import degraded
 from registry.services.findings import Explanation
+from registry.services.machines import Sees
 from registry.services.refusals import Refusal
-from registry.services.why import Sees, cause_for, line_for
+from registry.services.why import Why, cause_for, line_for
 
 MAX_HISTORY = 50
 # The beginning of an IP address. Such a text would also be a valid service name.
@@ -60,6 +67,29 @@ class ExplainApi(Endpoints):
         document = {"service_name": name, "history": shown}
         return json_response(orjson.dumps(document), headers)
 
+    @handles("GET /services/{service_name}/registrations")
+    async def registrations(self, request: web.Request) -> web.Response:
+        """Every registration, where other lists have each address once."""
+        name = parameters.NAME.read(request)
+        wanted = parameters.values(options.REGISTRATIONS, request.query)
+        limit = wanted.pop("limit", options.SHOWN_REGISTRATIONS)
+        after = wanted.pop("after", "")
+        headers = await self._reach(request)
+        why = self._context.why
+        ids, total = await why.page(name, after=after, limit=limit + 1, **wanted)
+        found = filter(None, (registered_as(i, why) for i in ids[:limit]))
+        # An id may have moved to another service during the search.
+        own = (each for each in found if each.registration.name == name)
+        lane = self._context.pacer.lane("why")
+        document: dict[str, object] = {
+            "service_name": name,
+            "total": total,
+            "registrations": [listed_fields(i, why) async for i in lane.paced(own)],
+        }
+        if len(ids) > limit:
+            document["next"] = ids[limit - 1]
+        return json_response(orjson.dumps(document), headers)
+
     @handles("GET /instances/{service_id}")
     async def instance(self, request: web.Request) -> web.Response:
         """One registration, also after its end."""
@@ -69,18 +99,19 @@ class ExplainApi(Endpoints):
             # The id may have moved to another service during the wait.
             permit_found(request, Right.DISCOVER, name)
         catalog = self._context.catalog
-        instance, lease = catalog.instance(service_id), catalog.lease(service_id)
+        why = self._context.why
+        instance, lease = registered_as(service_id, why), catalog.lease(service_id)
         if instance is not None and lease is not None:
             r = lease.registration
-            fields = _shown(_seen_from(lease, instance, catalog.results(service_id)))
+            fields = explained_fields(instance, why)
             fields["lease"] = {
                 "ttl_seconds": r.ttl_seconds,
                 "last_heartbeat": timestamp(lease.heartbeat_ms),
                 "expired": lease.expired,
                 "renewed_index": lease.renewed_at >> POSITION_BITS,
             }
-            plan = self._context.why.plan(replace(r, checks=()))
-            fields["check"] = None if plan is None else _plan(plan)
+            plans = why.plans(replace(r, checks=()))
+            fields["check"] = _plan(plans[0]) if plans else None
             drain = self._context.discovery.drain(instance)
             fields["drain"] = None if drain is None else _drain(drain)
             return json_response(orjson.dumps(fields), headers)
@@ -99,19 +130,22 @@ class ExplainApi(Endpoints):
             "at": timestamp(gone.at_ms),
             "last_heartbeat": timestamp(gone.heartbeat_ms),
             "registered_at": timestamp(r.registered_at_ms),
+            "revivable": catalog.holder(service_id) is not None,
         }
+        if client_id := why.client_id(service_id):
+            fields["client_id"] = client_id
         return json_response(orjson.dumps(fields), headers)
 
     @handles("GET /why")
     async def why(self, request: web.Request) -> web.Response:
         asked = options.QUESTION.read(request.query) or ""
         headers = await self._reach(request)
-        sees = _sees(request)
-        explanation = await self._context.why.explain(asked, sees)
+        why, is_exact = self._context.why, bool(options.EXACT.read(request.query))
+        explanation = await why.explain(asked, _sees(request), is_exact=is_exact)
         if explanation.matched == "nothing":
             # The question may match something that the client is not allowed to see.
             permit(request, Right.DISCOVER, _service_of(asked))
-        return json_response(orjson.dumps(_document(explanation)), headers)
+        return json_response(orjson.dumps(_document(explanation, why)), headers)
 
     @handles("GET /refusals")
     async def refusals(self, request: web.Request) -> web.Response:
@@ -139,21 +173,6 @@ def _service_of(query: str) -> str:
     return query if is_name and _IP.match(query) is None else EVERY
 
 
-def _seen_from(
-    lease: Lease, instance: Instance, results: tuple[CheckResult, ...]
-) -> Instance:
-    """Return the instance with the fields of one of its registrations.
-
-    Only status and cause belong to the instance.
-    """
-    return replace(
-        instance,
-        registration=lease.registration,
-        last_heartbeat_ms=lease.heartbeat_ms,
-        results=results,
-    )
-
-
 def _plan(plan: Plan) -> dict[str, object]:
     return {
         "kind": plan.kind,
@@ -167,7 +186,7 @@ def _plan(plan: Plan) -> dict[str, object]:
     }
 
 
-def _document(of: Explanation) -> dict[str, object]:
+def _document(of: Explanation, why: Why) -> dict[str, object]:
     view = of.view
     return {
         "query": of.query,
@@ -177,7 +196,8 @@ def _document(of: Explanation) -> dict[str, object]:
         "findings": [
             {"code": f.code, "text": f.text, "advice": f.advice} for f in of.findings
         ],
-        "instances": [_found(i, of) for i in of.instances],
+        "instances": [_found(i, of, why) for i in of.instances],
+        "machines": [machine_fields(machine, why) for machine in of.machines],
         "drains": [{"service_id": i, **_drain(d)} for i, d in of.drains],
         "gone": [_line(t) for t in of.gone],
         "history": [_line(t) for t in of.history],
@@ -194,19 +214,12 @@ def _document(of: Explanation) -> dict[str, object]:
     }
 
 
-def _found(instance: Instance, of: Explanation) -> dict[str, object]:
-    fields = _shown(instance)
-    ids = of.sharing.get(instance.registration.service_id)
-    return fields if ids is None else fields | {"service_ids": ids}
-
-
-def _shown(instance: Instance) -> dict[str, object]:
-    fields = instance_fields(instance)
-    fields["service_name"] = instance.registration.name
-    fields["cause"] = instance.cause
-    if instance.since_ms:  # 0 if an older version has written it.
-        fields["since"] = timestamp(instance.since_ms)
-    fields["registrations"] = instance.registrations
+def _found(instance: Instance, of: Explanation, why: Why) -> dict[str, object]:
+    fields = explained_fields(instance, why)
+    if ids := of.sharing.get(instance.registration.service_id):
+        fields["service_ids"] = ids
+        if client_ids := {i: of.client_ids[i] for i in ids if i in of.client_ids}:
+            fields["client_ids"] = client_ids
     return fields
 
 

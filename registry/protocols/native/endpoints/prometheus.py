@@ -4,6 +4,7 @@ The format: https://prometheus.io/docs/prometheus/latest/http_sd/. The labels ar
 those of Prometheus' discovery by Consul, which its users know. Unhealthy instances are
 targets, too, or they would disappear from the graphs when they matter most. After an
 error Prometheus keeps its targets, so an answer has the whole list or is an error.
+Separate instances at one address are a target each, as each has its own labels.
 """
 
 import asyncio
@@ -91,7 +92,7 @@ class PrometheusApi(Endpoints):
         """
         discovery = self._context.discovery
         candidates = chain.from_iterable(
-            discovery.candidates(name, wanted).instances
+            discovery.every_candidate(name, wanted)
             for name in (discovery.names() if names is None else sorted(names))
         )
         matching: list[Instance] = []

@@ -61,6 +61,8 @@ MAX_PAGE = 1_000
 # The default limits of ``GET /refusals`` and ``GET /history``.
 SHOWN_REFUSALS = 100
 SHOWN_CHANGES = 50
+# The default limit of a page of registrations.
+SHOWN_REGISTRATIONS = 100
 
 DEFAULT_WAIT_S = 30.0
 MAX_WAIT_S = 600.0
@@ -362,10 +364,32 @@ def _question(given: list[str], field: str, _: object) -> str:
 QUESTION = Option(
     "q",
     Kind(_question, text(MAX_QUERY_CHARS, 1).schema),
-    "A service, a `service_id`, a host or `host:port`",
+    "A service, a `service_id`, a client's own id, `host:port`, a host or a machine",
     is_required=True,
     may_repeat=True,
 )
+EXACT = Option(
+    "exact", _FLAG, "Do not search among the ids of other protocols' clients"
+)
+
+
+def _address(value: str, field: str, _: object) -> tuple[str, int]:
+    place = split_host_port(value)
+    if len(value) > MAX_CURSOR_CHARS or place is None:
+        raise invalid(field, "must be HOST:PORT")
+    return place
+
+
+REGISTRATIONS: tuple[Option[Any], ...] = (
+    Option(
+        "address",
+        Kind(_address, pattern_schema(".+:[0-9]{1,5}")),
+        "Only registrations at this `host:port`",
+    ),
+    Option("shared", _FLAG, "Only at addresses that have several registrations"),
+    *PAGE,
+)
+TROUBLED = Option("troubled", _FLAG, "Only machines that are not healthy")
 REFUSED_NAME = Option(
     "name", STRING, "Only writes for this service, id or host", if_empty=IGNORED
 )

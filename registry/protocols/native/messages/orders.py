@@ -58,6 +58,9 @@ DRAIN_SCHEMA = described("DrainOrder", "The reason, and a time limit.", _DRAIN)
 BREAKER_SCHEMA = described(
     "BreakerOrder", "The reason, and a time limit. A reset needs no reason.", _BREAKER
 )
+MAINTENANCE_SCHEMA = described(
+    "MaintenanceOrder", "The reason. A maintenance has no time limit.", (_REASON,)
+)
 _KNOWN_OF_DRAIN, _KNOWN_OF_BREAKER = KnownFields(_DRAIN), KnownFields(_BREAKER)
 
 
@@ -66,6 +69,14 @@ def drain(body: bytes, warn: Warn = ignore) -> DrainRequest:
     sent, _ = _KNOWN_OF_DRAIN.renamed(optional_object(body), warn)
     found = Reading(sent).values(_DRAIN)
     return DrainRequest(limit_seconds=found.pop("seconds", 0.0), **found)
+
+
+def maintenance(body: bytes, warn: Warn = ignore) -> str:
+    """Parse the optional body of a machine's maintenance; return the reason."""
+    wanted = drain(body, warn)
+    if wanted.limit_seconds:
+        raise invalid("seconds", "is only for drains: a maintenance has no time limit")
+    return wanted.reason
 
 
 def breaker(action: Action, body: bytes, warn: Warn = ignore) -> Order:

@@ -138,6 +138,15 @@ HOST: InPath[str] = InPath(
     tested(HOST_RULE, pattern_schema(limits.HOST_PATTERN), is_host),
     "The host, as it was registered",
 )
+MACHINE: InPath[str] = InPath(
+    "machine",
+    tested(
+        f"must have 1 to {limits.MAX_HOST_LENGTH} printable characters",
+        text(limits.MAX_HOST_LENGTH, 1).schema,
+        lambda name: len(name) <= limits.MAX_HOST_LENGTH and name.isprintable(),
+    ),
+    "The name of the machine, or one of its addresses",
+)
 ACTION = InPath("action", one_of(Action), "The new state of the breaker")
 NODE_ID = InPath(
     "node_id", Kind(_node_id, text(63, 1).schema), "The name of the replica"
@@ -145,4 +154,4 @@ NODE_ID = InPath(
 # These two are looked up without a check.
 _INSTANCE = InPath("instance", report_rules.INSTANCE, "The `service_id` or `host:port`")
 _FILE = InPath("file", text(63, 1), "A file that the page names")
-PATH = {p.name: p for p in (NAME, ID, HOST, ACTION, NODE_ID, _INSTANCE, _FILE)}
+PATH = {p.name: p for p in (NAME, ID, HOST, MACHINE, ACTION, NODE_ID, _INSTANCE, _FILE)}

@@ -65,15 +65,17 @@ def instance_fields(instance: Instance) -> dict[str, object]:
         fields["check"] = fields_of(registration.check, registration.host)
     if registration.checks:
         fields["checks"] = list(
-            map(_check_fields, registration.checks, instance.results)
+            map(check_fields, registration.checks, instance.results)
         )
     fields["registered_at"] = timestamp(registration.registered_at_ms)
     fields["generation"] = registration.generation
+    if registration.is_separate:
+        fields["separate"] = True
     return fields
 
 
-def _check_fields(check: NamedCheck, result: CheckResult) -> dict[str, object]:
-    # Nothing of its request: URL, headers and body may hold secrets.
+def check_fields(check: NamedCheck, result: CheckResult) -> dict[str, object]:
+    """Return a check's result. Its URL, headers and body may hold secrets."""
     return {
         "id": check.id,
         "name": check.name,

@@ -111,6 +111,7 @@ class Shown(Struct, kw_only=True):
     checks: list[NamedCheck] | UnsetType = UNSET
     registered_at: datetime
     generation: int
+    separate: bool | UnsetType = UNSET
     since: datetime | UnsetType = UNSET
 
 
@@ -206,19 +207,37 @@ class Plan(Struct):
     lenient: bool | UnsetType = UNSET
 
 
+class Probe(Struct):
+    """How one check is probed. `check_id` is empty for a check without an id.
+
+    `body` is the beginning of its last failing answer, if that is kept.
+    """
+
+    check_id: str
+    kind: str
+    interval_seconds: float
+    timeout_seconds: float
+    failures: int
+    successes: int
+    body: str | UnsetType = UNSET
+
+
 class Living(Shown, kw_only=True):
     """A present registration. `check` is null if it has only named `checks`."""
 
     service_name: str
     cause: str
     registrations: int
+    client_id: str | UnsetType = UNSET
+    instances_at_address: int | UnsetType = UNSET
+    probes: list[Probe] | UnsetType = UNSET
     lease: Lease
     check: Plan | None
     drain: Drain | None
 
 
 class Gone(Struct):
-    """A registration that has ended."""
+    """A registration that has ended. If it is `revivable`, a heartbeat revives it."""
 
     service_id: str
     service_name: str
@@ -229,17 +248,106 @@ class Gone(Struct):
     at: datetime
     last_heartbeat: datetime
     registered_at: datetime
+    revivable: bool
+    client_id: str | UnsetType = UNSET
 
 
-class Found(Instance, kw_only=True):
-    """An instance that the question is about.
+class Registered(Instance, kw_only=True):
+    """A registration, with the status of its instance.
 
-    `service_ids` is there if it has several registrations, the oldest first.
+    `client_id` is there if its client knows it by another id, and
+    `instances_at_address` if its service has several instances at that address.
     """
 
     service_name: str
     registrations: int
+    client_id: str | UnsetType = UNSET
+    instances_at_address: int | UnsetType = UNSET
+
+
+class Registrations(Struct):
+    """Registrations, sorted by id. ``next`` is the ``after`` of the next page."""
+
+    service_name: str
+    total: int
+    registrations: list[Registered]
+    next: str | UnsetType = UNSET
+
+
+class MachineSummary(Struct):
+    """A machine. `services` are those that its checks and its maintenance reach.
+
+    `taken_off` counts the instances that it keeps out of the list.
+    """
+
+    name: str
+    addresses: list[str]
+    status: Status
+    cause: str
+    services: list[str]
+    instance_count: int
+    taken_off: int
+
+
+class Machines(Struct):
+    """Machines, sorted by name. ``next`` is the ``after`` of the next page."""
+
+    machines: list[MachineSummary]
+    next: str | UnsetType = UNSET
+
+
+class MachineCheck(NamedCheck):
+    """A check of a machine, the services that it reaches, and how it is probed."""
+
+    services: list[str]
+    interval_seconds: float | UnsetType = UNSET
+    timeout_seconds: float | UnsetType = UNSET
+    failures: int | UnsetType = UNSET
+    successes: int | UnsetType = UNSET
+    body: str | UnsetType = UNSET
+
+
+class Maintenance(Struct):
+    """A maintenance of a machine, and the services that it reaches."""
+
+    reason: str
+    since: datetime
+    services: list[str]
+
+
+class Machine(MachineSummary):
+    """A machine with its checks and its maintenance."""
+
+    metadata: dict[str, MetadataValue]
+    checks: list[MachineCheck]
+    maintenance: list[Maintenance]
+
+
+class MachineWithInstances(Machine):
+    """A machine with up to 1,000 of its instances, those with problems first."""
+
+    instances: list[Registered]
+
+
+class MachineWritten(Struct):
+    """How many instances a maintenance reaches, or how many records are gone."""
+
+    name: str
+    instances: int | UnsetType = UNSET
+    ended: int | UnsetType = UNSET
+    removed: int | UnsetType = UNSET
+
+
+class Found(Registered, kw_only=True):
+    """An instance that the question is about.
+
+    `service_ids` is there if it has several registrations, the oldest first.
+    `client_ids` has the ids that their clients know, where those differ.
+    """
+
     service_ids: list[str] | UnsetType = UNSET
+    client_ids: dict[str, str] | UnsetType = UNSET
+    probes: list[Probe] | UnsetType = UNSET
 
 
 class Counts(Struct):
@@ -294,6 +402,7 @@ class Why(Struct):
     counts: Counts
     findings: list[Finding]
     instances: list[Found]
+    machines: list[Machine]
     drains: list[Drain]
     gone: list[Transition]
     history: list[Transition]

@@ -31,8 +31,9 @@ from registry.protocols.native.stream.event_text import (
 )
 from registry.replication.context import ReplicaContext
 from registry.services.discovery import Discovery
+from registry.services.machines import Sees
 from registry.services.watch import Change, Watch
-from registry.services.why import Sees, sees_all
+from registry.services.why import sees_all
 
 START = "start"
 TOO_OLD = "too_old"

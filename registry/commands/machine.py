@@ -1,0 +1,117 @@
+"""`registry machine`: list machines, and take their instances out of the list."""
+
+from collections.abc import Iterator
+
+import click
+
+from registry.commands.answer import JsonAnswer, objects_in
+from registry.commands.failures import WrongSetting
+from registry.commands.known_names import machine_names
+from registry.commands.options import reason_option
+from registry.commands.output import plain, print_json, print_objects, print_result, say
+from registry.commands.registrations import say_warnings, to_copy
+from registry.commands.replicas import (
+    ask,
+    ask_pages,
+    parse_urls,
+    path_of,
+    target_options,
+)
+from registry.commands.why import machine_line, probe_lines
+
+COLUMNS = ("name", "addresses", "status", "instances", "taken off", "cause")
+INSTANCE_COLUMNS = ("service", "service_id", "address", "status", "cause")
+
+_name_argument = click.argument("name", shell_complete=machine_names)
+
+
+@click.group()
+def machine() -> None:
+    """List the machines that instances run on, or begin a maintenance."""
+
+
+@machine.command("list")
+@target_options
+def list_(url: str, output: str) -> None:
+    """List the machines that have a description, checks or a maintenance."""
+    listed = ask_pages(parse_urls(url), "machines")
+    if output == "json":
+        print_json({"machines": listed})
+    elif listed:
+        print_objects(COLUMNS, listed, instances="instance_count")
+    else:
+        say("no machine has a record; `registry why HOST` shows what is on a host")
+
+
+@machine.command()
+@_name_argument
+@target_options
+def show(name: str, url: str, output: str) -> None:
+    """Show the checks and the instances of a machine, by its name or address."""
+    answer = ask(parse_urls(url), "GET", _path(name), has="instances")
+    print_result(output, answer.body, *_lines(answer))
+    if output != "json" and (instances := answer.items("instances")):
+        print_objects(INSTANCE_COLUMNS, instances, service="service_name")
+        if len(instances) != (count := answer.field("instance_count")):
+            say(f"these are {len(instances)} of {plain(count)} instances")
+
+
+def _lines(answer: JsonAnswer) -> Iterator[str]:
+    yield machine_line(answer.fields())
+    for field in ("addresses", "metadata", "services"):
+        if value := answer.field(field):
+            yield f"{field}: {plain(value)}"
+    for one in objects_in(answer.field("maintenance")):
+        whose = f"for {plain(one.get('services'))} since {plain(one.get('since'))}"
+        yield f"maintenance {whose}: {plain(one.get('reason'))}"
+    for check in objects_in(answer.field("checks")):
+        state = f"{plain(check.get('state'))} since {plain(check.get('since'))}"
+        yield f"check {plain(check.get('id'))} is {state}: {plain(check.get('output'))}"
+        if "interval_seconds" in check:
+            yield from probe_lines(check)
+
+
+@machine.command()
+@_name_argument
+@click.option("--end", is_flag=True, help="End the maintenance.")
+@reason_option()
+@target_options
+def maintenance(
+    name: str, reason: str | None, url: str, output: str, *, end: bool
+) -> None:
+    """Take the instances on a machine out of the list, also those that come later.
+
+    It reaches only the services that your token may register.
+    """
+    urls, path = parse_urls(url), _path(name, "maintenance")
+    if end and reason:
+        raise WrongSetting("--reason is for the beginning of a maintenance")
+    if end:
+        answer = ask(urls, "DELETE", path, has="ended")
+        is_over = answer.field("ended") or answer.repeated
+        text = "the maintenance is over" if is_over else "it was not in maintenance"
+    else:
+        body = {"reason": reason} if reason else {}
+        answer = ask(urls, "PUT", path, body, has="instances")
+        count = answer.field("instances")
+        back = to_copy("machine", "maintenance", answer.name("name"), "--end")
+        instances = f"{plain(count)} instance{'s' * (count != 1)}"
+        text = f"in maintenance with {instances}; {back} ends it"
+    say_warnings(answer)
+    print_result(output, answer.body, f"{answer.name('name')}: {text}")
+
+
+@machine.command()
+@_name_argument
+@target_options
+def remove(name: str, url: str, output: str) -> None:
+    """Remove a machine with its checks and its maintenance. Its instances stay."""
+    answer = ask(parse_urls(url), "DELETE", _path(name), has="removed")
+    say_warnings(answer)
+    print_result(output, answer.body, f"{answer.name('name')} removed")
+
+
+def _path(name: str, *more: str) -> str:
+    if not name.strip("."):
+        raise WrongSetting("NAME must be the name or an address of a machine")
+    return path_of("machines", name, *more)
