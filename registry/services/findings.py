@@ -58,7 +58,7 @@ CAUSES = (
 # The same for a named check that is probed, by a phrase of its output.
 OUTPUTS = (("certificate", "check_tls"), ("TLS", "check_tls"), *CAUSES)
 # In the output of a probe that got an answer with the wrong status.
-_BY_STATUS = re.compile(r"\b(HTTP|status|answered) [1-5]\d\d\b")
+_BY_STATUS = re.compile(r"(^|: )[1-5]\d\d($| \()")
 _FAILED_TOO_LONG = "deregistered: failing for"
 
 # What a breaker means for its instance; "since" and the time follow.

@@ -280,6 +280,7 @@ class Why:
             *(machine.instances for machine in machines),
         )
         found = list({each.registration.service_id: each for each in on_it}.values())
+        found.sort(key=lambda each: each.registration.generation)
         left = [] if found else _seen(catalog.gone_from(query), sees)
         kind = "host" if found or left or machines else "nothing"
         return _Match(kind, found, left, machines)

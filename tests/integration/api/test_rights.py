@@ -41,6 +41,7 @@ PERMITTED = {
     "no token": set(ROLES),
     "any token": set(ROLES) - {"nobody"},
     "`register`": {"register", "admin"},
+    "`register` for any service": {"other service", "register", "admin"},
     "`discover`": {"discover", "discover all", "admin"},
     '`discover = ["*"]`': {"discover all", "admin"},
     "`report` or `discover`": {"report", "discover", "discover all", "admin"},
@@ -79,6 +80,7 @@ class Client:
             ("service_name", name),
             ("service_id", "id"),
             ("host", host),
+            ("machine", host),
             ("instance", f"{host}:80"),
             ("action", "open"),
             ("node_id", "b"),
@@ -142,6 +144,11 @@ async def test_a_refusal_names_the_line_that_permits_the_request(name: str) -> N
                     entry["discover"] = ["other", name]
                     shop.entry(entry)
                     assert await shop.send(route, name) != refused
+                    continue
+                if found[1] == "the service in register":  # Any service will do.
+                    assert "register" not in entry
+                    entry["register"] = [name]
+                    shop.entry(entry)
                     continue
                 line = tomllib.loads(found[1])
                 assert not line.items() <= entry.items(), (route, refused)

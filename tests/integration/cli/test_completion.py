@@ -51,6 +51,8 @@ def catalog(*services: str) -> Iterator[str]:
                 if query["status"] == ["all"] or name == DRAINED
             ]
             return 200, json.dumps(targets)
+        if path == "/machines":
+            return 200, json.dumps({"machines": [{"name": "db-1"}, {"name": "web-1"}]})
         if path == "/cluster":
             return 200, json.dumps({"members": [{"node_id": "a"}, {"node_id": "b"}]})
         return 404, "{}"
@@ -89,6 +91,7 @@ def suggested(line: str, url: str, *, breaks: str = "") -> list[str]:
         ("registry drain shop-2", ["shop-2-1"]),
         ("registry deregister 10.0.0.2", ["10.0.0.2:9000"]),
         ("registry undrain ", ["10.0.0.1:9000", "shop-1"]),
+        ("registry machine show d", ["db-1"]),
         ("registry member remove ", ["a", "b"]),
         ("registry services --output=j", ["--output=json"]),
     ],

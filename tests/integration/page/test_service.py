@@ -218,7 +218,7 @@ async def test_an_instance_is_shown_with_its_end_and_its_successor() -> None:
 
         await _register(harness, 1, service_id="shop-1b")
         await page.until(_shows("2 processes have registered this address"))
-        await page.until(_shows("The others: shop-1b"))
+        await page.until(_shows("shop-1b 10.0.0.1:80"))
         await harness.request("DELETE", "/deregister/shop-1")
         await page.until(_shows("it must register again"))
         await page.click("main a", "shop-1b")

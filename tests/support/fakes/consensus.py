@@ -137,6 +137,11 @@ class FakeConsensus:
         """Let the members have agreed on a schema."""
         self._view = replace(self._view, written_schema=schema)
 
+    def stand_alone(self, url: str) -> None:
+        """Be the only member, at this address, for commands that ask all members."""
+        own = replace(self._view.members[0], advertise=url)
+        self._view = replace(self._view, members=(own,))
+
     def elect_all(self) -> None:
         """Let all members be there, in contact, and well."""
         members = tuple(

@@ -1,0 +1,50 @@
+"""Registrations that share an address, and the bodies of failed checks, in a browser."""
+
+import pytest
+
+from tests.integration.api.crowds import DB, SLOW, fail, separate, serving
+from tests.support.machine.browser import browsing
+
+pytestmark = pytest.mark.browser
+
+MARKUP = '{"db": "pool exhausted"} <img src=x onerror=alert(1)>'
+
+
+def _shows(text: str) -> str:
+    return f"document.body.innerText.includes({text!r})"
+
+
+async def test_an_instance_behind_another_shows_its_own_state_and_body() -> None:
+    async with serving() as harness, browsing() as page:
+        await separate(harness, "pg-master", checks=(DB, SLOW), tags=("master",))
+        await separate(
+            harness, "pg-replica", annotations=(("consul.id", "pg replica"),)
+        )
+        await fail(harness, "pg-master", MARKUP)
+        await page.open(f"{harness.url}/#/services/pg")
+
+        await page.until(_shows("client's id pg replica"))
+        await page.click(".sharing a", "pg-master")
+
+        await page.until(_shows(MARKUP))
+        await page.until(_shows("get its address only for another instance there"))
+        await page.until(_shows("Every 0.5 s, time-out 30 s. Unhealthy after 10"))
+        await page.until(_shows("healthy again after 4 passes"))
+        await page.until(_shows("pg-replica 10.0.0.5:5432 healthy"))
+        mark = "document.querySelector('.title .mark').textContent"
+        assert await page.tell(mark) == "unhealthy"
+        assert await page.tell("document.querySelectorAll('main img').length") == 0
+
+
+async def test_many_come_in_pages_and_the_search_finds_a_clients_id() -> None:
+    async with serving() as harness, browsing() as page:
+        await separate(harness, "a", annotations=(("consul.id", "my target"),))
+        await separate(harness, *(f"t-{number:02}" for number in range(59)))
+        await page.open(f"{harness.url}/#/services/pg")
+
+        await page.until(_shows("1 to 50 of 60 registrations"))
+        await page.click(".sharing button", "Next")
+        await page.until(_shows("51 to 60 of 60 registrations"))
+
+        await page.tell("location.hash = '#/services?text=my+target'")
+        await page.until(_shows("my target names 1 instance"))
