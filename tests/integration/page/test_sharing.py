@@ -1,4 +1,4 @@
-"""Registrations that share an address, and the bodies of failed checks, in a browser."""
+"""Registrations that share an address, and bodies of failed checks, in a browser."""
 
 import pytest
 
