@@ -27,13 +27,13 @@ _name_argument = click.argument("name", shell_complete=machine_names)
 
 @click.group()
 def machine() -> None:
-    """List the machines that instances run on, or begin a maintenance."""
+    """List machines, or put one into maintenance."""
 
 
 @machine.command("list")
 @target_options
 def list_(url: str, output: str) -> None:
-    """List the machines that have a description, checks or a maintenance."""
+    """List the machines that have a record."""
     listed = ask_pages(parse_urls(url), "machines")
     if output == "json":
         print_json({"machines": listed})
@@ -47,7 +47,10 @@ def list_(url: str, output: str) -> None:
 @_name_argument
 @target_options
 def show(name: str, url: str, output: str) -> None:
-    """Show the checks and the instances of a machine, by its name or address."""
+    """Show the checks and the instances of a machine.
+
+    NAME is its name or one of its addresses.
+    """
     answer = ask(parse_urls(url), "GET", _path(name), has="instances")
     print_result(output, answer.body, *_lines(answer))
     if output != "json" and (instances := answer.items("instances")):
@@ -79,9 +82,10 @@ def _lines(answer: JsonAnswer) -> Iterator[str]:
 def maintenance(
     name: str, reason: str | None, url: str, output: str, *, end: bool
 ) -> None:
-    """Take the instances on a machine out of the list, also those that come later.
+    """Take the instances on a machine out of the list.
 
-    It reaches only the services that your token may register.
+    It holds for later instances, too. It reaches only the services that your token may
+    register.
     """
     urls, path = parse_urls(url), _path(name, "maintenance")
     if end and reason:
@@ -105,7 +109,10 @@ def maintenance(
 @_name_argument
 @target_options
 def remove(name: str, url: str, output: str) -> None:
-    """Remove a machine with its checks and its maintenance. Its instances stay."""
+    """Remove a machine with its checks and its maintenance.
+
+    Its instances stay.
+    """
     answer = ask(parse_urls(url), "DELETE", _path(name), has="removed")
     say_warnings(answer)
     print_result(output, answer.body, f"{answer.name('name')} removed")

@@ -187,7 +187,7 @@ _IN_MODEL = {
 }
 SCHEMA = list_schema(
     described(
-        "NamedCheck",
+        "NewCheck",
         "One of several checks. It needs a `kind` or a `path`. Defaults come from the"
         " registry's settings.",
         _TABLE,

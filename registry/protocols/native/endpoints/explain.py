@@ -197,7 +197,6 @@ def _document(of: Explanation, why: Why) -> dict[str, object]:
             {"code": f.code, "text": f.text, "advice": f.advice} for f in of.findings
         ],
         "instances": [_found(i, of, why) for i in of.instances],
-        "machines": [machine_fields(machine, why) for machine in of.machines],
         "drains": [{"service_id": i, **_drain(d)} for i, d in of.drains],
         "gone": [_line(t) for t in of.gone],
         "history": [_line(t) for t in of.history],
@@ -211,6 +210,7 @@ def _document(of: Explanation, why: Why) -> dict[str, object]:
             "index": view.applied_index,
             "degraded": degraded(view),
         },
+        "machines": [machine_fields(machine, why) for machine in of.machines],
     }
 
 
