@@ -1,8 +1,11 @@
 """`checks` in a registration, reports by heartbeat, and the rights of their probes."""
 
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
 import pytest
+from aiohttp import ClientSession, UnixConnector
 
 from registry.catalog.commands import SEPARATE_INSTANCES
 from registry.model import FROM_ELSEWHERE, NamedCheck, Registration, Status
@@ -287,3 +290,18 @@ async def test_what_is_obeyed_causes_no_warning(
 ) -> None:
     async with finalized(plain=plain) as api:
         assert not warnings(await register(api, **fields))
+
+
+@on_both_paths
+async def test_client_of_the_unix_socket_is_local_but_has_no_address(
+    plain: bool,
+) -> None:
+    with TemporaryDirectory() as folder:
+        path = Path(folder) / "admin.sock"
+        async with (
+            finalized(plain=plain, admin_socket=path) as api,
+            ClientSession(connector=UnixConnector(str(path))) as session,
+            session.post("http://x/register", json=SHOP | {"checks": [POST]}) as answer,
+        ):
+            assert answer.status == 200
+            assert (stored(api).origin, stored(api).checks[0].headers) == ("", ())
