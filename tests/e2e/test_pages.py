@@ -292,12 +292,15 @@ def test_services_are_copied_by_the_command_of_the_page(
             copying.wait(END_S)
 
 
+@pytest.mark.parametrize("shown", blocks("json", "docs/health.md"), ids=("one", "list"))
 def test_the_registration_with_a_check_is_taken(
-    cluster: ProcessCluster, closed_port: int
+    cluster: ProcessCluster, closed_port: int, shown: str
 ) -> None:
-    (shown,) = blocks("json", "docs/health.md")
     # The leader checks it, so the address must be one of this test.
     fields = orjson.loads(shown) | {"host": LOOPBACK, "port": closed_port}
+    for check in fields.get("checks", ()):
+        if "port" in check:
+            check["port"] = closed_port
 
     with registered(cluster, **fields) as service_id:
         assert listed(cluster.urls[0], "shop") == {service_id}
