@@ -59,6 +59,8 @@ class ProbeJudge:
         self.now_s = now_s
         self._series: dict[tuple[str, str, str], Series] = {}
         self._really_failed: set[tuple[str, str]] = set()
+        # The replicas that could not reach each check.
+        self._blind: dict[tuple[str, str], set[str]] = {}
 
     def begins(
         self, node_id: str, term: int, check: NamedCheck, life: object | None
@@ -84,6 +86,13 @@ class ProbeJudge:
     def really_failed(self, check: NamedCheck) -> None:
         """A probe has reached the service, and failed."""
         self._really_failed.add((check.path, check.id))
+
+    def not_reached(self, node_id: str, check: NamedCheck) -> None:
+        """Two replicas that are blind one after the other can be a majority."""
+        blind = self._blind.setdefault((check.path, check.id), set())
+        blind.add(node_id)
+        if len(blind) > 1:
+            self.really_failed(check)
 
     def changes(
         self, check: NamedCheck, decision: Decision, *, to_passing: bool, is_alone: bool
@@ -152,7 +161,9 @@ class CheckProber:
         self, service_id: str, check: NamedCheck, timeout_s: float
     ) -> ProbeResult:
         await asyncio.sleep(self._random.uniform(*TAKES_S))
-        if not self._net.is_blind(self._node_id):
+        if self._net.is_blind(self._node_id):
+            self._probes.not_reached(self._node_id, check)
+        else:
             if self._probes.passes[service_id][check.id]:
                 return ProbeResult(passed=True, cause="200")
             self._probes.really_failed(check)
