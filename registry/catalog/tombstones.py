@@ -10,6 +10,7 @@ from collections import OrderedDict
 
 import msgspec
 
+from registry.catalog.cause_texts import REPLACED
 from registry.catalog.indexes import Substitutes
 from registry.catalog.records import Lease, When
 from registry.model import Drain, Registration, ServiceId, Status
@@ -46,14 +47,21 @@ def gone_of(lease: Lease, status: Status, cause: str, when: When) -> Gone:
     )
 
 
+def _reviving_checks(gone: Gone) -> list[str]:
+    if not gone.cause.startswith(REPLACED):
+        return []
+    return [check.id for check in gone.registration.checks if check.is_reported]
+
+
 class GoneList:
     """Tombstones, in the order in which the registrations ended.
 
-    Invariant: ``size_bytes`` and ``substitutes`` are derived from ``entries``, and each
-    id in ``maintenance`` has an entry.
+    Invariant: ``size_bytes``, ``substitutes`` and ``by_check`` are derived from
+    ``entries``, and each id in ``maintenance`` has an entry.
     """
 
     __slots__ = (
+        "by_check",
         "entries",
         "maintenance",
         "max_bytes",
@@ -72,6 +80,8 @@ class GoneList:
         self.maintenance: dict[ServiceId, Drain] = {}
         self.size_bytes = 0
         self.substitutes = Substitutes()
+        # Those that lost their address, under the ids of their reported checks.
+        self.by_check: dict[str, dict[ServiceId, None]] = {}
 
     def __len__(self) -> int:
         return len(self.entries)
@@ -91,6 +101,8 @@ class GoneList:
         self.entries[gone.registration.service_id] = gone
         self.size_bytes += gone.size_bytes
         self.substitutes.add(gone.registration)
+        for check_id in _reviving_checks(gone):
+            self.by_check.setdefault(check_id, {})[gone.registration.service_id] = None
 
     def remember(self, gone: Gone) -> None:
         """Add the newest tombstone, and remove the oldest if there are too many."""
@@ -109,6 +121,11 @@ class GoneList:
         self.size_bytes -= gone.size_bytes
         self.maintenance.pop(service_id, None)
         self.substitutes.remove(gone.registration)
+        for check_id in _reviving_checks(gone):
+            owners = self.by_check.get(check_id, {})
+            owners.pop(service_id, None)
+            if not owners:
+                self.by_check.pop(check_id, None)
         return True
 
     def forget_before(self, position: int, max_count: int) -> int:

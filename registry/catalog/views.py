@@ -207,6 +207,14 @@ class Catalog:
         """Return the registrations that have a check with this id; no copy."""
         return self._state.results.owners(check_id)
 
+    def replaced_with(self, check_id: str) -> list[Registration]:
+        """Return the registrations with this reported check that lost their address.
+
+        A heartbeat can revive them.
+        """
+        gone = self._state.gone
+        return [gone.entries[i].registration for i in gone.by_check.get(check_id, ())]
+
     def maintenance(self, service_id: str) -> Drain | None:
         """Return the maintenance of a registration, also if it has lost its address."""
         state, wanted = self._state, ServiceId(service_id)

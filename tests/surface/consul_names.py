@@ -61,6 +61,7 @@ REQUESTS: tuple[tuple[str, object], ...] = (
     ("GET /v1/kv/unknown", None),
     ("PUT /v1/agent/check/pass/unknown", None),
     ("PUT /v1/agent/maintenance?enable=true", None),
+    ("PUT /v1/agent/maintenance?enable=false", None),
     ("PUT /v1/agent/check/deregister/{check_id}", None),
     ("PUT /v1/agent/service/deregister/{service_id}", None),
     ("PUT /v1/catalog/deregister", {"Node": "rack-1"}),

@@ -16,6 +16,9 @@ ID = "consul.id"
 NODE = "consul.node"
 NODE_ADDRESS = "consul.node_address"
 NODE_META = "consul.node_meta"
+# Only on the record of a node: its ID, and its tagged addresses as a JSON object.
+NODE_ID = "consul.node_id"
+NODE_TAGGED_ADDRESSES = "consul.node_tagged_addresses"
 # The service's tagged addresses, as a JSON object:
 # {"lan": {"Address": "10.0.0.1", "Port": 80}}.
 TAGGED_ADDRESSES = "consul.tagged_addresses"
@@ -28,6 +31,9 @@ ORIGIN = "consul.origin"
 # The addresses of the last few clients that had the id before, newest first, with
 # spaces between them. They are never shown.
 FORMER_ORIGINS = "consul.former_origins"
+
+# The origin of a client that uses `admin.sock`.
+SOCKET = "socket"
 
 
 def text(described: InstanceDescription, key: str) -> str:
@@ -54,7 +60,14 @@ def consul_id(registration: Registration) -> str:
 
 def node_name(described: InstanceDescription) -> str:
     """Return the node of an instance: its host, unless the client has named one."""
+    if not described.name:  # The record of a machine.
+        return described.machine[0]
     return text(described, NODE) or described.host
+
+
+def machine_at(origin: str) -> str:
+    """Return the name of a client's machine, however it has connected to localhost."""
+    return "127.0.0.1" if origin in ("::1", SOCKET) else origin
 
 
 def machine_of(described: InstanceDescription) -> tuple[str, ...]:
@@ -65,5 +78,5 @@ def machine_of(described: InstanceDescription) -> tuple[str, ...]:
     """
     if node := text(described, NODE):
         return (node,)
-    origin, host = text(described, ORIGIN), canonical_host(described.host)
+    origin, host = machine_at(text(described, ORIGIN)), canonical_host(described.host)
     return (host, origin) if origin and origin != host else ()

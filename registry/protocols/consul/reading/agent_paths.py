@@ -23,13 +23,14 @@ from registry.http.guard import may
 from registry.http.mounts import Route
 from registry.model import Registration
 from registry.pacer import Lane
-from registry.protocols.consul import annotations
+from registry.protocols.consul import annotations, nodes
 from registry.protocols.consul.conventions import json_response
 from registry.protocols.consul.reading import documents, options
 from registry.protocols.consul.reading.catalog_paths import NAMED
 from registry.protocols.consul.reading.checks import CRITICAL, PASSING, WARNING, worst
+from registry.protocols.consul.reading.definitions import definition_of
 from registry.protocols.consul.reading.documents import Document
-from registry.protocols.consul.reading.entries import entry_of
+from registry.protocols.consul.reading.entries import entry_of, machine_entry
 from registry.protocols.consul.reading.filtering import selectors
 from registry.protocols.consul.reading.live_query import PIECE
 from registry.protocols.consul.reading.query_cache import ANSWER_WITHIN_S
@@ -44,6 +45,8 @@ from registry.protocols.consul.writing.origin import origin_of
 from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
 from registry.protocols.scope import Scope
+from registry.protocols.writes import Rights
+from registry.services.machines import is_within
 
 # Answers about many registrations that are rendered at the same time.
 MAX_AT_ONCE = 2
@@ -80,9 +83,28 @@ class AgentPaths:
 
     async def _checks(self, request: web.Request) -> web.Response:
         def found(registration: Registration) -> list[Document]:
-            return documents.checks(entry_of(self._catalog, registration))
+            checks = documents.checks(entry_of(self._catalog, registration))
+            if may(request, Right.REGISTER, registration.name):
+                _define(checks, registration)
+            return checks
 
-        return await self._by_id(request, found, "CheckID", selectors.CHECK)
+        return await self._by_id(
+            request, found, "CheckID", selectors.CHECK, self._node_checks
+        )
+
+    def _node_checks(self, request: web.Request, client: Client) -> list[Document]:
+        """Return the checks of the client's machine; of two with one id, the worse."""
+        readable, services = options.readable(request), Rights(request).services()
+        found: list[Document] = []
+        for record in self._catalog.machine_records(client.machine):
+            registration = record.registration
+            if readable is None or nodes.overlaps(registration, readable):
+                entry = machine_entry(self._catalog, record)
+                checks = documents.node_checks(entry, registration.machine[0])
+                if is_within(registration, services):
+                    _define(checks, registration)
+                found += checks
+        return sorted(found, key=lambda check: _CODES[check["Status"]])
 
     async def _by_id(
         self,
@@ -90,6 +112,7 @@ class AgentPaths:
         found: Callable[[Registration], list[Document]],
         id_field: str,
         fields: selectors.Fields,
+        of_node: Callable[[web.Request, Client], list[Document]] = lambda *_: [],
     ) -> web.Response:
         wanted = options.filter_of(request, fields)
         client = Client(origin_of(request, self._context.config))
@@ -120,6 +143,10 @@ class AgentPaths:
                         texts[key], ranks[key] = _member(request, key, document), rank
                     elif is_own:
                         texts[key], ranks[key] = b"", rank
+            for document in of_node(request, client):
+                if wanted is None or wanted.matches(document):
+                    key = document[id_field]
+                    texts[key] = _member(request, key, document)
             pieces = await _joined(filter(None, texts.values()), self._lane)
         return pieces_response([b"{", *pieces, b"}"], {})
 
@@ -178,7 +205,7 @@ class AgentPaths:
         return response
 
     def _health(self, registration: Registration) -> Document:
-        checks = documents.checks(entry_of(self._catalog, registration))
+        checks = documents.all_checks(entry_of(self._catalog, registration))
         return {
             "AggregatedStatus": worst(check["Status"] for check in checks),
             "Service": documents.agent_service(registration, self._datacenter),
@@ -239,6 +266,12 @@ class AgentPaths:
         except TimeoutError:
             detail = f"the answer was not ready within {ANSWER_WITHIN_S:g} s"
             raise Overloaded(detail) from None
+
+
+def _define(checks: list[Document], owner: Registration) -> None:
+    """Fill in the ``Definition`` of the owner's named checks, which come first."""
+    for document, check in zip(checks, owner.checks, strict=False):
+        document["Definition"] = definition_of(check, owner)
 
 
 def _text(request: web.Request, document: Document) -> bytes:

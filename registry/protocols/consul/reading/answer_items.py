@@ -11,7 +11,7 @@ import orjson
 
 from registry.catalog.commands import InstanceKey
 from registry.catalog.records import POSITION_BITS, is_forced_open
-from registry.model import Instance, Status
+from registry.model import Status
 from registry.protocols.consul.reading.checks import PASSING
 from registry.protocols.consul.reading.documents import Document, stamped
 from registry.protocols.consul.reading.entries import ServiceEntry
@@ -102,8 +102,8 @@ class AnswerItems:
             items = self._query.items(entry)
             if added := tuple([self._add(*item, entry) for item in items]):
                 self._of_instance[key] = added
-                if entry.instance.results:
-                    self.outputs[key] = outputs_of(entry.instance)
+                if outputs := entry.outputs:
+                    self.outputs[key] = outputs
         for identity in former:
             self._remove(identity)
 
@@ -138,11 +138,6 @@ class AnswerItems:
             self._item_bytes -= len(item.text)
             self.changes += 1
             self.edits += 1
-
-
-def outputs_of(instance: Instance) -> tuple[str, ...]:
-    """Return the outputs of an instance's named checks."""
-    return tuple([result.output for result in instance.results])
 
 
 def _digest(document: Document) -> bytes:

@@ -42,8 +42,8 @@ NAMED = Rule(Right.DISCOVER, _named)
 _PATHS: dict[str, Listing] = {
     "/v1/health/service/{service_name}": queries.HEALTH_SERVICE,
     "/v1/health/checks/{service_name}": queries.CHECKS,
-    "/v1/health/state/{state}": queries.CHECKS,
-    "/v1/health/node/{node}": queries.CHECKS,
+    "/v1/health/state/{state}": queries.ALL_CHECKS,
+    "/v1/health/node/{node}": queries.ALL_CHECKS,
     "/v1/catalog/service/{service_name}": queries.CATALOG_SERVICE,
     "/v1/catalog/services": queries.SERVICES,
     "/v1/catalog/nodes": queries.NODES,

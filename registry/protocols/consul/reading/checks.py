@@ -5,6 +5,7 @@ such as Traefik go by nothing else.
 
     a named check         its result
     maintenance           `_service_maintenance:ID`
+    its machine           the machine's checks, and `_node_maintenance`
     no named checks       `service:ID`, which follows our status
     any other cause       `_registry_status:ID`, while it lasts
 """
@@ -14,7 +15,7 @@ from typing import NamedTuple
 
 from registry.catalog import cause_texts
 from registry.model import Check, CheckState, Instance, NamedCheck, Status
-from registry.protocols.consul import annotations
+from registry.protocols.consul import annotations, nodes
 from registry.protocols.consul.reading.entries import ServiceEntry
 
 PASSING, WARNING, CRITICAL = "passing", "warning", "critical"
@@ -24,6 +25,11 @@ _STATES = {
     CheckState.WARNING: WARNING,
     CheckState.FAILING: CRITICAL,
 }
+# Consul's text for a maintenance without a reason.
+_NO_REASON = (
+    "Maintenance mode is enabled for this node, but no reason was provided. This is a"
+    " default message."
+)
 _OF_CHECKS = (cause_texts.CHECK_FAILED, cause_texts.WAITING)
 
 
@@ -73,6 +79,23 @@ def checks_of(entry: ServiceEntry) -> list[ShownCheck]:
     return checks
 
 
+def machine_checks(machine: ServiceEntry) -> list[ShownCheck]:
+    """Return the checks of a machine's record."""
+    record = machine.instance
+    checks = [
+        _shown(check.id, check.id, _STATES[result.state], result.output, check)
+        for check, result in zip(
+            record.registration.checks, record.results, strict=True
+        )
+    ]
+    if machine.maintenance is not None:
+        name, notes = "Node Maintenance Mode", machine.maintenance.reason or _NO_REASON
+        checks.append(
+            ShownCheck(nodes.MAINTENANCE, name, CRITICAL, "", "maintenance", notes)
+        )
+    return checks
+
+
 def cause_of(entry: ServiceEntry) -> str:
     """Return why an instance is listed, or why not."""
     instance = entry.instance
@@ -88,8 +111,12 @@ def worst(statuses: Iterable[str]) -> str:
 
 
 def _is_explained(entry: ServiceEntry, checks: list[ShownCheck]) -> bool:
-    """True if the instance's own checks say why it is not listed."""
+    """True if the instance's checks, or its machine's, say why it is not listed."""
     instance = entry.instance
+    for record in (machine.instance for machine in entry.machines):
+        name = record.registration.machine[0]
+        if instance.cause == cause_texts.of_machine(name, record.cause):
+            return True
     if entry.maintenance is not None:
         return instance.cause == cause_texts.in_maintenance(entry.maintenance)
     return _is_due_to_checks(instance) and any(c.status == CRITICAL for c in checks)

@@ -10,8 +10,12 @@ from uuid import NAMESPACE_DNS, uuid5
 
 from registry.labels import labels_of
 from registry.model import Registration
-from registry.protocols.consul import annotations
-from registry.protocols.consul.reading.checks import checks_of
+from registry.protocols.consul import annotations, nodes
+from registry.protocols.consul.reading.checks import (
+    ShownCheck,
+    checks_of,
+    machine_checks,
+)
 from registry.protocols.consul.reading.entries import ServiceEntry
 from registry.services.discovery import as_text
 
@@ -34,18 +38,23 @@ def node_id(name: str) -> str:
     return str(uuid5(NAMESPACE_DNS, name))
 
 
-def node(registration: Registration, datacenter: str) -> Document:
-    """Return the node of a registration."""
-    address = annotations.text(registration, annotations.NODE_ADDRESS)
-    address = address or registration.host
-    name = annotations.node_name(registration)
+def node(entry: ServiceEntry, datacenter: str) -> Document:
+    """Return the node of an instance, or the node that a record describes."""
+    source = entry.node
+    name = annotations.node_name(source)
+    address = annotations.text(source, annotations.NODE_ADDRESS) or source.host
+    address = address or entry.instance.registration.host or name
+    own_id, tagged = "", {}
+    if not source.name:
+        own_id = annotations.text(source, annotations.NODE_ID)
+        tagged = annotations.json_object(source, annotations.NODE_TAGGED_ADDRESSES)
     return {
-        "ID": node_id(name),
+        "ID": own_id or node_id(name),
         "Node": name,
         "Address": address,
         "Datacenter": datacenter,
-        "TaggedAddresses": {"lan": address, "wan": address},
-        "Meta": annotations.json_object(registration, annotations.NODE_META),
+        "TaggedAddresses": tagged or {"lan": address, "wan": address},
+        "Meta": nodes.meta_of(source),
         **_INDEXES,
     }
 
@@ -60,9 +69,9 @@ def node_service(registration: Registration) -> Document:
     return {**_service(registration), "Proxy": {}, "Connect": {}, **_INDEXES}
 
 
-def catalog_service(registration: Registration, datacenter: str) -> Document:
+def catalog_service(entry: ServiceEntry, datacenter: str) -> Document:
     """Return an element of `catalog/service`: node and service in one flat object."""
-    host, service = node(registration, datacenter), _service(registration)
+    host, service = node(entry, datacenter), _service(entry.instance.registration)
     return {
         "ID": host["ID"],
         "Node": host["Node"],
@@ -87,39 +96,57 @@ def catalog_service(registration: Registration, datacenter: str) -> Document:
 
 
 def checks(entry: ServiceEntry) -> list[Document]:
-    """Return the checks of an instance."""
+    """Return the checks of an instance, without those of its node."""
     registration = entry.instance.registration
-    node_name = annotations.node_name(registration)
-    service_id = annotations.consul_id(registration)
+    node_name = annotations.node_name(entry.node)
+    service = (annotations.consul_id(registration), registration.name)
     return [
-        {
-            "Node": node_name,
-            "CheckID": check.id,
-            "Name": check.name,
-            "Status": check.status,
-            "Notes": check.notes,
-            "Output": check.output,
-            "ServiceID": service_id,
-            "ServiceName": registration.name,
-            "ServiceTags": registration.tags,
-            "Type": check.kind,
-            "Interval": _duration(check.interval_s),
-            "Timeout": _duration(check.timeout_s),
-            "ExposedPort": 0,
-            "Definition": {},
-            **_INDEXES,
-        }
+        _check(check, node_name, *service, registration.tags)
         for check in checks_of(entry)
     ]
 
 
+def node_checks(machine: ServiceEntry, node_name: str) -> list[Document]:
+    """Return the checks of a machine's record, as those of a node with this name."""
+    return [_check(check, node_name, "", "", ()) for check in machine_checks(machine)]
+
+
+def all_checks(entry: ServiceEntry) -> list[Document]:
+    """Return the checks of an instance's node, and then its own."""
+    if not entry.machines:
+        return checks(entry)
+    name = annotations.node_name(entry.node)
+    return [c for m in entry.machines for c in node_checks(m, name)] + checks(entry)
+
+
 def service_health(entry: ServiceEntry, datacenter: str) -> Document:
     """Return an element of `health/service`."""
-    registration = entry.instance.registration
     return {
-        "Node": node(registration, datacenter),
-        "Service": node_service(registration),
-        "Checks": checks(entry),
+        "Node": node(entry, datacenter),
+        "Service": node_service(entry.instance.registration),
+        "Checks": all_checks(entry),
+    }
+
+
+def _check(
+    check: ShownCheck, node_name: str, consul_id: str, name: str, tags: tuple[str, ...]
+) -> Document:
+    return {
+        "Node": node_name,
+        "CheckID": check.id,
+        "Name": check.name,
+        "Status": check.status,
+        "Notes": check.notes,
+        "Output": check.output,
+        "ServiceID": consul_id,
+        "ServiceName": name,
+        "ServiceTags": tags,
+        "Type": check.kind,
+        "Interval": duration(check.interval_s),
+        "Timeout": duration(check.timeout_s),
+        "ExposedPort": 0,
+        "Definition": {},
+        **_INDEXES,
     }
 
 
@@ -144,5 +171,6 @@ def _service(registration: Registration) -> Document:
     }
 
 
-def _duration(seconds: float) -> str:
+def duration(seconds: float) -> str:
+    """Return one of Go's durations; empty for 0."""
     return f"{seconds:.3f}".rstrip("0").rstrip(".") + "s" if seconds else ""

@@ -4,23 +4,53 @@ import msgspec
 
 from registry.catalog import cause_texts, named_checks
 from registry.catalog.commands import InstanceKey
-from registry.catalog.records import instance_key
+from registry.catalog.records import POSITION_BITS, instance_key
 from registry.catalog.views import Catalog, is_listed
 from registry.model import Drain, Instance, Registration, Status
+from registry.protocols.consul import annotations, nodes
 
 
 class ServiceEntry(msgspec.Struct, frozen=True, gc=False):
-    """An instance at one moment. It never changes, so it may be rendered later."""
+    """An instance at one moment. It never changes, so it may be rendered later.
+
+    The record of a machine is an entry, too, of no service.
+    """
 
     instance: Instance
     maintenance: Drain | None
     is_listed: bool
     # The index of the service's last change.
     index: int
+    # The records of machines that apply to the instance.
+    machines: tuple["ServiceEntry", ...] = ()
+
+    @property
+    def is_machine(self) -> bool:
+        """True if this is the record of a machine."""
+        return not self.instance.registration.name
+
+    @property
+    def node(self) -> Registration:
+        """The record that describes the node; without one, the registration itself."""
+        registration = self.instance.registration
+        if not self.machines:
+            return registration
+        records = (machine.instance.registration for machine in self.machines)
+        name = annotations.node_name(registration)
+        return nodes.describing(name, records) or registration
+
+    @property
+    def outputs(self) -> tuple[str, ...]:
+        """The outputs of its named checks, and of those of its machine."""
+        entries = (self, *self.machines)
+        return tuple([r.output for entry in entries for r in entry.instance.results])
 
 
 def entry_at(catalog: Catalog, key: InstanceKey) -> ServiceEntry | None:
     """Return an instance as readers see it now; None if there is none."""
+    if not key[0]:
+        record = catalog.machine_record(key)
+        return None if record is None else machine_entry(catalog, record)
     instance = catalog.instance_at(key)
     return None if instance is None else _entry(catalog, instance)
 
@@ -45,11 +75,25 @@ def entry_of(catalog: Catalog, registration: Registration) -> ServiceEntry:
     return _entry(catalog, own)
 
 
+def machine_entry(catalog: Catalog, record: Instance) -> ServiceEntry:
+    """Return the record of a machine as readers see it now."""
+    registration = record.registration
+    position = max([registration.generation, *[r.position for r in record.results]])
+    return ServiceEntry(
+        record,
+        catalog.maintenance(registration.service_id),
+        record.status is Status.HEALTHY,
+        position >> POSITION_BITS,
+    )
+
+
 def _entry(catalog: Catalog, instance: Instance) -> ServiceEntry:
     registration = instance.registration
+    records = catalog.machine_records_over(registration)
     return ServiceEntry(
         instance,
         catalog.maintenance(registration.service_id),
         is_listed(instance, is_panic=catalog.is_panic(registration.name)),
         catalog.service_index(registration.name),
+        tuple([machine_entry(catalog, record) for record in records]),
     )

@@ -8,6 +8,7 @@ The index is a Raft index, so it means the same on every replica.
 3. About the time before it was loaded, a query knows only the last change of any
    service that it covers: its ``ceiling``. It begins with that index, which may be too
    high. A client then gets one needless answer, but never misses a change.
+   Machines have no index, so the ceiling of a query that shows them is the catalog's.
 4. The ceiling at a Raft index is the same on every replica, and no answer has a higher
    index. So a client that brings a higher index has it from another cluster.
 
@@ -28,7 +29,7 @@ from registry.catalog.commands import InstanceKey
 from registry.catalog.records import instance_key
 from registry.catalog.views import Catalog
 from registry.ports import Clock
-from registry.protocols.consul.reading.answer_items import AnswerItems, outputs_of
+from registry.protocols.consul.reading.answer_items import AnswerItems
 from registry.protocols.consul.reading.entries import ServiceEntry, entry_at
 from registry.protocols.consul.reading.queries import Query
 
@@ -168,14 +169,23 @@ class LiveQuery:
                 key = instance_key(instance.registration)
                 yield from self._items.put(key, entry_at(catalog, key))
             yield None
+        for record in catalog.machine_records() if self._has_machines else ():
+            key = instance_key(record.registration)
+            yield from self._items.put(key, entry_at(catalog, key))
         self._index = self._raise_ceiling()
         self._woken_at = 0
         self.is_loaded = True
+
+    @property
+    def _has_machines(self) -> bool:
+        return self.query.listing.has_machines and self._catalog.separates
 
     def _raise_ceiling(self) -> int:
         # For a name without instances, such as the empty one, this is the index of the
         # last removal of any service.
         own = self._catalog.service_index(self.query.service)
+        if self._has_machines:
+            own = self._catalog.index
         self._ceiling = max(self._ceiling, own)
         return self._ceiling
 
@@ -189,9 +199,9 @@ class LiveQuery:
         for key in list(outputs):
             if self._pending:  # The catalog is ahead of the items.
                 return
-            instance = catalog.instance_at(key)
-            if instance is not None and outputs_of(instance) != outputs.get(key):
-                yield from self._items.put(key, entry_at(catalog, key))
+            entry = entry_at(catalog, key)
+            if entry is not None and entry.outputs != outputs.get(key):
+                yield from self._items.put(key, entry)
             yield None
 
     def _lay_out(self) -> Steps:

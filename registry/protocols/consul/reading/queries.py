@@ -7,19 +7,21 @@ instance can be applied to an answer without a look at the others. Pure.
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from functools import cached_property
+from itertools import groupby
 
 import msgspec
 import orjson
 
-from registry.http.access.grants import Grant, Right
+from registry.http.access.grants import EVERY, Grant, Right
 from registry.model import Registration
-from registry.protocols.consul import annotations
+from registry.protocols.consul import annotations, nodes
 from registry.protocols.consul.reading import documents
 from registry.protocols.consul.reading.checks import PASSING
 from registry.protocols.consul.reading.documents import Document
 from registry.protocols.consul.reading.entries import ServiceEntry
 from registry.protocols.consul.reading.filtering import selectors
 from registry.protocols.consul.reading.filtering.expressions import Filter
+from registry.services.machines import is_maintenance, is_within
 
 # An item's place in the answer. Of several items with one place, one is shown.
 Place = tuple[str, ...]
@@ -37,6 +39,8 @@ class Listing:
     layout: Callable[[Texts], Iterator[bytes]]
     # What ``filter`` can select.
     fields: selectors.Fields
+    # True if records of machines add items, also those without an instance.
+    has_machines: bool = False
 
 
 class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
@@ -69,17 +73,25 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
     def _grant(self) -> Grant:
         return Grant("", {Right.DISCOVER: self.readable or ()})
 
-    def selects(self, registration: Registration) -> bool:
-        """True if the rights and all options but ``filter`` allow a registration."""
+    def selects(self, entry: ServiceEntry) -> bool:
+        """True if the rights and all options but ``filter`` allow an entry.
+
+        A record by itself is shown only to clients that may discover all services that
+        it applies to. Others see it with each of its instances that they may discover.
+        """
+        registration = entry.instance.registration
         if self.node and annotations.node_name(registration).lower() != self.node:
             return False
         if self.tags and not self.tags <= {tag.lower() for tag in registration.tags}:
             return False
         if self.node_meta:
-            meta = annotations.json_object(registration, annotations.NODE_META)
+            meta = nodes.meta_of(entry.node)
             if any(meta.get(key) != value for key, value in self.node_meta):
                 return False
-        return self.may_see(registration.name)
+        if registration.name:
+            return self.may_see(registration.name)
+        is_visible = self.readable is None or is_within(registration, self.readable)
+        return self.listing.has_machines and is_visible
 
     def matches(self, document: Document) -> bool:
         """Return True if ``filter`` matches the document."""
@@ -93,7 +105,7 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
 
     def is_candidate(self, entry: ServiceEntry) -> bool:
         """Return True if the client would call this instance, were it healthy."""
-        return self.selects(entry.instance.registration) and (
+        return self.selects(entry) and (
             not self._filters_instances
             or self.matches(documents.service_health(entry, self.datacenter))
         )
@@ -104,8 +116,7 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
 
     def items(self, entry: ServiceEntry) -> list[Item]:
         """Return what an instance adds to the answer."""
-        is_selected = self.selects(entry.instance.registration)
-        return self.listing.items(self, entry) if is_selected else []
+        return self.listing.items(self, entry) if self.selects(entry) else []
 
 
 def _place(registration: Registration) -> Place:
@@ -134,9 +145,21 @@ def _checks(query: Query, entry: ServiceEntry) -> list[Item]:
     ]
 
 
+def _all_checks(query: Query, entry: ServiceEntry) -> list[Item]:
+    """All instances of a node add its checks at the same places."""
+    name = annotations.node_name(entry.node)
+    items: list[Item] = [
+        ((name, "", check["CheckID"], machine.instance.registration.service_id), check)
+        for machine in ((entry,) if entry.is_machine else entry.machines)
+        for check in documents.node_checks(machine, name)
+        if query.status in ("", check["Status"]) and query.matches(check)
+    ]
+    return items if entry.is_machine else items + _checks(query, entry)
+
+
 def _instances(query: Query, entry: ServiceEntry) -> list[Item]:
     registration = entry.instance.registration
-    document = documents.catalog_service(registration, query.datacenter)
+    document = documents.catalog_service(entry, query.datacenter)
     return [(_place(registration), document)] if query.matches(document) else []
 
 
@@ -148,14 +171,27 @@ def _names(query: Query, entry: ServiceEntry) -> list[Item]:
     return [((name,), None), *[((name, tag), None) for tag in registration.tags]]
 
 
+def _rank(source: Registration) -> str:
+    """Of several descriptions of a node, the one with the lowest rank is shown."""
+    if source.name:
+        return "3"
+    if is_maintenance(source) or not nodes.is_registered(source):
+        return "4"
+    return "1" if EVERY in source.tags else "2"
+
+
 def _nodes(query: Query, entry: ServiceEntry) -> list[Item]:
-    document = documents.node(entry.instance.registration, query.datacenter)
-    return [((document["Node"],), document)] if query.matches(document) else []
+    document = documents.node(entry, query.datacenter)
+    place = (document["Node"], _rank(entry.node))
+    return [(place, document)] if query.matches(document) else []
 
 
 def _node_services(query: Query, entry: ServiceEntry) -> list[Item]:
     registration = entry.instance.registration
-    items: list[Item] = [((), documents.node(registration, query.datacenter))]
+    node = documents.node(entry, query.datacenter)
+    items: list[Item] = [(("", _rank(entry.node)), node)]
+    if entry.is_machine:
+        return items
     service = documents.node_service(registration)
     if query.matches(service):
         items.append(((service["ID"], registration.service_id), service))
@@ -167,6 +203,11 @@ def _array(texts: Texts) -> Iterator[bytes]:
     for number, (_, text) in enumerate(texts):
         yield b"," + text if number else text
     yield b"]"
+
+
+def _array_of_nodes(texts: Texts) -> Iterator[bytes]:
+    by_name = groupby(texts, key=lambda text: text[0][0])
+    return _array(next(descriptions) for _, descriptions in by_name)
 
 
 def _tags_by_name(texts: Texts) -> Iterator[bytes]:
@@ -191,6 +232,8 @@ def _node_with_services(texts: Texts) -> Iterator[bytes]:
     yield b'{"Node":' + first[1] + b',"Services":{'
     last = None
     for (consul_id, service_id), text in rest:
+        if not consul_id:  # Another description of the node.
+            continue
         # Several clients or tokens may have one id on a node. Our ids tell them apart.
         key = service_id if consul_id == last else consul_id
         yield (b"" if last is None else b",") + orjson.dumps(key) + b":" + text
@@ -200,7 +243,10 @@ def _node_with_services(texts: Texts) -> Iterator[bytes]:
 
 HEALTH_SERVICE = Listing(_health, _array, selectors.SERVICE_HEALTH)
 CHECKS = Listing(_checks, _array, selectors.CHECK)
+ALL_CHECKS = Listing(_all_checks, _array, selectors.CHECK, has_machines=True)
 CATALOG_SERVICE = Listing(_instances, _array, selectors.CATALOG_SERVICE)
 SERVICES = Listing(_names, _tags_by_name, selectors.CATALOG_SERVICE)
-NODES = Listing(_nodes, _array, selectors.NODE)
-NODE = Listing(_node_services, _node_with_services, selectors.SERVICE)
+NODES = Listing(_nodes, _array_of_nodes, selectors.NODE, has_machines=True)
+NODE = Listing(
+    _node_services, _node_with_services, selectors.SERVICE, has_machines=True
+)

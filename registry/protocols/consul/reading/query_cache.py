@@ -138,7 +138,7 @@ class QueryCache(Listener):
             live.readers.pop(reader, None)
 
     def instances_changed(self, keys: list[InstanceKey]) -> None:
-        self._covered.changed(key[0] for key in keys)
+        self._covered.changed(key[0] for key in keys if key[0])
         scopes, catalog = self._scopes, self._catalog
         if not scopes:
             return
@@ -151,7 +151,7 @@ class QueryCache(Listener):
         for key in keys:
             heard = [scope for scope in {key[0].lower(), _ALL} if scope in scopes]
             # The service's index stays if only the drain of an absent instance changed.
-            if heard and catalog.service_index(key[0]) == index:
+            if heard and (not key[0] or catalog.service_index(key[0]) == index):
                 change = (key, entry_at(catalog, key))
                 for scope in heard:
                     by_scope.setdefault(scope, []).append(change)
@@ -196,7 +196,10 @@ class QueryCache(Listener):
         if names != live.names:
             live.reload(names)
         elif names is None:
-            live.note(index, changes)
+            if not live.query.listing.has_machines:
+                changes = [change for change in changes if change[0][0]]
+            if changes:
+                live.note(index, changes)
         elif own := [change for change in changes if change[0][0] in names]:
             live.note(index, own)
         self._schedule(live)

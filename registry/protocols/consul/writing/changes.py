@@ -81,22 +81,26 @@ def registered(
             request = _written_back(request, before)
         request = replace(request, expected=before.generation)
     request = _as_stored(request, separates)
-    return _bounded(replace(request, initial_status=_first_status(request, former)))
+    return bounded(replace(request, initial_status=_first_status(request, former)))
 
 
 def with_checks(
     former: Former, checks: Sequence[NamedCheck], *, separates: bool
 ) -> RegistrationRequest:
     """Return the request that changes nothing but the checks. Raises InvalidField."""
-    before = former.registration
-    request = RegistrationRequest(
+    request = replace(repeating(former.registration), checks=tuple(checks))
+    request = _as_stored(request, separates)
+    return bounded(replace(request, initial_status=_same_status(request, former)))
+
+
+def repeating(before: Registration) -> RegistrationRequest:
+    """Return the request that describes a registration, or a record, as it is."""
+    return RegistrationRequest(
         *description_of(before),
         service_id=before.service_id,
         ttl_seconds=before.ttl_seconds,
         expected=before.generation,
     )
-    request = _as_stored(replace(request, checks=tuple(checks)), separates)
-    return _bounded(replace(request, initial_status=_same_status(request, former)))
 
 
 def merged(
@@ -209,7 +213,9 @@ def _first_status(request: RegistrationRequest, former: Former | None) -> Status
     """Return the initial status. A healthy instance stays healthy in any case."""
     if not _is_probed(request):
         return Status.HEALTHY
-    if _goes_by_results(request):
+    # A shared instance that becomes separate has no results of its own to keep.
+    was_shared = former is not None and not former.registration.is_separate
+    if _goes_by_results(request) and not was_shared:
         return Status.STARTING
     # A check's ``Status`` counts only at first. It must not undo a probe's result.
     if (
@@ -230,21 +236,24 @@ def _same_status(request: RegistrationRequest, former: Former) -> Status:
     failure that the probe found.
     """
     before, slot = former.registration, former.slot
-    if _goes_by_results(request) and not slot.cause.startswith(REPORTED):
+    is_reported = slot.cause.startswith(REPORTED)
+    if _goes_by_results(request) and before.is_separate and not is_reported:
         return Status.STARTING
     lost_probes = before.probed is not None and not _is_probed(request)
-    if lost_probes and not slot.cause.startswith(REPORTED):
+    if lost_probes and not is_reported:
         return Status.HEALTHY
     if slot.status is Status.HEALTHY and before.initial_status is Status.STARTING:
         return Status.STARTING  # As it was registered; the instance stays healthy.
     return slot.status
 
 
-def _bounded(request: RegistrationRequest) -> RegistrationRequest:
+def bounded(request: RegistrationRequest) -> RegistrationRequest:
+    """Return the request if it is within the limits. Raises InvalidField."""
+    owner = "service" if request.name else "node"
     if len(request.checks) > limits.MAX_CHECKS:
-        raise invalid("Checks", f"of one service may be at most {limits.MAX_CHECKS}")
+        raise invalid("Checks", f"of one {owner} may be at most {limits.MAX_CHECKS}")
     if len(msgspec.msgpack.encode(request.checks)) > limits.MAX_CHECKS_BYTES:
-        rule = f"of one service may have at most {limits.MAX_CHECKS_BYTES} bytes"
+        rule = f"of one {owner} may have at most {limits.MAX_CHECKS_BYTES} bytes"
         raise invalid("Checks", rule)
     if len(msgspec.msgpack.encode(request.annotations)) > limits.MAX_ANNOTATIONS_BYTES:
         rule = f"and NodeMeta may have at most {limits.MAX_ANNOTATIONS_BYTES} bytes"

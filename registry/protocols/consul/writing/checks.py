@@ -6,7 +6,6 @@ from urllib.parse import SplitResult
 from msgspec.structs import replace
 
 from registry.catalog import limits
-from registry.fields import remark
 from registry.http.reading.hosts import HOST_RULE, is_host
 from registry.model import REPORTED_KIND, CheckState, Finding, NamedCheck
 from registry.protocols.consul.writing.document import Document
@@ -61,6 +60,8 @@ def of_service(
     for number, definition in enumerate(sent, 1):
         made_up = ID_PREFIX + consul_id + (f":{number}" if len(sent) > 1 else "")
         check_id = definition.text("CheckID", limits.MAX_CHECK_ID_LENGTH) or made_up
+        definition.skip_if("ID", check_id)
+        definition.skip_if("ServiceID", consul_id)
         if check_id in checks:
             raise definition.invalid("CheckID", "is already used by another check")
         checks[check_id] = translated(definition, check_id, address)
@@ -84,12 +85,14 @@ def is_made_up(check_id: str, consul_id: str) -> bool:
 def own_id(definition: Document) -> str:
     """Return the id of a check that is registered by itself: by default its name."""
     key = next((key for key in ("ID", "CheckID") if definition.get(key)), "Name")
-    return definition.text(key, limits.MAX_CHECK_ID_LENGTH, is_required=True)
+    check_id = definition.text(key, limits.MAX_CHECK_ID_LENGTH, is_required=True)
+    definition.skip_if("CheckID", check_id)
+    return check_id
 
 
 def finding(sent: Document, check_id: str) -> Finding:
     """Return the ``Status`` and ``Output`` of a check."""
-    output = remark(sent.free_text("Output"), limits.MAX_OUTPUT_LENGTH)
+    output = sent.remark("Output", limits.MAX_OUTPUT_LENGTH)
     return Finding(check_id, _state(sent), output)
 
 
@@ -99,7 +102,7 @@ def status_only(definition: Document, check_id: str) -> NamedCheck:
         kind=REPORTED_KIND,
         id=check_id,
         name=definition.text("Name", MAX_NAME_LENGTH),
-        notes=remark(definition.free_text("Notes"), MAX_NOTES_LENGTH),
+        notes=definition.remark("Notes", MAX_NOTES_LENGTH),
         initial_state=_state(definition),
     )
 
@@ -129,6 +132,15 @@ def translated(definition: Document, check_id: str, address: Address) -> NamedCh
     if not check.interval_seconds:
         raise definition.invalid("Interval", f"must be > 0 for {key} checks")
     return _PROBES[key](definition, _probed(definition, check, key.lower()), address)
+
+
+def of_node(definition: Document, check_id: str, host: str) -> NamedCheck:
+    """Return a check of a machine. As in Consul, its failure removes nothing."""
+    check = translated(definition, check_id, Address(host, 0))
+    if check.remove_after_seconds:
+        key = "DeregisterCriticalServiceAfter"
+        definition.changed(key, "has no effect on a check of a node")
+    return replace(check, remove_after_seconds=0.0)
 
 
 def _state(sent: Document) -> CheckState:
@@ -218,4 +230,6 @@ def _headers(definition: Document) -> tuple[tuple[str, str], ...]:
                 raise definition.invalid("Header", rule)
             if name.lower() not in _FRAMING:
                 headers.append((name, value.strip()))
+            else:
+                definition.changed("Header", f"{name} is left out: the probe sets it")
     return tuple(headers)

@@ -8,17 +8,17 @@ from aiohttp import web
 from aiohttp.typedefs import Handler
 
 from registry.catalog import limits
-from registry.errors import NotFound, UnknownCheck, UnknownServiceId
-from registry.fields import FLAG, remark
+from registry.errors import UnknownCheck, UnknownServiceId
+from registry.fields import FLAG
 from registry.http.access.rules import Rule
 from registry.http.connections.request_queue import Priority
 from registry.http.mounts import Route
 from registry.http.reading import parse
-from registry.http.warnings import Warn, warn
+from registry.http.warnings import warn
 from registry.model import CheckState, Finding, NamedCheck, Registration
 from registry.protocols.consul.conventions import PREFIX
 from registry.protocols.consul.writing import changes, checks, services, spelling
-from registry.protocols.consul.writing.document import Document
+from registry.protocols.consul.writing.document import Document, kept_text
 from registry.protocols.consul.writing.ids import Client
 from registry.protocols.consul.writing.origin import default_host, origin_of
 from registry.protocols.consul.writing.writer import Writer
@@ -36,7 +36,10 @@ _STATE_OF_PATH = {
     "agent/check/fail/": CheckState.FAILING,
 }
 
-_Judge = Callable[[Document, Warn], None]
+# The options of the URL that every write accepts.
+_OPTIONS = frozenset(("token", "dc", "datacenter", "ns", "partition", "pretty"))
+
+_Judge = Callable[[Document], None]
 
 
 class Writes:
@@ -49,17 +52,29 @@ class Writes:
         """Return the paths of these handlers."""
         queued = Priority.REGISTRATION
         return [
-            _put("agent/service/register", self._register, priority=queued),
+            _put(
+                "agent/service/register",
+                self._register,
+                "replace-existing-checks",
+                priority=queued,
+            ),
             _put(f"agent/service/deregister/{_SERVICE}", self._deregister),
-            _put(f"agent/service/maintenance/{_SERVICE}", self._set_maintenance),
-            _put("agent/maintenance", _refuse_node_maintenance),
+            _put(
+                f"agent/service/maintenance/{_SERVICE}",
+                self._set_maintenance,
+                "enable",
+                "reason",
+            ),
+            _put("agent/maintenance", self._set_node_maintenance, "enable", "reason"),
             _put("agent/check/register", self._add_check, priority=queued),
             _put(f"agent/check/deregister/{_CHECK}", self._remove_check),
             *[
-                _put(path + _CHECK, partial(self._set, state), ROUTINE_WRITE)
+                _put(
+                    path + _CHECK, partial(self._set, state), "note", rule=ROUTINE_WRITE
+                )
                 for path, state in _STATE_OF_PATH.items()
             ],
-            _put(f"agent/check/update/{_CHECK}", self._update, ROUTINE_WRITE),
+            _put(f"agent/check/update/{_CHECK}", self._update, rule=ROUTINE_WRITE),
             _put("catalog/register", self._register_in_catalog, priority=queued),
             _put("catalog/deregister", self._deregister_in_catalog, priority=queued),
         ]
@@ -68,8 +83,11 @@ class Writes:
         body = await self._body(request, spelling.judge_service)
         service = services.of_agent(body, default_host(request, self._context.config))
         _describe(request, service)
+        self._warn_of_unread(body)
         option = request.query.get("replace-existing-checks")
         replaces = option is not None and (not option or scalars.flag(option))
+        if replaces is None:
+            warn(request, "replace-existing-checks must be true or false: it is false")
         await self._writer(request).register(service, keeps_checks=not replaces)
         return web.Response()
 
@@ -78,16 +96,21 @@ class Writes:
         return web.Response()
 
     async def _set_maintenance(self, request: web.Request) -> web.Response:
-        is_on = FLAG.check(request.query.get("enable", ""), "enable", None)
-        reason = remark(request.query.get("reason", ""), limits.MAX_REASON_LENGTH)
         consul_id = request.match_info["service_id"]
-        await self._writer(request).set_maintenance(consul_id, is_on, reason)
+        await self._writer(request).set_maintenance(consul_id, *_maintenance(request))
+        return web.Response()
+
+    async def _set_node_maintenance(self, request: web.Request) -> web.Response:
+        request[parse.SUBJECT] = {"node": self._client(request).machine}
+        await self._writer(request).set_node_maintenance(*_maintenance(request))
         return web.Response()
 
     async def _add_check(self, request: web.Request) -> web.Response:
         definition = await self._body(request, spelling.judge_check)
         check_id = checks.own_id(definition)
         consul_id = services.checked_service(definition)
+        if not consul_id:
+            return await self._add_node_check(request, definition, check_id)
         request[parse.SUBJECT] = {"service_id": consul_id, "check_id": check_id}
 
         def add(before: Registration) -> Sequence[NamedCheck]:
@@ -97,6 +120,19 @@ class Writes:
             return changes.merged(before.checks, [check])
 
         await self._writer(request).change_checks(consul_id, add)
+        self._warn_of_unread(definition)
+        return web.Response()
+
+    async def _add_node_check(
+        self, request: web.Request, definition: Document, check_id: str
+    ) -> web.Response:
+        node = self._client(request).machine
+        request[parse.SUBJECT] = {"node": node, "check_id": check_id}
+        await self._writer(request).add_node_check(
+            default_host(request, self._context.config),
+            partial(checks.of_node, definition, check_id),
+        )
+        self._warn_of_unread(definition)
         return web.Response()
 
     async def _remove_check(self, request: web.Request) -> web.Response:
@@ -104,7 +140,7 @@ class Writes:
         return web.Response()
 
     async def _set(self, state: CheckState, request: web.Request) -> web.Response:
-        note = remark(request.query.get("note", ""), limits.MAX_OUTPUT_LENGTH)
+        note = _text_option(request, "note", limits.MAX_OUTPUT_LENGTH)
         finding = Finding(request.match_info["check_id"], state, note)
         await self._writer(request).report(finding)
         return web.Response()
@@ -114,15 +150,23 @@ class Writes:
         if not body.get("Status"):
             raise body.invalid("Status", "is missing")
         finding = checks.finding(body, request.match_info["check_id"])
+        self._warn_of_unread(body)
         await self._writer(request).report(finding)
         return web.Response()
 
     async def _register_in_catalog(self, request: web.Request) -> web.Response:
         body = await self._catalog_body(request, spelling.judge_entry)
-        entry = services.of_catalog(body)
-        if entry.service is not None:
-            _describe(request, entry.service)
-        await self._writer(request, entry.node).register_entry(entry)
+        node = services.node_of(body)
+        request[parse.SUBJECT] = {"node": node}
+
+        def read(known_address: str) -> services.CatalogEntry:
+            entry = services.of_catalog(body, known_address)
+            if entry.service is not None:
+                _describe(request, entry.service)
+            self._warn_of_unread(body, body.child("Service"))
+            return entry
+
+        await self._writer(request, node).register_entry(read)
         return web.json_response(True)
 
     async def _deregister_in_catalog(self, request: web.Request) -> web.Response:
@@ -133,6 +177,9 @@ class Writes:
         check_id = body.strict_text("CheckID", limits.MAX_CHECK_ID_LENGTH)
         subject = {"node": node, "service_id": consul_id, "check_id": check_id}
         request[parse.SUBJECT] = {key: text for key, text in subject.items() if text}
+        self._warn_of_unread(body)
+        if consul_id and check_id:
+            body.changed("CheckID", "has no effect beside ServiceID")
         writer = self._writer(request, node)
         # As in Consul, it is no error if there is nothing to remove.
         with suppress(UnknownServiceId, UnknownCheck):
@@ -152,29 +199,54 @@ class Writes:
             raise body.invalid("Datacenter", rule)
         return body
 
+    def _warn_of_unread(self, body: Document, *inner: Document) -> None:
+        for each in (body, *inner):
+            each.skip_if("Datacenter", self._context.config.consul.datacenter)
+        body.warn_of_unread()
+
+    def _client(self, request: web.Request) -> Client:
+        return Client(origin_of(request, self._context.config))
+
     def _writer(self, request: web.Request, node: str = "") -> Writer:
         """Call this after the body has arrived, because the deadline begins now."""
-        origin = "" if node else origin_of(request, self._context.config)
-        client = Client(origin=origin, node=node)
+        client = Client(node=node) if node else self._client(request)
         return Writer(self._context, client, Rights(request), partial(warn, request))
 
     async def _body(self, request: web.Request, judge: _Judge) -> Document:
-        body = Document.of_body(await self._context.read_body(request))
-        judge(body, partial(warn, request))
+        sent = await self._context.read_body(request)
+        body = Document.of_body(sent, partial(warn, request))
+        judge(body)
         return body
 
 
 def _put(
-    path: str, handler: Handler, rule: Rule = WRITE, priority: Priority = Priority.FIRST
+    path: str,
+    handler: Handler,
+    *options: str,
+    rule: Rule = WRITE,
+    priority: Priority = Priority.FIRST,
 ) -> Route:
-    return Route("PUT", PREFIX + path, handler, rule, priority)
+    """``options``: those of the URL that the handler reads."""
+    known = _OPTIONS.union(options)
+
+    async def handle(request: web.Request) -> web.StreamResponse:
+        for option in request.query:
+            if option not in known:
+                warn(request, f"the option {shown(option)} has no effect here")
+        return await handler(request)
+
+    return Route("PUT", PREFIX + path, handle, rule, priority)
 
 
-async def _refuse_node_maintenance(_request: web.Request) -> web.Response:
-    raise NotFound(
-        "This registry has no maintenance of nodes. To take all services of a machine"
-        " off the list, use `registry drain --host HOST`."
-    )
+def _text_option(request: web.Request, option: str, max_length: int) -> str:
+    text = request.query.get(option, "")
+    return text and kept_text(text, option, max_length, partial(warn, request))
+
+
+def _maintenance(request: web.Request) -> tuple[bool, str]:
+    """Read whether a maintenance is to be on, and its reason."""
+    is_on = FLAG.check(request.query.get("enable", ""), "enable", None)
+    return is_on, _text_option(request, "reason", limits.MAX_REASON_LENGTH)
 
 
 def _describe(request: web.Request, service: services.Service) -> None:

@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from itertools import islice
 
 from registry.addresses import canonical_host
-from registry.catalog.cause_texts import DEREGISTERED
+from registry.catalog.cause_texts import DEREGISTERED, REPLACED
 from registry.catalog.commands import Key
 from registry.catalog.limits import MAX_REGISTRATIONS_PER_INSTANCE
 from registry.catalog.records import key_of
@@ -50,6 +50,11 @@ class Client:
     def scope(self) -> str:
         """The text that its private ids are derived from."""
         return f"node {self.node.lower()}" if self.node else self.origin
+
+    @property
+    def machine(self) -> str:
+        """The name of its machine."""
+        return self.node or annotations.machine_at(self.origin)
 
     def owns(self, registration: Registration) -> bool:
         """True if a registration is on this client's agent."""
@@ -178,7 +183,8 @@ def find_check(scope: Scope, check_id: str, client: Client) -> Found:
         for own in own_registrations(scope, consul_id, client):
             if any(check.id == check_id for check in own.checks):
                 return Found(own, is_certain=True)
-    owners = list(filter(None, map(scope.exact, scope.catalog.check_owners(check_id))))
+    found_owners = map(scope.exact, scope.catalog.check_owners(check_id))
+    owners = [owner for owner in found_owners if owner is not None and owner.name]
     if owned := [owner for owner in owners if client.owns(owner)]:
         # As on an agent, the id belongs to the check that was registered last.
         return Found(max(owned, key=lambda owner: owner.generation), is_certain=True)
@@ -189,6 +195,29 @@ def find_check(scope: Scope, check_id: str, client: Client) -> Found:
         if has_own or has_ended(scope, consul_id, client):
             return Found()
     return found
+
+
+def find_displaced(scope: Scope, check_id: str, client: Client) -> Found:
+    """Return the registration with this TTL check that has lost its address.
+
+    It is certain if it is the client's own.
+    """
+    owners = [r for r in scope.catalog.replaced_with(check_id) if scope.covers(r.name)]
+    if owned := [owner for owner in owners if client.owns(owner)]:
+        return Found(max(owned, key=lambda owner: owner.generation), is_certain=True)
+    return _of_others(owners, client)
+
+
+def own_displaced(scope: Scope, consul_id: str, client: Client) -> list[Registration]:
+    """Return a client's registrations of an id that a report could still revive."""
+    return [
+        gone.registration
+        for wanted in (plain_id(consul_id), private_id(consul_id, client))
+        for gone in scope.tombstones(wanted)
+        if gone.cause.startswith(REPLACED)
+        and client.owns(gone.registration)
+        and scope.catalog.holder(gone.registration.service_id)
+    ]
 
 
 def was_replaced(scope: Scope, consul_id: str, client: Client) -> bool:

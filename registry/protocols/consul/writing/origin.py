@@ -15,9 +15,7 @@ from registry.addresses import canonical_host, is_loopback, is_wildcard, split_h
 from registry.catalog.limits import MAX_HOST_LENGTH
 from registry.config.settings import Config
 from registry.http.reading.hosts import is_host
-
-# The origin of a client that uses `admin.sock`.
-SOCKET = "socket"
+from registry.protocols.consul.annotations import SOCKET
 
 _FOR = re.compile(r'\bfor="?([^",;]+)', re.IGNORECASE)
 

@@ -18,13 +18,17 @@ from registry.protocols.consul.writing import checks
 from registry.protocols.consul.writing.document import Document
 from registry.protocols.probe_urls import Address
 from registry.protocols.writes import by_our_rule, labels_in
+from registry.texts import scalars
 
 # A service's id must leave room for the default ids of its checks.
 MAX_ID_LENGTH = limits.MAX_CHECK_ID_LENGTH - len(
     f"{checks.ID_PREFIX}:{limits.MAX_CHECKS}"
 )
 MAX_NODE_LENGTH = 255
+MAX_NODE_ADDRESSES = 12
 DEFAULT_WEIGHT = 1
+# With "false" under this key of Meta, a service shares its address with others.
+EXCLUSIVE_KEY = "registry-exclusive"
 
 _NO_MESH = "is not supported, as this registry has no service mesh"
 
@@ -42,16 +46,37 @@ class Service:
 class CatalogCheck:
     """A check in the body of ``catalog/register``, with the status that it has now."""
 
+    # The id of its service; empty for a check of the node.
     consul_id: str
     check: NamedCheck
     finding: Finding
 
 
 @dataclass(frozen=True, slots=True)
+class Node:
+    """What ``catalog/register`` says of its node. Empty texts were not sent."""
+
+    name: str
+    address: str
+    id: str
+    # A JSON object.
+    tagged_addresses: str
+    metadata: dict[str, MetadataValue]
+    # True if a node that exists is to stay as it is.
+    skips_update: bool
+
+    @property
+    def keeps_known(self) -> bool:
+        """True if the update is skipped, or if the request has only the node's name."""
+        said = (self.address, self.id, self.tagged_addresses, self.metadata)
+        return self.skips_update or not any(said)
+
+
+@dataclass(frozen=True, slots=True)
 class CatalogEntry:
     """The body of ``catalog/register``."""
 
-    node: str
+    node: Node
     service: Service | None
     checks: tuple[CatalogCheck, ...]
 
@@ -65,19 +90,21 @@ def of_agent(body: Document, default_host: str) -> Service:
     return Service(service.consul_id, replace(request, checks=named))
 
 
-def of_catalog(body: Document) -> CatalogEntry:
-    """Read ``catalog/register``."""
-    node = node_of(body)
+def of_catalog(body: Document, known_address: str = "") -> CatalogEntry:
+    """Read ``catalog/register``; ``known_address`` is the node's address so far."""
+    node = _node(body)
     found: dict[tuple[str, str], CatalogCheck] = {}
     for definition in checks.definitions(body):
         consul_id, check_id = checked_service(definition), checks.own_id(definition)
+        definition.skip_if("Node", node.name)
+        definition.skip_if("Type", "ttl")
         found[consul_id, check_id] = CatalogCheck(
             consul_id,
             checks.status_only(definition, check_id),
             checks.finding(definition, check_id),
         )
     sent = body.child("Service")
-    service = None if sent.is_empty() else _on_node(sent, body, node)
+    service = None if sent.is_empty() else _on_node(sent, node, known_address)
     return CatalogEntry(node, service, tuple(found.values()))
 
 
@@ -87,22 +114,54 @@ def node_of(body: Document) -> str:
 
 
 def checked_service(definition: Document) -> str:
-    """Return the id of the service that a check belongs to."""
-    if not definition.get("ServiceID"):
-        rule = "is missing: this registry has checks of services, but none of nodes"
-        raise definition.invalid("ServiceID", rule)
+    """Return the id of the service that a check belongs to; empty: to the node."""
     return definition.text("ServiceID", MAX_ID_LENGTH)
 
 
-def _on_node(sent: Document, body: Document, node: str) -> Service:
-    node_address = _host(body)
+def _node(body: Document) -> Node:
+    # Version 0.2.0 accepted any value of these, so an invalid one only gets a warning.
+    node_id, tagged = body.peek("ID"), body.peek("TaggedAddresses")
+    if _is_short_text(node_id):
+        body.skip("ID")
+    if isinstance(tagged, dict) and _are_addresses(tagged):
+        body.skip("TaggedAddresses")
+    else:
+        tagged = None
+    return Node(
+        node_of(body),
+        _host(body),
+        str(node_id) if _is_short_text(node_id) else "",
+        _json(tagged),
+        _metadata(body, "NodeMeta"),
+        skips_update=bool(scalars.flag(body.get("SkipNodeUpdate") or False)),
+    )
+
+
+def _is_short_text(value: object) -> bool:
+    return (
+        isinstance(value, str)
+        and len(value) <= limits.MAX_HOST_LENGTH
+        and value.isprintable()
+    )
+
+
+def _are_addresses(tagged: dict[str, object]) -> bool:
+    texts = (*tagged, *tagged.values())
+    return len(tagged) <= MAX_NODE_ADDRESSES and all(map(_is_short_text, texts))
+
+
+def _on_node(sent: Document, node: Node, known_address: str) -> Service:
+    node_address = node.address
+    if known_address and (node.skips_update or not node_address):
+        node_address = known_address
     # Registrators that skip the node's update send only its name.
-    service = _service(sent, "Service", node_address or (node if is_host(node) else ""))
+    default_host = node_address or (node.name if is_host(node.name) else "")
+    service = _service(sent, "Service", default_host)
     request = service.request
     more = {
-        annotations.NODE: node,
+        annotations.NODE: node.name,
         annotations.NODE_ADDRESS: "" if node_address == request.host else node_address,
-        annotations.NODE_META: _json(_metadata(body, "NodeMeta")),
+        annotations.NODE_META: _json(node.metadata),
     }
     pairs = request.annotations + tuple(pair for pair in more.items() if pair[1])
     return Service(service.consul_id, replace(request, annotations=pairs))
@@ -122,15 +181,19 @@ def _service(sent: Document, name_key: str, default_host: str) -> Service:
         raise sent.invalid("Address", "is missing")
     metadata = _metadata(sent, "Meta")
     weights = sent.child("Weights")
+    weight = weights.integer("Passing", limits.MAX_WEIGHT)
+    if not weight and not weights.is_empty():
+        weights.changed("Passing", f"was raised to {DEFAULT_WEIGHT}")
     request = RegistrationRequest(
         name=name,
         host=host,
         port=sent.integer("Port", limits.MAX_PORT),
         metadata=metadata,
-        tags=_by_our_rule("tags", sent, "Tags") if sent.get("Tags") else (),
+        tags=_tags(sent),
         **labels_in(metadata),
-        weight=weights.integer("Passing", limits.MAX_WEIGHT) or DEFAULT_WEIGHT,
+        weight=weight or DEFAULT_WEIGHT,
         annotations=_annotations(sent, weights),
+        shares_address=_shares_address(sent, metadata),
         ttl_seconds=0.0,
     )
     consul_id = sent.text("ID" if sent.get("ID") else name_key, MAX_ID_LENGTH)
@@ -138,7 +201,22 @@ def _service(sent: Document, name_key: str, default_host: str) -> Service:
 
 
 def _by_our_rule(field: str, sent: Document, key: str) -> Any:
-    return by_our_rule(field, sent.get(key), sent.name(key))
+    return by_our_rule(field, sent.get(key), sent.name(key), sent.warn)
+
+
+def _tags(sent: Document) -> tuple[str, ...]:
+    listed = sent.get("Tags")
+    tags: tuple[str, ...] = _by_our_rule("tags", sent, "Tags") if listed else ()
+    if isinstance(listed, list) and len(tags) < len(listed):
+        sent.changed("Tags", "has empty or repeated tags, which are left out")
+    return tags
+
+
+def _shares_address(sent: Document, metadata: dict[str, MetadataValue]) -> bool:
+    is_exclusive = scalars.flag(metadata.get(EXCLUSIVE_KEY, True))
+    if is_exclusive is None:
+        sent.changed("Meta", f'has {EXCLUSIVE_KEY}, which only counts as "false"')
+    return is_exclusive is False
 
 
 def _metadata(sent: Document, key: str) -> dict[str, MetadataValue]:
@@ -148,7 +226,10 @@ def _metadata(sent: Document, key: str) -> dict[str, MetadataValue]:
 def _host(sent: Document) -> str:
     """Return ``Address``; empty if it names no machine."""
     host = sent.text("Address", limits.MAX_HOST_LENGTH).strip()
-    if not host or is_wildcard(host):
+    if not host:
+        return ""
+    if is_wildcard(host):
+        sent.changed("Address", f"{host} names no machine, so it counts as empty")
         return ""
     if not is_host(host):
         raise sent.invalid("Address", HOST_RULE)
@@ -173,11 +254,13 @@ def _tagged_addresses(sent: Document) -> dict[str, object]:
         if len(tag) > limits.MAX_TAG_LENGTH or not tag.isprintable():
             rule = f"keys may have at most {limits.MAX_TAG_LENGTH} printable characters"
             raise sent.invalid("TaggedAddresses", rule)
-        one = Document({tag: value}, f"{sent.name('TaggedAddresses')}.").child(tag)
+        prefix = f"{sent.name('TaggedAddresses')}."
+        one = Document({tag: value}, prefix, sent.warn).child(tag)
         found[tag] = {
             "Address": one.text("Address", limits.MAX_HOST_LENGTH),
             "Port": one.integer("Port", limits.MAX_PORT),
         }
+        one.warn_of_unread()
     return found
 
 

@@ -5,32 +5,38 @@ would deregister a whole node. So a key that resembles a field is refused with
 InvalidField. Other unknown keys only get a warning, as a newer Consul may know them.
 
 The lists follow Consul 1.21 and its clients. Clients send back what they have read, so
-the fields of answers are accepted and ignored.
+the fields of answers are accepted. A field that no translation reads gets a warning
+from ``Document``, unless the registry fills it in itself.
 """
 
 from registry.catalog import limits
-from registry.http.warnings import Warn
 from registry.protocols.consul.writing.document import Document
 from registry.texts.spelling import MAX_SEARCHED, Names
 
-_IGNORED_EVERYWHERE = """
+_EVERYWHERE = """
     CreateIndex Datacenter Locality ModifyIndex Namespace Partition PeerName Token
     WriteRequest
 """
+# The registry fills these in, as Consul does.
+_DERIVED = ("ContentHash", "CreateIndex", "ModifyIndex", "ServiceName", "ServiceTags")
 
 
 class _Fields:
     """The fields of one kind of object. Spaces separate the names in both arguments."""
 
     def __init__(self, *, read: str, ignored: str = "") -> None:
-        self._known = f"{read} {ignored} {_IGNORED_EVERYWHERE}".split()
-        self._names = Names(self._known)
+        self.known = f"{read} {ignored} {_EVERYWHERE}".split()
+        self._names = Names(self.known)
 
-    def judge(self, sent: Document, warn: Warn) -> None:
-        for key in sent.keys_beside(self._known)[:MAX_SEARCHED]:
+    def judge(self, sent: Document) -> None:
+        for key in sent.keys_beside(self.known)[:MAX_SEARCHED]:
             if (likely := self._names.nearest(key)) is not None:
                 raise sent.invalid(key, f"is an unknown field: did you mean {likely}?")
-            warn(f"{sent.name(key)} is an unknown field, so it has no effect")
+            sent.changed(key, "is an unknown field, so it has no effect")
+            sent.skip(key)
+        sent.skip(*_DERIVED)
+        sent.skip_if("Namespace", "default")
+        sent.skip_if("Partition", "default")
 
 
 _SERVICE = _Fields(
@@ -57,50 +63,55 @@ _CHECK = _Fields(
     """,
 )
 _ENTRY = _Fields(
-    read="Address Check Checks Node NodeMeta Service",
-    ignored="ID Meta SkipNodeUpdate TaggedAddresses",
+    read="Address Check Checks ID Node NodeMeta Service SkipNodeUpdate TaggedAddresses",
+    ignored="Meta",
 )
 _REMOVAL = _Fields(read="CheckID Node ServiceID", ignored="Address")
 
 
-def judge_service(body: Document, warn: Warn) -> None:
+def known_fields() -> set[str]:
+    """Return the fields of all kinds of objects, apart from those of ``Weights``."""
+    return {key for kind in (_SERVICE, _CHECK, _ENTRY, _REMOVAL) for key in kind.known}
+
+
+def judge_service(body: Document) -> None:
     """Check the keys of ``agent/service/register``."""
     _refuse_file(body, "Service", ", or use `consul services register FILE`")
-    _judge_service(body, warn)
-    _judge_checks(body, warn)
+    _judge_service(body)
+    _judge_checks(body)
 
 
-def judge_check(body: Document, warn: Warn) -> None:
+def judge_check(body: Document) -> None:
     """Check the keys of ``agent/check/register`` or ``agent/check/update``."""
     _refuse_file(body, "Check")
-    _CHECK.judge(body, warn)
+    _CHECK.judge(body)
 
 
-def judge_entry(body: Document, warn: Warn) -> None:
+def judge_entry(body: Document) -> None:
     """Check the keys of ``catalog/register``."""
-    _ENTRY.judge(body, warn)
-    _judge_service(body.child("Service"), warn)
-    _judge_checks(body, warn)
+    _ENTRY.judge(body)
+    _judge_service(body.child("Service"))
+    _judge_checks(body)
 
 
-def judge_removal(body: Document, warn: Warn) -> None:
+def judge_removal(body: Document) -> None:
     """Check the keys of ``catalog/deregister``."""
-    _REMOVAL.judge(body, warn)
+    _REMOVAL.judge(body)
 
 
-def _judge_service(service: Document, warn: Warn) -> None:
-    _SERVICE.judge(service, warn)
-    _WEIGHTS.judge(service.child("Weights"), warn)
+def _judge_service(service: Document) -> None:
+    _SERVICE.judge(service)
+    _WEIGHTS.judge(service.child("Weights"))
 
 
-def _judge_checks(body: Document, warn: Warn) -> None:
+def _judge_checks(body: Document) -> None:
     for check in (body.child("Check"), *body.children("Checks", limits.MAX_CHECKS)):
-        _CHECK.judge(check, warn)
+        _CHECK.judge(check)
 
 
 def _refuse_file(body: Document, singular: str, other_way: str = "") -> None:
     """Refuse a definition as it is written in the configuration of Consul's agent."""
     for key in (singular, f"{singular}s"):
-        if isinstance(body.get(key), dict | list) and not body.get("Name"):
+        if isinstance(body.peek(key), dict | list) and not body.peek("Name"):
             advice = f"send each inner object by itself{other_way}"
             raise body.invalid(key, f"belongs in a definition file: {advice}")

@@ -13,7 +13,14 @@ from collections.abc import Callable, Sequence
 from msgspec.structs import replace
 
 from registry.addresses import canonical_host
-from registry.errors import Overloaded, UnknownCheck, UnknownServiceId
+from registry.catalog.machines import matches, record_id
+from registry.errors import (
+    NotPermitted,
+    Overloaded,
+    UnknownCheck,
+    UnknownServiceId,
+    UpgradePending,
+)
 from registry.fields import invalid
 from registry.http.warnings import Warn
 from registry.model import (
@@ -23,14 +30,26 @@ from registry.model import (
     Registration,
     RegistrationRequest,
 )
-from registry.protocols.consul import annotations
+from registry.protocols.consul import annotations, nodes
 from registry.protocols.consul.writing import changes, ids
+from registry.protocols.consul.writing import nodes as records
 from registry.protocols.consul.writing.changes import Former
 from registry.protocols.consul.writing.ids import Client, Found
-from registry.protocols.consul.writing.services import CatalogEntry, Service
+from registry.protocols.consul.writing.services import (
+    EXCLUSIVE_KEY,
+    CatalogEntry,
+    Node,
+    Service,
+)
 from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
 from registry.protocols.writes import BaseWriter, Rights, repeated
+from registry.services.machines import (
+    MachineWriter,
+    is_maintenance,
+    is_within,
+    record_request,
+)
 
 # Registrations that one request for a whole node ends.
 MAX_OF_A_NODE = 1_000
@@ -40,6 +59,7 @@ _AMBIGUOUS = (
 )
 _REPLACED = " Another client has since registered the service's ID."
 _NARROW = " Only services that the token may register were searched."
+_FINALIZE = "`registry upgrade finalize`"
 
 # Returns the checks that a registration is to have.
 ChangeChecks = Callable[[Registration], Sequence[NamedCheck]]
@@ -64,6 +84,8 @@ class Writer(BaseWriter):
         own = ids.own_registrations(self._scope, service.consul_id, self._client)
         for older in own[1:]:
             await self._end_if_there(older)
+        if service.request.shares_address and not self._catalog.separates:
+            self._warn(f"Meta {EXCLUSIVE_KEY} has no effect until {_FINALIZE}")
 
     async def _try_to_register(self, service: Service, keeps_checks: bool) -> None:
         chosen = ids.id_to_register(self._scope, service, self._client)
@@ -79,8 +101,9 @@ class Writer(BaseWriter):
             separates=self._catalog.separates,
             last_holder=self._scope.last_holder(chosen.wanted),
         )
-        if before is not None and is_renamed:  # An id cannot change its service.
-            await self._end_if_there(before)
+        holder = self._catalog.holder(chosen.service_id)
+        if holder is not None and holder.name != request.name:
+            await self._end_if_there(holder)  # An id cannot change its service.
         elif before and self._client.node and changes.is_same(request, before):
             return  # Registrators repeat everything at intervals.
         await self._register(request)
@@ -102,7 +125,14 @@ class Writer(BaseWriter):
 
     async def deregister(self, consul_id: str) -> None:
         """End a registration."""
-        found = await self._service(consul_id, must_be_recent=True)
+        try:
+            found = await self._service(consul_id, must_be_recent=True)
+        except UnknownServiceId:
+            # A late report must not revive it.
+            displaced = ids.own_displaced(self._scope, consul_id, self._client)
+            if not displaced:
+                raise
+            found = displaced[0]
         try:
             await self._end(found)
         except UnknownServiceId as error:
@@ -134,53 +164,214 @@ class Writer(BaseWriter):
         await repeated(attempt)
 
     async def remove_check(self, check_id: str) -> None:
-        """Take a check from its registration."""
+        """Take a check from its registration, or from the client's machine."""
 
         async def attempt() -> None:
             before = await self._owner(check_id)
             others = [check for check in before.checks if check.id != check_id]
-            await self._write_checks(before, others)
+            if before.name:
+                await self._write_checks(before, others)
+            elif others or nodes.is_registered(before):
+                await self._write_record(changes.repeating(before), before, others)
+            else:
+                await self._end_if_there(before)
 
-        await repeated(attempt)
+        try:
+            await repeated(attempt)
+        except UnknownCheck:
+            if check_id != nodes.MAINTENANCE or not await self._end_maintenance():
+                raise
 
     async def report(self, finding: Finding) -> None:
         """Store the result of a TTL check."""
         check_id = finding.check_id
         # After a 404 to its heartbeat, a replaced client would take the id back.
         is_pass = finding.state is CheckState.PASSING
-        owner = await self._owner(check_id, allows_replaced=is_pass)
+        owner = await self._owner(check_id, allows_replaced=is_pass, revives=True)
         if _is_probed(owner, check_id):
             raise invalid("CheckID", f"{shown(check_id)} does not have associated TTL")
         await self._report(owner, finding)
 
+    # The client's machine
+
+    async def add_node_check(
+        self, host: str, check_at: Callable[[str], NamedCheck]
+    ) -> None:
+        """Give the machine a check, which ``check_at`` aims at the machine's address.
+
+        ``host`` is that address, if the machine has no record yet.
+        """
+        self._rights.permit_any()
+        await self._catch_up()
+        self._need_machines("checks without ServiceID")
+
+        async def attempt() -> None:
+            before = self._own_record()
+            services = self._rights.services()
+            request = record_request(self._client.machine, services, [host])
+            if before is not None:
+                request = replace(changes.repeating(before), host=before.host or host)
+            checks = changes.merged(request.checks, [check_at(request.host)])
+            await self._write_record(request, before, checks)
+
+        await repeated(attempt)
+
+    async def set_node_maintenance(self, is_on: bool, reason: str) -> None:
+        """Begin or end the maintenance of the machine, for the client's services."""
+        self._rights.permit_any()
+        await self._catch_up()
+        self._need_machines("the maintenance of a node")
+        if is_on:
+            await self._machines().begin_maintenance(
+                self._client.machine, reason, deadline_s=self._deadline_s
+            )
+            return
+        await self._end_maintenance()
+        if any(map(is_maintenance, self._records_of_others())):
+            raise NotPermitted(
+                "the maintenance goes on: it was begun for services that this token may"
+                " not register"
+            )
+
+    async def _end_maintenance(self) -> int:
+        return await self._machines().end_maintenance(
+            self._client.machine, deadline_s=self._deadline_s
+        )
+
+    def _machines(self) -> MachineWriter:
+        return MachineWriter(self._catalog, self._registrar, self._rights.services())
+
+    def _need_machines(self, what: str) -> None:
+        if not self._catalog.separates:
+            raise UpgradePending(
+                f"This registry offers {what} after {_FINALIZE}. Until then, `registry"
+                " drain --host HOST` takes all services of a machine off the list."
+            )
+
+    def _records(self) -> list[Registration]:
+        """Return the records of the client's machine that apply to its services."""
+        found = self._catalog.machine_records(self._client.machine)
+        return [
+            each.registration
+            for each in found
+            if nodes.overlaps(each.registration, self._rights.services())
+        ]
+
+    def _records_of_others(self) -> list[Registration]:
+        """Return those of ``_records`` that the client may not change."""
+        services = self._rights.services()
+        return [record for record in self._records() if not is_within(record, services)]
+
+    def _own_record(self) -> Registration | None:
+        own_id = record_id(self._client.machine, self._rights.services())
+        return self._catalog.registration(own_id)
+
+    def _known_record(self) -> Registration | None:
+        """Return the record that describes the node: the client's own, or a wider."""
+        services = self._rights.services()
+        wider = (
+            record
+            for record in self._records()
+            if all(matches(record.tags, pattern) for pattern in services)
+        )
+        return self._own_record() or nodes.describing(self._client.machine, wider)
+
+    def _record_with(self, check_id: str) -> Registration | None:
+        """Return the record of the client's machine that has a check, best its own."""
+        found = [
+            record
+            for record in self._records()
+            if _has_check(record, check_id)
+            and nodes.describing(self._client.machine, (record,))
+            and is_within(record, self._rights.services())
+        ]
+        if not found:
+            return None
+        own = self._own_record()
+        return own if own in found else max(found, key=lambda r: r.generation)
+
     # The catalog's paths
 
-    async def register_entry(self, entry: CatalogEntry) -> None:
-        """Register a service and set the status of checks, as far as they differ."""
+    async def register_entry(self, read: Callable[[str], CatalogEntry]) -> None:
+        """Register a node, a service and the status of checks, as far as they differ.
+
+        ``read`` returns the entry, given the address that the node has so far.
+        """
         await self._catch_up()
+        known = self._known_record()
+        entry = read("" if known is None else known.host)
         by_service: dict[str, list[NamedCheck]] = {}
         for sent in entry.checks:
             by_service.setdefault(sent.consul_id, []).append(sent.check)
-        service = entry.service
+        service, of_node = entry.service, by_service.pop("", [])
         own = [] if service is None else by_service.pop(service.consul_id, [])
-        for consul_id in by_service:  # Refuse before anything is written.
+        # Refuse before anything is written.
+        if service is not None:
+            self._rights.permit(service.request.name)
+        if of_node:
+            self._need_machines("checks without ServiceID")
+        for consul_id in by_service:
             await self._service(consul_id)
+        if not self._catalog.separates:
+            self._warn_of_lost_node(entry)
+        elif of_node or service or not (by_service and entry.node.keeps_known):
+            # First, so that a failing node never lists its new service.
+            await self._register_node(entry, of_node)
         if service is not None:
             request = replace(service.request, checks=tuple(own))
             await self.register(Service(service.consul_id, request))
         for consul_id, named in by_service.items():
             await self.change_checks(consul_id, _adding(named))
         for sent in entry.checks:
-            await self._set_status(await self._service(sent.consul_id), sent.finding)
+            if sent.consul_id:
+                owner = await self._service(sent.consul_id)
+                await self._set_status(owner, sent.finding)
+
+    async def _register_node(
+        self, entry: CatalogEntry, checks: Sequence[NamedCheck]
+    ) -> None:
+        self._rights.permit_any()
+        await repeated(lambda: self._try_to_register_node(entry.node, checks))
+        for sent in entry.checks:
+            if not sent.consul_id and (record := self._own_record()) is not None:
+                await self._set_status(record, sent.finding)
+
+    async def _try_to_register_node(
+        self, node: Node, checks: Sequence[NamedCheck]
+    ) -> None:
+        before, known = self._own_record(), self._known_record()
+        if known is not None and node.keeps_known and not checks:
+            return
+        request = records.described(node, self._rights.services(), known)
+        former = () if before is None else before.checks
+        await self._write_record(request, before, changes.with_statuses(former, checks))
+        if before is not None and before.host not in ("", request.host):
+            self._warn(
+                "the node has a new Address: its services keep their addresses until"
+                " they are registered again"
+            )
+
+    def _warn_of_lost_node(self, entry: CatalogEntry) -> None:
+        node = entry.node
+        if entry.service is None and not entry.checks:
+            self._warn(f"a Node without a Service is not stored until {_FINALIZE}")
+        elif node.id or node.tagged_addresses or node.skips_update:
+            self._warn(
+                "a node's ID, TaggedAddresses and SkipNodeUpdate have no effect until"
+                f" {_FINALIZE}"
+            )
 
     async def _set_status(self, owner: Registration, finding: Finding) -> None:
         results = self._catalog.results(owner.service_id)
         is_known = finding in (Finding(r.check_id, r.state, r.output) for r in results)
-        if not is_known and not _is_probed(owner, finding.check_id):
+        if _is_probed(owner, finding.check_id):
+            check_id = shown(finding.check_id)
+            self._warn(f"the Status of {check_id} has no effect: its probe decides")
+        elif not is_known:
             await self._report(owner, finding)
 
     async def deregister_node(self) -> None:
-        """End all registrations of the client's node that it may end."""
+        """End the client's node and its registrations, as far as the client may."""
         self._rights.permit_any()
         await self._catch_up()
         found = await self._on_node()
@@ -193,6 +384,9 @@ class Writer(BaseWriter):
                 f"{MAX_OF_A_NODE} services of the node were deregistered: send the"
                 " request again for the others"
             )
+        await self._machines().remove(self._client.node, deadline_s=self._deadline_s)
+        if nodes.describing(self._client.node, self._records_of_others()):
+            self._warn("the Node stays, as a token with more rights has registered it")
 
     async def _on_node(self) -> list[Registration]:
         """Search the whole catalog, which has no index of nodes."""
@@ -231,11 +425,17 @@ class Writer(BaseWriter):
         return found.registration
 
     async def _owner(
-        self, check_id: str, *, allows_replaced: bool = False
+        self, check_id: str, *, allows_replaced: bool = False, revives: bool = False
     ) -> Registration:
-        found = await self._look_up(
-            lambda: ids.find_check(self._scope, check_id, self._client)
-        )
+        """Return the registration, or the record of a machine, that has a check.
+
+        ``revives``: the request proves that the service lives, as a heartbeat does.
+        """
+        found = await self._look_up(lambda: self._find_check(check_id))
+        if revives and not found.is_certain:
+            found = await self._revived(check_id, found)
+        if found.registration is not None and not found.registration.name:
+            return found.registration
         if found.registration is None:
             raise _unknown_check(check_id, self._why_not(found))
         consul_id = annotations.consul_id(found.registration)
@@ -244,6 +444,35 @@ class Writer(BaseWriter):
         ):
             raise _unknown_check(check_id, _REPLACED)
         return found.registration
+
+    def _find_check(self, check_id: str) -> Found:
+        """As on an agent, the id belongs to the check that was registered last."""
+        record = self._record_with(check_id)
+        if record is not None and not any(
+            _has_check(guest.registration, check_id)
+            and guest.registration.generation > record.generation
+            and self._scope.covers(guest.registration.name)
+            and self._client.owns(guest.registration)
+            for guest in self._catalog.instances_on(self._client.machine)
+        ):
+            return Found(record, is_certain=True)
+        return ids.find_check(self._scope, check_id, self._client)
+
+    async def _revived(self, check_id: str, present: Found) -> Found:
+        """Revive the check's registration if another service has taken its address.
+
+        Another client's is revived only if no ``present`` registration can be meant.
+        """
+        found = ids.find_displaced(self._scope, check_id, self._client)
+        if found.registration is None or not (found.is_certain or present == Found()):
+            return present
+        try:
+            await self._registrar.heartbeat(
+                found.registration.service_id, deadline_s=self._deadline_s
+            )
+        except UnknownServiceId:
+            return Found()
+        return found
 
     async def _look_up(
         self, find: Callable[[], Found], *, must_be_recent: bool = False
@@ -276,6 +505,16 @@ class Writer(BaseWriter):
         )
         await self._register(request, may_replace=before.exclusive)
 
+    async def _write_record(
+        self,
+        request: RegistrationRequest,
+        before: Registration | None,
+        checks: Sequence[NamedCheck],
+    ) -> None:
+        request = records.with_checks(request, before, checks)
+        if before is None or not changes.is_same(request, before):
+            await self._register(request, may_replace=False)
+
     async def _report(self, owner: Registration, finding: Finding) -> None:
         try:
             await self._registrar.report_check(
@@ -287,6 +526,10 @@ class Writer(BaseWriter):
 
 def _adding(checks: Sequence[NamedCheck]) -> ChangeChecks:
     return lambda before: changes.with_statuses(before.checks, checks)
+
+
+def _has_check(owner: Registration, check_id: str) -> bool:
+    return any(check.id == check_id for check in owner.checks)
 
 
 def _is_probed(owner: Registration, check_id: str) -> bool:

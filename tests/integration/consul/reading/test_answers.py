@@ -122,7 +122,7 @@ async def test_the_agent_shows_each_registration_and_prefers_the_clients_own() -
             await consul.register("web-0", Address=host, Check=TTL)
         await consul.register("web-9", Address="10.0.0.2")
 
-        assert await consul.ids("health/service/web") == ["web-0", "web-9"]
+        assert await consul.ids("health/service/web") == ["web-0", "web-0", "web-9"]
         for host in ("10.0.0.1", "10.0.0.2"):
             consul.headers = {"X-Forwarded-For": host}
             services = await consul.json("agent/services")

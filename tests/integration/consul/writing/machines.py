@@ -10,9 +10,10 @@ import pytest
 from aiohttp import ClientSession, ClientTimeout, TCPConnector
 from multidict import CIMultiDict
 
+from registry.catalog.commands import SEPARATE_INSTANCES
 from registry.catalog.views import Catalog
 from registry.model import Instance, Registration
-from tests.support.api.consul import running_consul
+from tests.support.api.consul import finalize, running_consul
 from tests.support.api.harness import Answer, Harness
 
 A, B, C = "127.0.0.1", "127.0.0.2", "127.0.0.3"
@@ -24,6 +25,9 @@ needs_addresses = pytest.mark.skipif(
 
 class Consul:
     """One replica, and the requests of any machine to it."""
+
+    # The default of ``consul_api``: see the fixture ``both_schemas``.
+    is_finalized = True
 
     def __init__(self, api: Harness) -> None:
         self.api = api
@@ -67,6 +71,16 @@ class Consul:
         body = {"Name": "web", "Port": 80, **fields}
         await self.ok("agent/service/register", body, at=at, headers=headers)
 
+    async def get(self, path: str, headers: Mapping[str, str] | None = None) -> Any:
+        """Return the document of a read that must succeed."""
+        answer = await self.api.get(f"/v1/{path}", headers)
+        assert answer.status == 200, answer.body
+        return orjson.loads(answer.body)
+
+    async def passing(self, name: str = "web", options: str = "") -> list[str]:
+        found = await self.get(f"health/service/{name}?passing{options}")
+        return [entry["Service"]["ID"] for entry in found]
+
     async def warnings(self, name: str = "web") -> list[str]:
         """Return the warnings that ``registry why`` shows."""
         answer = await self.api.get(f"/why?q={name}")
@@ -92,6 +106,10 @@ class Consul:
 
 
 @asynccontextmanager
-async def consul_api(**options: Any) -> AsyncIterator[Consul]:
+async def consul_api(
+    *, is_finalized: bool | None = None, **options: Any
+) -> AsyncIterator[Consul]:
     async with running_consul(**options) as api:
+        is_new = Consul.is_finalized if is_finalized is None else is_finalized
+        finalize(api, SEPARATE_INSTANCES if is_new else SEPARATE_INSTANCES - 1)
         yield Consul(api)

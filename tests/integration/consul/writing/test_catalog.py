@@ -1,8 +1,12 @@
 """The paths of external registrators."""
 
+import pytest
+
 from registry.protocols.consul import annotations
 from registry.protocols.consul.writing.writer import MAX_OF_A_NODE
 from tests.integration.consul.writing.machines import TTL, consul_api
+
+pytestmark = pytest.mark.usefixtures("both_schemas")
 
 REGISTER, DEREGISTER = "catalog/register", "catalog/deregister"
 ONE, TWO = "10.0.0.1", "10.0.0.2"
@@ -90,7 +94,7 @@ async def test_wrong_entries_change_nothing() -> None:
         for path, body, status in (
             (REGISTER, entry("", ONE), 400),
             (REGISTER, entry("n2", TWO, Datacenter="dc2"), 400),
-            (REGISTER, entry("n2", TWO, Check={"Name": "of the node"}), 400),
+            (REGISTER, entry("n2", TWO, Check={"Status": "passing"}), 400),
             (REGISTER, entry("n2", TWO, Check=of_other), 404),
             (DEREGISTER, {}, 400),
             (DEREGISTER, {"Node": "n1", "ServiceID": 0}, 400),

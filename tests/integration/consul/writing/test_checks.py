@@ -1,10 +1,13 @@
 """Reports of TTL checks, and checks that are added and removed by themselves."""
 
+import pytest
 from msgspec.structs import replace
 
 from registry.catalog.commands import SetStatus
 from registry.model import Status
 from tests.integration.consul.writing.machines import TTL, A, Consul, consul_api
+
+pytestmark = pytest.mark.usefixtures("both_schemas")
 
 ADD = "agent/check/register"
 TCP = {"TCP": "localhost:80", "Interval": "10s"}
@@ -106,7 +109,7 @@ async def test_a_registration_of_our_api_keeps_all_else_and_stays_listed() -> No
 
 
 async def test_a_failed_probe_holds_until_its_check_is_removed() -> None:
-    async with consul_api() as consul:
+    async with consul_api(is_finalized=False) as consul:
         await consul.register(Check={**TCP, "Status": "passing"})
         await probed_as(consul, Status.UNHEALTHY)
 
@@ -122,8 +125,6 @@ async def test_a_failed_probe_holds_until_its_check_is_removed() -> None:
 
 async def test_a_check_needs_a_service_that_is_registered() -> None:
     async with consul_api() as consul:
-        of_node = await consul.put(ADD, {"Name": "memory", **TTL})
         unknown = await consul.put(ADD, {"Name": "a", "ServiceID": "web", **TTL})
 
-        assert (of_node.status, unknown.status) == (400, 404)
-        assert b"none of nodes" in of_node.body
+        assert unknown.status == 404

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Coroutine
 
 import orjson
+import pytest
 
 from registry.catalog.commands import CheckExpiry, ExpireChecks, Register
 from registry.model import ServiceName
@@ -19,7 +20,7 @@ from tests.integration.consul.writing.machines import (
     needs_addresses,
 )
 
-pytestmark = needs_addresses
+pytestmark = [needs_addresses, pytest.mark.usefixtures("both_schemas")]
 
 PASS, DEREGISTER = "agent/check/pass/service:web", "agent/service/deregister/web"
 

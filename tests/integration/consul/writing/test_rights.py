@@ -1,5 +1,6 @@
 """Tokens permit the same writes as in our own API."""
 
+import pytest
 from structlog.testing import capture_logs
 
 from registry.http.access import token_file
@@ -8,6 +9,8 @@ from registry.http.access.grants import Right
 from registry.services.registration import Settings
 from tests.integration.consul.writing.machines import TTL, A, consul_api
 from tests.support.api.tokens import ENTRIES, TOKENS, by, gate_of
+
+pytestmark = pytest.mark.usefixtures("both_schemas")
 
 SHOP, OPS = by("shop"), by("ops")
 

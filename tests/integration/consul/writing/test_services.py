@@ -15,6 +15,8 @@ from registry.services.registration import Settings
 from tests.integration.consul.writing.machines import TTL, A, consul_api
 from tests.support.api.use_cases import DENIED_HOST
 
+pytestmark = pytest.mark.usefixtures("both_schemas")
+
 REGISTER = "agent/service/register"
 HOST = "10.0.0.7"
 

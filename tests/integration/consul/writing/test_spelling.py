@@ -47,10 +47,13 @@ async def test_fields_of_consul_that_have_no_effect_here_are_no_typos() -> None:
     service = {**WEB, "Ports": [{"Port": 1}], "Namespace": "default", "token": "t"}
     async with consul_api() as consul:
         answer = await consul.ok(REGISTER, {**service, "Check": check})
-        assert "X-Registry-Warning" not in answer.headers
+        assert answer.headers["X-Registry-Warning"] == (
+            "not stored, and without effect here: Ports, token,"
+            " Check.failures_before_warning, Check.H2PingUseTLS, Check.Shell"
+        )
 
         (read,) = (await consul.api.get("/v1/health/service/web")).json
-        node = read["Node"] | {"SkipNodeUpdate": True, "WriteRequest": {"Token": "t"}}
+        node = read["Node"] | {"SkipNodeUpdate": True, "WriteRequest": {"Token": ""}}
         answer = await consul.ok("catalog/register", read | node)
         assert "X-Registry-Warning" not in answer.headers
 
@@ -63,10 +66,3 @@ async def test_a_definition_file_is_told_from_a_request() -> None:
             assert answer.status == 400
             assert b"inner object by itself, or use `consul services" in answer.body
         assert b"inner object" in (await consul.put(ADD_CHECK, {"check": TTL})).body
-
-
-async def test_maintenance_of_a_node_points_to_the_drain_of_a_host() -> None:
-    async with consul_api() as consul:
-        answer = await consul.put("agent/maintenance?enable=true")
-
-        assert (answer.status, b"registry drain --host" in answer.body) == (404, True)

@@ -1,0 +1,43 @@
+"""A check's ``Definition``, for clients that may register it. Pure.
+
+Headers, bodies and the query of a URL may hold secrets, so they are never shown.
+"""
+
+from registry.addresses import host_port
+from registry.model import NamedCheck, Registration
+from registry.protocols.consul.reading.documents import Document, duration
+from registry.texts.redaction import HIDDEN, redact
+
+
+def definition_of(check: NamedCheck, owner: Registration) -> Document:
+    """Return the fields that are in force, under the keys that set them."""
+    found: Document = {
+        "TTL": duration(check.ttl_seconds),
+        "DeregisterCriticalServiceAfter": duration(check.remove_after_seconds),
+    }
+    if not check.is_reported:
+        found |= {
+            **_target(check, owner),
+            "Interval": duration(check.interval_seconds),
+            "Timeout": duration(check.timeout_seconds),
+            "FailuresBeforeCritical": check.failures,
+            "SuccessBeforePassing": check.successes,
+            "TLSServerName": check.server_name,
+            "TLSSkipVerify": check.skips_verification,
+        }
+    return {key: value for key, value in found.items() if value}
+
+
+def _target(check: NamedCheck, owner: Registration) -> Document:
+    address = host_port(check.host or owner.host, check.port or owner.port)
+    if check.kind == "tcp":
+        return {"TCP": address, "TCPUseTLS": check.uses_tls}
+    if check.kind == "grpc":
+        target = f"{address}/{check.path}" if check.path else address
+        return {"GRPC": target, "GRPCUseTLS": check.uses_tls}
+    url = check.path if "://" in check.path else f"http://{address}{check.path}"
+    url, mark, _ = url.partition("?")
+    return {
+        "HTTP": redact(url) + (mark and f"?{HIDDEN}"),
+        "Method": check.method or "GET",
+    }

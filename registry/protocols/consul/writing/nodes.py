@@ -1,0 +1,58 @@
+"""What the record of a node becomes after a write. Pure.
+
+Each set of rights has a record of its own, so a client never changes what a client with
+other rights has written.
+"""
+
+from collections.abc import Collection, Sequence
+
+from msgspec.structs import replace
+
+from registry.model import NamedCheck, Registration, RegistrationRequest, Status
+from registry.protocols.consul import annotations
+from registry.protocols.consul.writing import changes
+from registry.protocols.consul.writing.services import Node
+from registry.services.machines import record_request
+
+
+def described(
+    node: Node, services: Collection[str], known: Registration | None
+) -> RegistrationRequest:
+    """Return the record of a node without checks.
+
+    ``known`` is the record that has described the node to this client so far.
+    """
+    pairs = {} if known is None else dict(known.annotations)
+    addresses = [] if known is None else [known.host, *known.machine[1:]]
+    name, metadata = node.name, node.metadata
+    if known is not None and node.keeps_known:
+        name, metadata = known.machine[0], known.metadata
+    else:
+        if node.address and addresses[:1] != [node.address]:
+            addresses = [node.address]
+        pairs[annotations.NODE_TAGGED_ADDRESSES] = node.tagged_addresses
+        if node.id:
+            pairs[annotations.NODE_ID] = node.id
+    pairs[annotations.NODE] = name
+    return replace(
+        record_request(name, services, addresses),
+        metadata=metadata,
+        annotations=tuple(sorted(pair for pair in pairs.items() if pair[1])),
+    )
+
+
+def with_checks(
+    request: RegistrationRequest,
+    before: Registration | None,
+    checks: Sequence[NamedCheck],
+) -> RegistrationRequest:
+    """Return the request that replaces ``before``. Raises InvalidField."""
+    is_probed = any(not check.is_reported for check in checks)
+    return changes.bounded(
+        replace(
+            request,
+            checks=tuple(checks),
+            initial_status=Status.STARTING if is_probed else Status.HEALTHY,
+            expected=0 if before is None else before.generation,
+        )
+    )

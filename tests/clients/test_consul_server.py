@@ -1,0 +1,287 @@
+"""The same requests get the same results from a replica and from Consul's own server.
+
+Consul copies its agent's state to its catalog a moment later, so reads are awaited.
+"""
+
+import socket
+import subprocess
+import threading
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from dataclasses import dataclass
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from typing import Any
+
+import dns.message
+import dns.query
+import orjson
+import pytest
+
+from tests.clients.running import END_S, Program, installed
+from tests.support.processes.cluster import process_cluster
+from tests.support.processes.http import ask, try_ask
+from tests.support.processes.ports import LOOPBACK, ReservedPorts
+from tests.support.processes.waiting import LOOK_EVERY_S, PATIENCE_S, wait_until
+
+pytestmark = pytest.mark.clients
+
+PASSING, CRITICAL = "passing", "critical"
+WITHIN_S = 15.0
+
+
+class Pages(ThreadingHTTPServer):
+    """Counts the probes of each path. The paths in ``failing`` get a 503."""
+
+    def __init__(self) -> None:
+        super().__init__((LOOPBACK, 0), _PagesHandler)
+        self.port = self.server_address[1]
+        self.probes: Counter[str] = Counter()
+        self.failing: set[str] = set()
+
+    def check(self, path: str, **more: object) -> dict[str, object]:
+        url = f"http://{LOOPBACK}:{self.port}/{path}"
+        return {"Name": path, "HTTP": url, "Interval": "1s", **more}
+
+
+class _PagesHandler(BaseHTTPRequestHandler):
+    server: Pages
+
+    def do_GET(self) -> None:
+        path = self.path[1:]
+        self.server.probes[path] += 1
+        self.send_response(503 if path in self.server.failing else 200)
+        self.send_header("Content-Length", "0")
+        self.end_headers()
+
+    def log_message(self, format: str, *args: object) -> None:
+        pass
+
+
+@dataclass
+class Server:
+    url: str
+    dns_port: int
+    program: Path
+    pages: Pages
+
+    def put(self, path: str, body: object = None) -> None:
+        reply = ask(self.url, f"/v1/{path}", method="PUT", body=body)
+        assert reply.status == 200, reply.body
+
+    def get(self, path: str) -> Any:
+        return orjson.loads(ask(self.url, f"/v1/{path}").body)
+
+    def register(self, name: str, **fields: object) -> None:
+        self.put("agent/service/register", {"Name": name, **fields})
+
+    def passing(self, name: str) -> list[str]:
+        found = self.get(f"health/service/{name}?passing")
+        return sorted(entry["Service"]["ID"] for entry in found)
+
+    def node_checks(self, name: str) -> dict[str, str]:
+        """Return the checks of a service's node, apart from Consul's gossip."""
+        return {
+            check["CheckID"]: check["Status"]
+            for entry in self.get(f"health/service/{name}")
+            for check in entry["Checks"]
+            if not check["ServiceID"] and check["CheckID"] != "serfHealth"
+        }
+
+    def addresses(self, name: str) -> list[str]:
+        query = dns.message.make_query(f"{name}.service.consul", "A")
+        answer = dns.query.udp(query, LOOPBACK, PATIENCE_S, self.dns_port)
+        return [str(record) for records in answer.answer for record in records]
+
+    def maint(self, *options: str) -> str:
+        command = [str(self.program), "maint", f"-http-addr={self.url}", *options]
+        return subprocess.check_output(command, env={}, text=True, timeout=END_S)
+
+
+@pytest.fixture(scope="module", params=["registry", "consul"])
+def server(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Server]:
+    program = installed("conda") / "bin" / "consul"
+    assert program.exists(), "run `make install-clients` again"
+    folder, ports = tmp_path_factory.mktemp(request.param), ReservedPorts()
+    with ExitStack() as stack:
+        stack.callback(ports.close)
+        pages, dns_port = stack.enter_context(Pages()), ports.take()
+        threading.Thread(target=pages.serve_forever, args=(LOOK_EVERY_S,)).start()
+        stack.callback(pages.shutdown)
+        if request.param == "consul":
+            url = _start_consul(program, folder, ports, dns_port, stack)
+        else:
+            settings = {"SERVICE_REGISTRY_DNS_BIND": f"{LOOPBACK}:{dns_port}"}
+            cluster = process_cluster(folder, size=1, settings=lambda _: settings)
+            url = stack.enter_context(cluster).leader().url
+        yield Server(url, dns_port, program, pages)
+
+
+def _start_consul(
+    program: Path, folder: Path, ports: ReservedPorts, dns_port: int, stack: ExitStack
+) -> str:
+    own = {name: ports.take() for name in ("http", "server", "serf_lan")}
+    config = {
+        "node_name": "here",
+        "bind_addr": LOOPBACK,
+        "client_addr": LOOPBACK,
+        "disable_update_check": True,
+        "connect": {"enabled": False},
+        "ports": {**own, "dns": dns_port, "grpc": -1, "serf_wan": -1},
+    }
+    file = folder / "consul.json"
+    file.write_bytes(orjson.dumps(config))
+    command = (program, "agent", "-dev", f"-config-file={file}")
+    consul = Program(command, {}, folder / "consul.log")
+    stack.callback(consul.kill)
+    url = f"http://{LOOPBACK}:{own['http']}"
+
+    def is_ready() -> bool:
+        consul.assert_running()
+        reply = try_ask(url, "/v1/health/service/consul?passing")
+        return reply is not None and b"serfHealth" in reply.body
+
+    wait_until(is_ready, "Consul's start")
+    return url
+
+
+def expect(look: Callable[[], object], wanted: object) -> None:
+    end_s = time.monotonic() + WITHIN_S
+    while (found := look()) != wanted and time.monotonic() < end_s:
+        time.sleep(LOOK_EVERY_S)
+    assert found == wanted
+
+
+def test_the_role_whose_check_passes_is_found(server: Server) -> None:
+    server.pages.failing.add("replica")
+    for role in ("master", "replica"):
+        check = server.pages.check(role)
+        address = {"Address": LOOPBACK, "Port": 5432}
+        server.register("pg", ID=f"pg-{role}", Tags=[role], Check=check, **address)
+
+    expect(lambda: server.passing("pg"), ["pg-master"])
+    assert sorted(server.get("catalog/services")["pg"]) == ["master", "replica"]
+    assert server.addresses("master.pg") == [LOOPBACK]
+    assert server.addresses("replica.pg") == []
+
+
+def test_targets_without_address_or_port_are_all_kept(server: Server) -> None:
+    wanted = {f"target-{number}": {"n": str(number)} for number in range(100)}
+    for own, meta in wanted.items():
+        server.register("target", ID=own, Meta=meta)
+
+    def found() -> object:
+        listed = server.get("catalog/service/target")
+        return {each["ServiceID"]: each["ServiceMeta"] for each in listed}
+
+    expect(found, wanted)
+
+
+def test_each_check_has_its_own_schedule_and_thresholds(server: Server) -> None:
+    pages, patient = server.pages, {"FailuresBeforeCritical": 4}
+    pages.failing.add("rising")
+    slow = pages.check("slow", Interval="5m", Timeout="30s")
+
+    def checks() -> dict[str, Any]:
+        return {check["Name"]: check for check in server.get("agent/checks").values()}
+
+    def have_results() -> bool:
+        found = checks()
+        is_up = found["falling"]["Status"] == found["closing"]["Status"] == PASSING
+        return is_up and "503" in found["rising"]["Output"]
+
+    with socket.create_server((LOOPBACK, 0)) as listener:
+        tcp = {"TCP": f"{LOOPBACK}:{listener.getsockname()[1]}", "Interval": "1s"}
+        for name, own in {
+            "paced": [pages.check("quick"), slow],
+            "falling": [pages.check("falling", **patient), pages.check("beside")],
+            "closing": [{"Name": "closing", **tcp, **patient}],
+            "rising": [pages.check("rising", SuccessBeforePassing=4)],
+        }.items():
+            server.register(name, Address=LOOPBACK, Port=pages.port, Checks=own)
+        # Consul 1.7.3 applies no threshold to a check's very first result.
+        wait_until(have_results, "the first results")
+    pages.failing ^= {"falling", "rising"}
+    pages.probes["falling"] = pages.probes["rising"] = 0
+    began_s = time.monotonic()
+    awaited = {"falling": CRITICAL, "closing": CRITICAL, "rising": PASSING}
+    # When each check changed, and after how many probes.
+    changes: dict[str, tuple[float, int]] = {}
+
+    def changed() -> object:
+        for name, check in checks().items():
+            if check["Status"] == awaited.get(name):
+                now = (time.monotonic() - began_s, pages.probes[name])
+                changes.setdefault(name, now)
+        return changes.keys()
+
+    expect(changed, awaited.keys())
+    # Four probes have three intervals between them. A busy machine may look late.
+    assert all(2.5 < after_s < 8.0 for after_s, _ in changes.values()), changes
+    assert {changes["falling"][1], changes["rising"][1]} <= {4, 5}, changes
+    assert pages.probes["quick"] >= 3
+    assert pages.probes["slow"] <= 1
+
+
+def test_a_node_is_a_record_with_checks_of_its_own(server: Server) -> None:
+    node = {
+        "ID": "40e4a748-2192-161a-0510-9bf59fe950b5",
+        "Node": "db1",
+        "Address": "192.0.2.5",
+        "TaggedAddresses": {"wan": "192.0.2.6"},
+    }
+    server.put("catalog/register", {**node, "NodeMeta": {"rack": "7"}})
+    skipping = {"Node": "db1", "Address": "192.0.2.9", "SkipNodeUpdate": True}
+    disk = {"Name": "disk", "Status": CRITICAL}
+    server.put("catalog/register", {**skipping, "Check": disk})
+    server.put("catalog/register", {**skipping, "Service": {"Service": "db"}})
+
+    (found,) = server.get("catalog/nodes?node-meta=rack:7")
+    assert {key: found[key] for key in node} == node
+    assert (server.passing("db"), server.node_checks("db")) == ([], {"disk": CRITICAL})
+
+    server.put("catalog/deregister", {"Node": "db1", "CheckID": "disk"})
+    assert server.passing("db") == ["db"]
+    assert server.addresses("db") == ["192.0.2.5"]
+    server.put("catalog/deregister", {"Node": "db1", "ServiceID": "db"})
+    assert server.get("catalog/node/db1")["Services"] == {}
+    server.put("catalog/deregister", {"Node": "db1"})
+    assert server.get("catalog/node/db1") is None
+
+
+def test_checks_of_the_agents_machine_decide_for_its_services(server: Server) -> None:
+    server.register("guest", Address="192.0.2.7", Port=80)
+    tcp = {"TCP": f"{LOOPBACK}:{server.pages.port}", "Interval": "1s"}
+    checks = {"memory": {"TTL": "1m"}, "page": server.pages.check("page"), "port": tcp}
+    for name, check in checks.items():
+        server.put("agent/check/register", {"Name": name, **check})
+
+    wanted = {"memory": CRITICAL, "page": PASSING, "port": PASSING}
+    expect(lambda: server.node_checks("guest"), wanted)
+    assert server.passing("guest") == []
+    server.put("agent/check/pass/memory")
+    expect(lambda: server.passing("guest"), ["guest"])
+
+    for name in checks:
+        server.put(f"agent/check/deregister/{name}")
+    expect(lambda: server.node_checks("guest"), {})
+
+
+def test_consul_maint_takes_the_machine_off_the_lists(server: Server) -> None:
+    server.register("shop", ID="early", Address="192.0.2.7", Port=80)
+    server.maint("-enable", "-reason=new kernel")
+    server.register("shop", ID="late", Address="192.0.2.8", Port=80)
+
+    expect(lambda: len(server.get("health/service/shop")), 2)
+    expect(lambda: server.node_checks("shop"), {"_node_maintenance": CRITICAL})
+    assert (server.passing("shop"), server.addresses("shop")) == ([], [])
+    lines = server.maint().splitlines()
+    assert (lines[0], lines[2]) == ("Node:", "  Reason: new kernel")
+
+    server.maint("-disable")
+    expect(lambda: server.passing("shop"), ["early", "late"])
+    assert server.maint() == ""
