@@ -254,6 +254,9 @@ class Undrain(Command, frozen=True, gc=False, tag="undrain", kw_only=True):
     at_ms: int
     # Position of the one Drain to end, when its time limit ran out; 0: any.
     drained_at: int = 0
+    # Only the maintenance of this registration's instance ends, not those of the others
+    # at its address. Before schema 9 an address has no others.
+    service_id: ServiceId = ServiceId("")
 
 
 class Forget(Command, frozen=True, gc=False, tag="forget", kw_only=True):

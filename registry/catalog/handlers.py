@@ -52,7 +52,7 @@ from registry.catalog.records import (
     key_of,
 )
 from registry.catalog.state import State
-from registry.catalog.tombstones import EXPIRED, gone_of
+from registry.catalog.tombstones import EXPIRED, Gone, gone_of
 from registry.model import (
     CUT_OFF,
     Breaker,
@@ -120,7 +120,7 @@ def register(
     what = event_log.REGISTERED if claim is None else event_log.REGISTERED_AGAIN
     state.log_event(what, registration, when)
     state.place(lease, status, cause, when)
-    if registration.exclusive and not _had_address(state, known, registration):
+    if registration.exclusive and not _was_here(state, claim, registration):
         _clear_address(state, registration, when)
     return Outcome(Code.OK, position)
 
@@ -210,15 +210,20 @@ def _full_for(
     return None
 
 
-def _had_address(state: State, known: Lease | None, registration: Registration) -> bool:
-    """True if the id has cleared this address before.
+def _was_here(state: State, claim: Lease | Gone | None, new: Registration) -> bool:
+    """True if the id has cleared this address before, or has been replaced there.
 
-    Other services there have proved their life since, so they stay (schema 9).
+    Then the other services there are as alive as it is, so all stay (schema 9).
     """
-    if known is None or not state.separates:
+    if (
+        claim is None
+        or not state.separates
+        or key_of(claim.registration) != key_of(new)
+    ):
         return False
-    former = known.registration
-    return former.exclusive and key_of(former) == key_of(registration)
+    if isinstance(claim, Gone):
+        return claim.cause.startswith(cause_texts.REPLACED)
+    return claim.registration.exclusive
 
 
 def _clear_address(state: State, owner: Registration, when: When) -> None:
@@ -651,6 +656,8 @@ def _undrain(state: State, key: Key, command: Undrain, when: When) -> Code:
     key = _stored(state, key)
     record = state.drains.get(key)
     slots = [] if command.drained_at else state.slots_at(key)
+    if command.service_id and state.separates:
+        slots = [slot for slot in slots if command.service_id in slot.ids]
     in_maintenance = [i for slot in slots for i in slot.ids if i in state.maintenance]
     if record is None and not in_maintenance:
         return Code.NOT_DRAINED

@@ -88,7 +88,7 @@ class Drains:
         self, service_id: ServiceId, *, deadline_s: float, name: str = ""
     ) -> int:
         """End the drain of an instance; return the log index. Raises NotDrained."""
-        command = self._undrain((self._key(service_id, name),))
+        command = self._undrain((self._key(service_id, name),), service_id)
         undrained = await self._propose(command, deadline_s)
         if not undrained.count:
             text = f"the instance of {service_id} is not drained"
@@ -166,8 +166,13 @@ class Drains:
             limit_seconds=request.limit_seconds,
         )
 
-    def _undrain(self, keys: tuple[Key, ...]) -> Undrain:
-        return Undrain(keys=keys, cause=UNDRAINED, at_ms=self._clock.wall_ms())
+    def _undrain(self, keys: tuple[Key, ...], service_id: str = "") -> Undrain:
+        return Undrain(
+            keys=keys,
+            cause=UNDRAINED,
+            at_ms=self._clock.wall_ms(),
+            service_id=ServiceId(service_id),
+        )
 
     async def _propose_all(
         self, commands: Iterable[Drain | Undrain], deadline_s: float

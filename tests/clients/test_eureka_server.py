@@ -10,7 +10,7 @@ from tests.clients.eureka_server import SERVER, eureka_server
 from tests.clients.running import installed
 from tests.clients.site import Site
 from tests.integration.eureka.reading.replicas import instances_of
-from tests.integration.eureka.writing.test_fields import GIVEN_BACK
+from tests.integration.eureka.writing.fields import GIVEN_BACK
 from tests.support.processes.http import ask
 
 pytestmark = pytest.mark.clients

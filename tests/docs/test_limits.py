@@ -111,9 +111,11 @@ BOUNDS = {
     "registrations": f"{limits.MAX_REGISTRATIONS:,}",
     "services": f"{limits.MAX_SERVICES:,}",
     "bytes of all": _size(limits.MAX_BYTES),
-    "registrations behind": f"{limits.MAX_REGISTRATIONS_PER_INSTANCE}",
+    "other registrations behind": f"{limits.MAX_REGISTRATIONS_PER_INSTANCE}",
     "drained addresses": f"{limits.MAX_DRAINS:,}",
-    "registrations that one": f"{limits.MAX_CLEARED}",
+    "registrations that one": f"{limits.MAX_CLEARED}, among the "
+    f"{limits.MAX_LOOKED_AT_TO_CLEAR:,} oldest there",
+    "kept body": f"{limits.MAX_BODY_LENGTH} characters; {limits.MAX_BODIES:,}",
     "policies of services": f"{limits.MAX_POLICIES:,}",
     "one policy": f"{_size(rules.MAX_POLICY_BYTES)}, {rules.MAX_ROUTES} routes, "
     f"{rules.MAX_FAILOVER} services to fail over to",

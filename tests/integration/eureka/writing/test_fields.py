@@ -10,41 +10,14 @@ from registry.http.warnings import HEADER
 from registry.protocols.eureka.stored import as_annotation
 from tests.integration.eureka.reading.test_answers import read, read_xml
 from tests.integration.eureka.writing.client import APP, INSTANCE, eureka_api
+from tests.integration.eureka.writing.fields import (
+    AMAZON,
+    GIVEN_BACK,
+    OWN_CENTER,
+    port,
+)
 from tests.programs.fuzz.eureka import SPRING, XML
 
-DEFAULT_CLASS = "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo"
-OWN_CENTER = {"@class": DEFAULT_CLASS, "name": "MyOwn"}
-AMAZON = {"@class": "com.netflix.appinfo.AmazonInfo", "name": "Amazon"}
-
-
-def port(number: object, enabled: str) -> dict[str, object]:
-    return {"$": number, "@enabled": enabled}
-
-
-GIVEN_BACK: list[dict[str, Any]] = [
-    {"instanceId": "shop-1", "app": "SHOP"},
-    {"hostName": "shop.example", "ipAddr": "10.0.0.2"},
-    {"appGroupName": "SALES", "asgName": "shop-v1"},
-    {"sid": "s-1"},
-    {"status": "STARTING"},
-    {"overriddenStatus": "DOWN"},
-    {"port": port(81, "true"), "securePort": port(8443, "true")},
-    {"port": port(-1, "false"), "securePort": port(8443, "true")},
-    {"securePort": port(0, "false")},
-    {"securePort": port(-1, "false")},
-    {"countryId": 0},
-    {"countryId": 49},
-    {"homePageUrl": "http://a/", "statusPageUrl": "http://a/info"},
-    {"healthCheckUrl": "http://a/health", "secureHealthCheckUrl": "https://a/health"},
-    {"vipAddress": "Shop,all", "secureVipAddress": "safe"},
-    {"dataCenterInfo": OWN_CENTER},
-    {"dataCenterInfo": OWN_CENTER | {"name": "Netflix"}},
-    {"dataCenterInfo": AMAZON | {"metadata": {"instance-id": "i-1"}}},
-    {"leaseInfo": {"renewalIntervalInSecs": 7, "durationInSecs": 21}},
-    {"metadata": {"weight": "0", "zone": "a", "empty": "", "registry.exclusive": "on"}},
-    {"isCoordinatingDiscoveryServer": "false"},
-    {"lastDirtyTimestamp": "1700000000000"},
-]
 WARNED: list[tuple[dict[str, Any], str]] = [
     ({"colour": "red", "size": 1}, 'unknown fields are ignored: "colour", "size"'),
     ({"sid": {"a": 1}}, "sid must be"),

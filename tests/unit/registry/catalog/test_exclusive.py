@@ -163,3 +163,11 @@ def test_a_registration_that_shares_its_address_neither_ends_nor_is_ended() -> N
 
     log.register("c", name="db", exclusive=True)
     assert names(log) == ("api", "db")
+
+
+def test_two_services_that_keep_registering_do_not_end_each_other_for_ever() -> None:
+    log = CatalogDriver(schema=SEPARATE_INSTANCES)
+    for service_id, name in (("a", "web"), ("b", "api")) * 2:
+        log.register(service_id, name=name, exclusive=True)
+
+    assert names(log) == ("api", "web")

@@ -6,7 +6,9 @@ from registry.catalog.commands import (
     SEPARATE_INSTANCES,
     Separate,
     Separation,
+    SetMaintenance,
     SetStatus,
+    Undrain,
 )
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code
@@ -166,3 +168,12 @@ def test_a_snapshot_keeps_instances_and_their_order(log):
 
     assert restored.catalog.service("web") == log.catalog.service("web")
     assert list(restored.snapshot()) == list(log.machine.snapshot())
+
+
+def test_undraining_one_id_leaves_the_maintenance_of_the_others(log):
+    for each in "ab":
+        log.register(each, is_separate=True)
+        log.apply(SetMaintenance(service_id=each, is_on=True, at_ms=T0_MS))
+    log.apply(Undrain(keys=(KEY,), cause="undrained", at_ms=T0_MS, service_id="a"))
+
+    assert [status(log, each) for each in "ab"] == [Status.HEALTHY, Status.DRAINING]
