@@ -20,9 +20,10 @@ import dns.query
 import orjson
 import pytest
 
-from tests.clients.running import END_S, Program, installed
+from tests.clients.consul_server import start_consul
+from tests.clients.running import END_S, installed
 from tests.support.processes.cluster import process_cluster
-from tests.support.processes.http import ask, try_ask
+from tests.support.processes.http import ask
 from tests.support.processes.ports import LOOPBACK, ReservedPorts
 from tests.support.processes.waiting import LOOK_EVERY_S, PATIENCE_S, wait_until
 
@@ -113,40 +114,12 @@ def server(
         threading.Thread(target=pages.serve_forever, args=(LOOK_EVERY_S,)).start()
         stack.callback(pages.shutdown)
         if request.param == "consul":
-            url = _start_consul(program, folder, ports, dns_port, stack)
+            url = start_consul(program, folder, ports, dns_port, stack)
         else:
             settings = {"SERVICE_REGISTRY_DNS_BIND": f"{LOOPBACK}:{dns_port}"}
             cluster = process_cluster(folder, size=1, settings=lambda _: settings)
             url = stack.enter_context(cluster).leader().url
         yield Server(url, dns_port, program, pages)
-
-
-def _start_consul(
-    program: Path, folder: Path, ports: ReservedPorts, dns_port: int, stack: ExitStack
-) -> str:
-    own = {name: ports.take() for name in ("http", "server", "serf_lan")}
-    config = {
-        "node_name": "here",
-        "bind_addr": LOOPBACK,
-        "client_addr": LOOPBACK,
-        "disable_update_check": True,
-        "connect": {"enabled": False},
-        "ports": {**own, "dns": dns_port, "grpc": -1, "serf_wan": -1},
-    }
-    file = folder / "consul.json"
-    file.write_bytes(orjson.dumps(config))
-    command = (program, "agent", "-dev", f"-config-file={file}")
-    consul = Program(command, {}, folder / "consul.log")
-    stack.callback(consul.kill)
-    url = f"http://{LOOPBACK}:{own['http']}"
-
-    def is_ready() -> bool:
-        consul.assert_running()
-        reply = try_ask(url, "/v1/health/service/consul?passing")
-        return reply is not None and b"serfHealth" in reply.body
-
-    wait_until(is_ready, "Consul's start")
-    return url
 
 
 def expect(look: Callable[[], object], wanted: object) -> None:

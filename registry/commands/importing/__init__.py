@@ -6,5 +6,7 @@ following         the loop: read the source, compare, renew
 kind              what the loop needs from a source; `earlier`, `eureka` and
                   `consul` implement it, the last two through `sides`
 mirror, moving    the rules for copies: marked ones, and the earlier registry's
+losses            why an accepted copy is missing here
+target_warnings   groups the warnings in this registry's answers
 exports           `--both-ways`
 """

@@ -33,6 +33,7 @@ from registry.commands.importing.source import (
     Login,
     Source,
 )
+from registry.commands.importing.target_warnings import TargetWarnings
 
 AGENT = {"User-Agent": "registry-import"}
 _ANY_REFUSAL = range(300, 500)
@@ -112,18 +113,21 @@ async def connected(
         ApiTransport(AGENT, tls=options.tls) as there,
         ApiTransport(AGENT) as probes,
     ):
+        warnings = TargetWarnings(warn)
+        here.send_warnings_to(warnings)
         if options.source.kind == EARLIER:
             earlier = Earlier(options.source.url, there)
             urls, endpoint = options.urls, options.health_endpoint
             mirror = EarlierMirror(
                 earlier, urls, here, probes, endpoint, report, warn, clock
             )
-            yield Run(earlier, mirror, warn, clock)
+            yield Run(earlier, mirror, warn, clock, show_warnings=warnings.show)
         else:
             kind, exports = await _api_kind(options, there, here), None
             if options.is_both_ways:
                 exports = Exports(kind, kind.own_cluster_id, report, clock)
-            yield Run(kind, MarkedMirror(kind, report, clock), warn, clock, exports)
+            marked = MarkedMirror(kind, report, clock)
+            yield Run(kind, marked, warn, clock, exports, show_warnings=warnings.show)
 
 
 async def _api_kind(

@@ -6,12 +6,15 @@ A copy is registered as its service would do it, and in the name of the service'
 Consul does not show how a check is defined. So each becomes a TTL check under its id,
 and the import reports the results. Its outputs begin with ``SAID``: any other output
 comes from the service, which has moved.
+
+A node's checks and maintenance become one more check of each copy, which ends with the
+copy. A record of the machine would outlast the import, and hide moved services.
 """
 
 import ipaddress
 import re
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from hashlib import sha256
@@ -36,7 +39,8 @@ from registry.commands.importing.kind import (
 from registry.commands.importing.sides import DENIED, ApiKind, Side
 from registry.commands.importing.source import TOKEN_SETTING
 from registry.model import COPY_MARK, EXPORT_MARK
-from registry.protocols.consul.writing.ids import plain_id
+from registry.protocols.consul.writing.ids import Client, plain_id, private_id
+from registry.texts.visible import visible
 
 API = "Consul"
 # The TTL of a copy's checks. It must also cover the gaps in the service's own reports.
@@ -54,6 +58,8 @@ NO_SERVERS = (
     f" {TOKEN_SETTING} must have a token that reads all services and nodes"
 )
 
+# In the metadata: neither end other services at the address, nor be ended by them.
+_SHARES_ADDRESS = {"registry-exclusive": "false"}
 _OUR_OUTPUTS = (SAID, NOT_REPORTED, no_report_for(TTL_S))
 _MAINTENANCE = "_service_maintenance:"
 # Our own `/v1/` shows a drain or a breaker as a check with this prefix.
@@ -157,12 +163,21 @@ class Consul(ApiKind[Details]):
                 records[key] = replace(record, details=details)
         return listing
 
-    async def read_here(self) -> Listing[Details]:
+    async def _list_here(self) -> Listing[Details]:
         listing = await _read(self.here, is_source=False)
         records = listing.records.values()
         self._own_ids = {one.service_id for one in records if not one.copy_mark}
         self._origins = {e.key: e.details.origin for e in records if e.copy_mark}
         return listing
+
+    def _our_ids(self, record: Registrant[Details]) -> Iterable[str]:
+        client = Client(self._origins.get(record.key, record.details.origin))
+        return private_id(record.service_id, client), plain_id(record.service_id)
+
+    def sharing(self, record: Registrant[Details]) -> Registrant[Details]:
+        service = record.details.service
+        service = service | {"Meta": service["Meta"] | _SHARES_ADDRESS}
+        return replace(record, details=replace(record.details, service=service))
 
     def is_from_source(self, copy: Registrant[Details]) -> bool:
         return copy.copy_mark.partition(" ")[0] == self.source.name
@@ -194,7 +209,7 @@ class Consul(ApiKind[Details]):
             await self._refuse_to_replace(record)
         details, origin = record.details, (copy or record).details.origin
         # Registering again restarts REMOVE_AFTER_S.
-        is_failing = any(check.status == CRITICAL for check in details.checks)
+        is_failing = _is_failing(record)
         if copy is None or is_failing or _defined(copy.details) != _defined(details):
             await self._register_copy(details, origin, is_new=copy is None)
         if details.maintenance != (copy and copy.details.maintenance):
@@ -229,7 +244,7 @@ class Consul(ApiKind[Details]):
     async def renew(
         self, record: Registrant[Details], copy: Registrant[Details]
     ) -> int:
-        if any(check.status == CRITICAL for check in record.details.checks):
+        if _is_failing(record):
             return await self.write(record, copy)
         await self._report(record.details.checks, copy.details.origin)
         return 0
@@ -335,6 +350,7 @@ class Consul(ApiKind[Details]):
 
 async def _read(side: Side, *, is_source: bool) -> Listing[Details]:
     listing: Listing[Details] = Listing()
+    twins: list[str] = []
 
     async def get(path: str, shape: Any) -> Any:
         reply = await side.listing(path)
@@ -347,14 +363,35 @@ async def _read(side: Side, *, is_source: bool) -> Listing[Details]:
         records = [_record(health, is_source=is_source) for health in found or ()]
         if is_source and name == _SERVERS:
             listing.witnesses += [record.stamp for record in records]
-        else:
-            listing.add(records)
+        elif is_source:
+            # Of several records with one key the last counts, so let it be a good one.
+            listing.add(sorted(records, key=_is_failing, reverse=True))
+            twins.extend(_twins(records))
+        else:  # A service's own registration counts, and not a copy beside it.
+            listing.add(sorted(records, key=lambda one: not one.copy_mark))
 
     names = await get("/v1/catalog/services", dict[str, list[str] | None])
     if len(names) > MAX_INSTANCES:
         raise Refused(f"an import takes at most {MAX_INSTANCES} services")
     await for_each(names, read_service, at_once=CONCURRENT_QUESTIONS)
+    listing.gaps += twins
     return listing
+
+
+def _twins(records: list[Registrant[Details]]) -> Iterator[str]:
+    """Name the instances that only their nodes tell apart."""
+    counts = Counter(record.key for record in records)
+    for key, record in {record.key: record for record in records}.items():
+        if counts[key] > 1:
+            yield visible(
+                f"{counts[key]} nodes have {record.name} with the id"
+                f" {record.service_id} at {':'.join(record.place)}, and only one is"
+                " copied: give each an id of its own"
+            )
+
+
+def _is_failing(record: Registrant[Details]) -> bool:
+    return any(check.status == CRITICAL for check in record.details.checks)
 
 
 def _record(health: _Health, *, is_source: bool) -> Registrant[Details]:
@@ -366,6 +403,8 @@ def _record(health: _Health, *, is_source: bool) -> Registrant[Details]:
     key: Key = (service.service, service.id, host, str(service.port))
     origins = (node.address, host) if is_source else (copy_mark.partition(" ")[2], host)
     checks = health.checks or []
+    if copy_mark and not is_source:  # The checks of a machine here are not the copy's.
+        checks = [check for check in checks if check.service_id]
     maintenance = [c for c in checks if c.check_id.startswith(_MAINTENANCE)]
     details = Details(
         service={

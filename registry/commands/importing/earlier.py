@@ -3,6 +3,7 @@
 ``Earlier`` sends the requests; ``services_in`` and ``found_in`` parse the answers.
 """
 
+from collections import Counter
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -26,6 +27,7 @@ from registry.commands.importing.kind import (
     Registrant,
     for_each,
 )
+from registry.commands.importing.losses import GONE
 from registry.labels import (
     PLAIN_NAMES,
 )
@@ -51,6 +53,18 @@ _SPELLINGS = Names(
 _HEALTHY = ("healthy", "up", "passing")
 # Unix times from here on are in milliseconds: as seconds, this is the year 5138.
 _FIRST_MS = 1e11
+ONE_FOR_EACH_ADDRESS = (
+    "its own API shows one instance for each address. Copy those of Consul's or"
+    " Eureka's clients with --from consul or --from eureka"
+)
+
+
+class _Counts(msgspec.Struct):
+    instances: int
+
+
+class _Why(msgspec.Struct):
+    counts: _Counts
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,11 +99,17 @@ class Earlier(Kind[Details]):
         )
         # How many registrations the last list had.
         self._listed = 0
+        # If the source is a registry like ours: the same number for each service.
+        self._addresses: Counter[str] = Counter()
+        self._is_like_ours = False
 
     async def read_source(self) -> Listing[Details]:
         """Replaced registrations are not copied, but their ids count as witnesses."""
         found = await self._read()
         self._listed = len(found)
+        if self._is_like_ours:
+            self._addresses = Counter(one.name for one in found.values())
+            self.why_hidden = ONE_FOR_EACH_ADDRESS
         records = {one.key: one for one in without_replaced(found.values())}
         replaced = [one.service_id for one in found.values() if one.key not in records]
         return Listing(records, witnesses=replaced)
@@ -102,6 +122,7 @@ class Earlier(Kind[Details]):
             path = f"/services?after={quote(after, safe='')}" if after else "/services"
             asker = self._asker if after else self._first_asker
             answer, document = await _get(asker, path)
+            self._is_like_ours = answer.index > 0
             with _as_refusal(answer):
                 for name, instances in services_in(document):
                     if instances is None:
@@ -135,9 +156,37 @@ class Earlier(Kind[Details]):
     async def count_hidden(self) -> int:
         """The earlier registry counts unhealthy instances, but may not list them."""
         try:
+            if self._is_like_ours:
+                return await self._count_unlisted_instances()
             return max(0, (await self._registered() or 0) - self._listed)
         except RegistryError:
             return 0
+
+    async def _count_unlisted_instances(self) -> int:
+        """Our lists have each address once, and only `why` counts all instances."""
+        unlisted = []
+
+        async def count(name: str) -> None:
+            answer = await self._asker.read(f"/why?q={quote(name, safe='')}")
+            with _as_refusal(answer):
+                counts = msgspec.json.decode(answer.body, type=_Why).counts
+            unlisted.append(max(0, counts.instances - self._addresses[name]))
+
+        await for_each(self._addresses, count, at_once=CONCURRENT_QUESTIONS)
+        return sum(unlisted)
+
+    async def still_has(self, record: Registrant[Details]) -> bool:
+        """True if an unlisted id lives on, as another id speaks for its address."""
+        if not self._is_like_ours:
+            return False
+        path = f"/instances/{quote(record.service_id, safe='')}"
+        try:
+            _, document = await _get(self._asker, path)
+        except Refused as error:
+            if error.status != NOT_FOUND:
+                raise
+            return False
+        return isinstance(document, dict) and document.get("status") != GONE
 
     async def _registered(self) -> int | None:
         _, document = await _get(self._asker, "/health")

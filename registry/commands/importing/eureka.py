@@ -4,8 +4,9 @@ A copy is the source's own document of the instance, with a mark in its metadata
 time of its last heartbeat tells whether its service renews it, too.
 """
 
+from collections.abc import Iterable
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from email.utils import parsedate_to_datetime
 from typing import Any
 from urllib.parse import quote
@@ -20,9 +21,11 @@ from registry.commands.importing.kind import (
     Listing,
     Registrant,
 )
+from registry.commands.importing.losses import HIDDEN
 from registry.commands.importing.sides import DENIED, ApiKind, Reply, Side
 from registry.commands.importing.source import Source
 from registry.model import COPY_MARK, EXPORT_MARK
+from registry.protocols.eureka.stored import service_id_of
 
 API = "Eureka"
 HERE = "/eureka"
@@ -37,6 +40,8 @@ _NO_OVERRIDE = (None, "UNKNOWN", "UP")
 # Our own `/eureka/` shows this lease for a registration without one.
 _ENDLESS_S = 2**31 - 1
 _NO_LOGIN = 401
+# In the metadata: neither end other services at the address, nor be ended by them.
+_SHARES_ADDRESS = {"registry.exclusive": "false"}
 
 # Fields that a server writes itself. `lastDirtyTimestamp` is copied: if a copy is out
 # of date when its service moves, the heartbeat's value differs, and the client
@@ -116,6 +121,9 @@ async def api_path(root: Side, source: Source) -> str:
 class Eureka(ApiKind[Details]):
     """Eureka as a source."""
 
+    # The newest registration of each service at each address of the source.
+    _newest: set[Key]
+
     def advice(self, status: int) -> str:
         """No sample URL is shown, as its login would be redacted."""
         if status not in DENIED:
@@ -133,25 +141,32 @@ class Eureka(ApiKind[Details]):
     async def _list_source(self) -> Listing[Details]:
         """Leave out instances that are dead, but still listed.
 
-        In self-preservation, Eureka keeps them for good. And a service whose id changes
-        with each start has its former ids at its address.
+        In self-preservation, Eureka keeps them for good.
         """
         reply = await self.there.listing("/apps/", within_s=LIST_S)
         listing = _listing(reply)
         # In a registry like ours, a heartbeat does not change the list.
         time_s = 0.0 if self.is_like_ours else _server_time_s(reply)
-        newest: dict[Key, Registrant[Details]] = {}
+        alive = []
         for record in sorted(listing.records.values(), key=lambda one: int(one.stamp)):
             silent_s = time_s - record.heartbeat / 1000 if record.heartbeat else 0.0
-            if record.export_mark:
-                newest[record.key] = record
-            elif silent_s < record.lease_s + PATIENCE_S:
-                newest[record.address] = record
-        listing.records = {record.key: record for record in newest.values()}
+            if record.export_mark or silent_s < record.lease_s + PATIENCE_S:
+                alive.append(record)
+        listing.records = {record.key: record for record in alive}
+        newest = {one.address: one.key for one in alive if not one.export_mark}
+        self._newest = set(newest.values())
         return listing
 
-    async def read_here(self) -> Listing[Details]:
+    async def _list_here(self) -> Listing[Details]:
         return _listing(await self.here.listing(f"{HERE}/apps/", within_s=LIST_S))
+
+    def _our_ids(self, record: Registrant[Details]) -> Iterable[str]:
+        return (service_id_of(record.name, record.service_id),)
+
+    def sharing(self, record: Registrant[Details]) -> Registrant[Details]:
+        instance = record.details.instance
+        instance = instance | {"metadata": instance["metadata"] | _SHARES_ADDRESS}
+        return replace(record, details=replace(record.details, instance=instance))
 
     def is_from_source(self, copy: Registrant[Details]) -> bool:
         return copy.copy_mark == self.source.name
@@ -165,6 +180,9 @@ class Eureka(ApiKind[Details]):
     async def write(
         self, record: Registrant[Details], copy: Registrant[Details] | None
     ) -> int:
+        if not self.separates and copy is None and record.key not in self._newest:
+            # It may be a former id of the newest one, and its copy would hide that.
+            raise Refused(HIDDEN)
         instance, override = _registered(record.details), record.details.override
         await self._register(record.key, _marked(instance, COPY_MARK, self.source.name))
         # A registration leaves an override as it is.

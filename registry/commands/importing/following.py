@@ -41,12 +41,15 @@ class Run(Generic[D]):
         warn: Warn,
         clock: Clock,
         exports: Exports[D] | None = None,
+        *,
+        show_warnings: Callable[[], None] = lambda: None,
     ) -> None:
         self._kind = kind
         self._mirror = mirror
         self._warn = warn
         self._now_s = clock
         self._exports = exports
+        self._show_warnings = show_warnings
         self._there: Listing[D] = Listing()
         self._here: Listing[D] = Listing()
         # The list of the source that was compared last.
@@ -107,6 +110,7 @@ class Run(Generic[D]):
 
     async def end(self) -> None:
         """Say what becomes of the copies, and withdraw the exports."""
+        self._show_warnings()
         if outlook := self._mirror.outlook():
             self._warn(outlook)
         if self._exports:
@@ -128,13 +132,16 @@ class Run(Generic[D]):
             self._here = await self._kind.read_here()
             self._compared, self._read_here_s = there, self._now_s()
             self._next_look_s = self._now_s() + (self._now_s() - began_s)
-            await self._mirror.look(there, self._here)
+            try:
+                await self._mirror.look(there, self._here)
+            finally:
+                self._show_warnings()
 
     async def _warn_of_hidden(self) -> int:
         if hidden := await self._kind.count_hidden():
             self._warn(
-                f"the source has {hidden} more, but does not list them: they are"
-                " probably unhealthy there now. Without --follow, run this again"
+                f"the source has {hidden} more, but does not list them:"
+                f" {self._kind.why_hidden}"
             )
         return hidden
 

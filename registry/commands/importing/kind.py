@@ -40,7 +40,8 @@ class Registrant(Generic[D]):
     """One instance, as one side lists it."""
 
     key: Key
-    # Two records with the same address are one instance here, whatever their ids.
+    # The service and its address. Before schema 9, this registry lists only one of the
+    # records that have it in common.
     address: Key = ()
     name: str
     service_id: str
@@ -59,6 +60,21 @@ class Registrant(Generic[D]):
     heartbeat: int = 0
     # True for a copy that has a report from its service.
     is_claimed: bool = False
+
+    @property
+    def place(self) -> Key:
+        """The host and the port, whatever the service."""
+        return self.host.lower(), str(self.port)
+
+
+def shared_places(records: Iterable[Registrant[Any]]) -> set[Key]:
+    """Return the places that have several services. Port 0 is no place."""
+    names: dict[Key, str] = {}
+    return {
+        one.place
+        for one in records
+        if one.port != 0 and names.setdefault(one.place, one.name) != one.name
+    }
 
 
 @dataclass(slots=True)
@@ -106,6 +122,10 @@ class Kind(Protocol[D]):
     handles_sigterm: bool = True
     # The error after PATIENCE_S without an answer from the source.
     silence: str = f"the source has not answered for {PATIENCE_S / 60:.0f} minutes"
+    # Why the source does not list all instances, and what the user can do.
+    why_hidden: str = (
+        "they are probably unhealthy there now. Without --follow, run this again"
+    )
     # True while the source's address leads to this registry.
     leads_here: bool = False
 
@@ -127,6 +147,15 @@ class Kind(Protocol[D]):
 
 class MarkingKind(Kind[D], Protocol[D]):
     """A kind whose API both sides speak, so that one class reads and writes both."""
+
+    # True if this registry can hold all instances at one address, as of `read_here`.
+    separates: bool
+
+    def sharing(self, record: Registrant[D]) -> Registrant[D]:
+        """Return a record whose copy opts out of exclusive addresses."""
+
+    async def cause_of_end(self, record: Registrant[D]) -> str:
+        """Return why the copy of a record has ended here; empty if that is unknown."""
 
     def is_from_source(self, copy: Registrant[D]) -> bool:
         """False for a copy that an import from another source has made."""

@@ -10,7 +10,9 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from typing import Generic
 
+from registry.catalog.cause_texts import REPLACED
 from registry.client import Refused
+from registry.commands.importing import losses
 from registry.commands.importing.kind import (
     COPIED,
     ENDED,
@@ -29,6 +31,7 @@ from registry.commands.importing.kind import (
     Report,
     for_each,
     reporting,
+    shared_places,
 )
 
 RETRY_REFUSED_S = 30.0
@@ -114,6 +117,10 @@ class Tracked(Generic[D]):
     stamp: str = ""
     # A copy from a former run may have moved: its service gets time to show that.
     spared_until_s: float = 0.0
+    # The copy is kept here, but another id at its address is listed in its place.
+    is_hidden: bool = False
+    # Set while the copy is lost: see ``MarkedMirror._circumstances``.
+    lost_under: tuple[bool, str] | None = None
 
 
 class Mirror(ABC, Generic[D]):
@@ -163,6 +170,10 @@ class Mirror(ABC, Generic[D]):
             tracked.result, tracked.note = result, note
             self._news.append(News(tracked.record, result, note))
 
+    def _keep_last_news(self) -> None:
+        """Report only the last result of each instance, as reading back corrects it."""
+        self._news[:] = {one.found.key: one for one in self._news}.values()
+
 
 class MarkedMirror(Mirror[D]):
     """Copies that have a mark, and follow each change at the source.
@@ -175,11 +186,18 @@ class MarkedMirror(Mirror[D]):
     registration that a service has just made is neither replaced nor ended. An instance
     that has moved or ended is copied again only if it is missing here and registers
     again at the source.
+
+    An answer of 200 does not prove that a copy is there: the next copy may end or hide
+    it. So new copies are read back before they are reported, and a lost one is REFUSED.
     """
 
     def __init__(self, kind: MarkingKind[D], report: Report, clock: Clock) -> None:
         super().__init__(report, clock)
         self._kind = kind
+        # The places at which the source lists several services.
+        self._shared: set[Key] = set()
+        # The instances that got a new copy since the last reading back.
+        self._unconfirmed: set[Key] = set()
 
     def outlook(self) -> str:
         leases_s = [
@@ -199,7 +217,9 @@ class MarkedMirror(Mirror[D]):
         ):
             self._report([])
         self._has_looked = True
-        own = {one.address: one for one in here.records.values() if not one.copy_mark}
+        own: dict[Key, Registrant[D]] = {}
+        if not self._kind.separates:
+            own = {e.address: e for e in here.records.values() if not e.copy_mark}
         pairs = [
             (tracked, here.records.get(key) or own.get(tracked.record.address))
             for key, tracked in self._tracked.items()
@@ -207,6 +227,65 @@ class MarkedMirror(Mirror[D]):
         work = (pair for pair in pairs if self._needs_work(*pair))
         with reporting(self._news, self._report):
             await for_each(work, lambda pair: self._try_to_settle(*pair))
+            if self._unconfirmed:
+                here = await self._kind.read_here()
+            await self._read_back(here)
+
+    async def _read_back(self, here: Listing[D]) -> None:
+        """Compare the copies that should be here with those that are."""
+        hosts = {(one.name, one.host.lower()) for one in here.records.values()}
+        missing = []
+        for key, tracked in self._tracked.items():
+            if key in here.records:
+                if tracked.is_hidden:
+                    tracked.is_hidden = False
+                    self._become(tracked, COPIED)
+            elif tracked.is_listed and (
+                key in self._unconfirmed or tracked.result == COPIED
+            ):
+                missing.append(tracked)
+
+        async def look_for(tracked: Tracked[D]) -> None:
+            record = tracked.record
+            if await self._kind.find(record) is None:
+                await self._explain_absence(tracked)
+            elif (
+                tracked.written
+                and not self._kind.separates
+                and (record.name, record.host.lower()) in hosts
+            ):
+                tracked.is_hidden = True
+                self._become(tracked, REFUSED, losses.HIDDEN)
+
+        async def try_to_look_for(tracked: Tracked[D]) -> None:
+            try:
+                await look_for(tracked)
+            except Refused as error:
+                self._become(tracked, REFUSED, error.detail)
+
+        await for_each(missing, try_to_look_for)
+        self._unconfirmed.clear()
+        self._keep_last_news()
+
+    async def _explain_absence(self, tracked: Tracked[D]) -> None:
+        """Tell a copy that was lost from one that somebody has ended on purpose."""
+        record = tracked.record
+        cause = await self._kind.cause_of_end(record)
+        is_new = tracked.written is not None and record.key in self._unconfirmed
+        if is_new or losses.is_loss(cause, is_shared=record.place in self._shared):
+            note = losses.explained(cause, separates=self._kind.separates)
+            self._let_go(tracked, REFUSED, note)
+            tracked.lost_under = self._circumstances(tracked)
+        elif tracked.written is not None:
+            why = f": {cause}" if cause.startswith(REPLACED) else ""
+            self._let_go(tracked, ENDED, f"it was ended here{why}")
+
+    def _circumstances(self, tracked: Tracked[D]) -> tuple[bool, str]:
+        """Return what must change before a lost copy is made again.
+
+        Otherwise the copies would go on ending each other.
+        """
+        return self._kind.separates, tracked.record.stamp
 
     async def _renew(self, tracked: Tracked[D]) -> None:
         await self._try_to_settle(tracked, None)
@@ -220,9 +299,13 @@ class MarkedMirror(Mirror[D]):
             self._sightings.add(listed)
             self._adopt(e for k, e in here.records.items() if k not in there.records)
         left = set(self._sightings.add(listed))
-        for record in there.records.values():
-            if not record.export_mark:
-                self._track(record)
+        records = [one for one in there.records.values() if not one.export_mark]
+        self._shared = shared_places(records)
+        # A copy must not end a service that lives here, either.
+        shared = shared_places([*records, *here.records.values()])
+        for record in records:
+            is_shared = record.place in shared
+            self._track(self._kind.sharing(record) if is_shared else record)
         for key, tracked in list(self._tracked.items()):
             tracked.is_listed = key in there.records
             if tracked.is_listed:
@@ -257,7 +340,11 @@ class MarkedMirror(Mirror[D]):
             return tracked.result == NEW
         if local is not None and (local.is_claimed or not local.copy_mark):
             return True
-        if tracked.result == REFUSED and self._now_s() < tracked.due_s:
+        if tracked.lost_under is not None:
+            is_changed = tracked.lost_under != self._circumstances(tracked)
+            return tracked.is_listed and is_changed
+        is_refused = tracked.result == REFUSED and not tracked.is_hidden
+        if is_refused and self._now_s() < tracked.due_s:
             return False
         if tracked.written is None:
             return tracked.is_listed
@@ -274,16 +361,21 @@ class MarkedMirror(Mirror[D]):
             await self._settle(tracked, local)
         except Refused as error:
             tracked.due_s = self._now_s() + RETRY_REFUSED_S
+            tracked.is_hidden = False
             self._become(tracked, REFUSED, error.detail)
 
     async def _settle(self, tracked: Tracked[D], local: Registrant[D] | None) -> None:
         """``local`` is what our last list has under the same key or address."""
+        tracked.lost_under = None
         copy = await self._kind.find(tracked.record)
         if local is not None and local.key != tracked.record.key:
-            # Its service has registered under another id, which may hide the copy.
+            # Before schema 9, a copy could hide the instance that lives at its address.
             if (former := copy or tracked.written) and (copy is None or copy.copy_mark):
                 await self._kind.remove(former)
-            self._let_go(tracked, MOVED, "")
+            if local.key in self._tracked:  # The source knows it as another instance.
+                self._let_go(tracked, REFUSED, losses.HIDDEN)
+            else:  # Its service has registered under a new id.
+                self._let_go(tracked, MOVED, "")
         elif any(one is not None and not one.copy_mark for one in (copy, local)):
             await self._release(tracked)
         elif copy is None:
@@ -314,23 +406,27 @@ class MarkedMirror(Mirror[D]):
         ):
             await self._write(tracked, None)
         else:
-            self._let_go(tracked, ENDED, "it was ended here")
+            await self._explain_absence(tracked)
 
     async def _write(self, tracked: Tracked[D], copy: Registrant[D] | None) -> None:
         record, is_adopted = tracked.record, copy is not None and tracked.result == NEW
+        if tracked.written is None or copy is None:
+            # Also if the write fails: another copy may end this one between its steps.
+            self._unconfirmed.add(record.key)
         self._renewed(tracked, await self._kind.write(record, copy))
         if is_adopted:
             tracked.result = COPIED
             spared_s = record.lease_s if tracked.heartbeat else 0.0
             tracked.spared_until_s = self._now_s() + spared_s
             self._news.append(News(record, KNOWN))
-        self._become(tracked, COPIED)
+        if not tracked.is_hidden:
+            self._become(tracked, COPIED)
 
     def _renewed(self, tracked: Tracked[D], heartbeat: int) -> None:
         tracked.written, tracked.heartbeat = tracked.record, heartbeat
         tracked.renewed_s = self._now_s()
         tracked.due_s = tracked.renewed_s + tracked.record.lease_s / RENEWALS_PER_LEASE
-        if tracked.result == REFUSED:
+        if tracked.result == REFUSED and not tracked.is_hidden:
             self._become(tracked, COPIED)
 
     async def _release(self, tracked: Tracked[D]) -> None:
@@ -340,6 +436,7 @@ class MarkedMirror(Mirror[D]):
 
     def _let_go(self, tracked: Tracked[D], result: str, note: str) -> None:
         tracked.written = tracked.heartbeat = None
+        tracked.is_hidden = False
         tracked.stamp = tracked.record.stamp
         self._become(tracked, result, note)
 

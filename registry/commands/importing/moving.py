@@ -8,7 +8,8 @@ registration is left out and reported. What has ended here stays ended.
 
 A service proves here that it lives with its first heartbeat or passing check. Until
 then its lease is renewed for it, even if the earlier registry cannot be reached or has
-forgotten it, but then for ten minutes at most.
+forgotten it, but then for ten minutes at most. A heartbeat revives what has ended, so
+none is sent for a copy whose address another service has taken.
 """
 
 from contextlib import suppress
@@ -17,12 +18,15 @@ from urllib.parse import quote
 import msgspec
 
 from registry.addresses import canonical_host, host_port
+from registry.catalog.cause_texts import REPLACED, REVIVED
 from registry.client import Refused, RegistryError, UnknownServiceId
 from registry.client.asking.asker import Asker
 from registry.client.asking.transport import FAILURES, Transport
+from registry.commands.importing import losses
 from registry.commands.importing.earlier import FIELDS, Details, Earlier
 from registry.commands.importing.kind import (
     ANSWER_S,
+    CONCURRENT_QUESTIONS,
     COPIED,
     ENDED,
     KNOWN,
@@ -30,12 +34,15 @@ from registry.commands.importing.kind import (
     PATIENCE_S,
     REFUSED,
     Clock,
+    Key,
     Listing,
     Registrant,
     Report,
+    T,
     Warn,
     for_each,
     reporting,
+    shared_places,
 )
 from registry.commands.importing.mirror import (
     NEW,
@@ -63,6 +70,16 @@ class _State(msgspec.Struct):
     status: str
     cause: str = ""
     lease: _Lease = msgspec.field(default_factory=_Lease)
+
+
+class _Found(msgspec.Struct):
+    service_name: str
+
+
+class _Why(msgspec.Struct):
+    """The answer to ``GET /why``."""
+
+    instances: list[_Found] = []
 
 
 class EarlierMirror(Mirror[Details]):
@@ -93,13 +110,50 @@ class EarlierMirror(Mirror[Details]):
         self._probes = probes
         self._health_endpoint = health_endpoint
         self._warn = warn
+        # The places at which the source lists several services.
+        self._shared: set[Key] = set()
+        # The places that got a new copy since the last reading back.
+        self._unconfirmed: set[Key] = set()
 
     async def look(self, there: Listing[Details], here: Listing[Details]) -> None:
         is_first, self._has_looked = not self._has_looked, True
         ids = [one.service_id for one in there.records.values()] + there.witnesses
+        self._shared = shared_places(there.records.values())
+        for replaced in there.witnesses:  # Its lease here ends, unless it has moved.
+            self._tracked.pop((replaced,), None)
         with reporting(self._news, self._report, even_if_empty=is_first):
             await for_each(map(self._track, there.records.values()), self._copy_if_new)
+            await self._read_back()
             await self._end(self._sightings.add(ids), len(ids))
+
+    async def _read_back(self) -> None:
+        """A new copy may have ended others at its place."""
+
+        async def confirm(tracked: Tracked[Details]) -> None:
+            state = await self._state(tracked.record)
+            if state is None or state.status == losses.GONE:
+                await self._explain_end(tracked, state.cause if state else "")
+
+        copies = [
+            tracked
+            for tracked in self._tracked.values()
+            if tracked.written and tracked.record.place in self._unconfirmed
+        ]
+        await for_each(copies, confirm)
+        self._unconfirmed.clear()
+        self._keep_last_news()
+
+    async def _explain_end(self, tracked: Tracked[Details], cause: str) -> None:
+        """Tell a copy that was lost from one that has ended for a good reason."""
+        tracked.written = tracked.heartbeat = None
+        is_shared = tracked.record.place in self._shared
+        if cause and not losses.is_loss(cause, is_shared=is_shared):
+            self._become(tracked, ENDED, f"ended here: {cause}")
+        else:
+            # Registrations of our own API at one address stay one instance.
+            separates = not cause.startswith(REPLACED) or await self._separates()
+            tracked.due_s = self._now_s() + RETRY_REFUSED_S
+            self._become(tracked, REFUSED, losses.explained(cause, separates=separates))
 
     async def _copy_if_new(self, tracked: Tracked[Details]) -> None:
         if tracked.result not in (NEW, REFUSED) or self._now_s() < tracked.due_s:
@@ -113,21 +167,49 @@ class EarlierMirror(Mirror[Details]):
     async def _copy(self, tracked: Tracked[Details]) -> None:
         record = tracked.record
         state = await self._state(record)
-        if state is None:
+        if state is None or await self._may_return(record, state):
             index, note = await self._register(record)
+            self._unconfirmed.add(record.place)
             self._become(tracked, COPIED, note)
         elif state.service_name != record.name:
             raise Refused(f"the id belongs to {state.service_name} here")
-        elif state.status != "gone":
+        elif state.status != losses.GONE:
             index = state.lease.renewed_index
             self._become(tracked, KNOWN)
         elif state.cause.startswith(LEASE_EXPIRED) and record.details.is_fresh:
+            if successor := await self._successor(record):
+                raise Refused(
+                    f"it has expired here, and {successor} has its address now: if it"
+                    " still runs, let it send its heartbeats here"
+                )
             index = await self._send("POST", "heartbeat", record)
             self._become(tracked, COPIED)
         else:
             index = 0
-            self._become(tracked, ENDED, f"ended here: {state.cause}")
+            await self._explain_end(tracked, state.cause)
         tracked.written, tracked.heartbeat = record if index else None, index
+
+    async def _may_return(self, record: Registrant[Details], state: _State) -> bool:
+        """True if another service has ended a copy, and both can stay now."""
+        return (
+            state.service_name == record.name
+            and state.cause.startswith(REPLACED)
+            and record.place in self._shared
+            and await self._separates()
+        )
+
+    async def _successor(self, record: Registrant[Details]) -> str:
+        """Return another service at this address here, unless the source has both."""
+        if record.place in self._shared or not isinstance(record.port, int):
+            return ""
+        address = quote(host_port(canonical_host(record.host), record.port), safe="")
+        found = (await self._read(f"/why?q={address}", _Why)).instances
+        return next(
+            (e.service_name for e in found if e.service_name != record.name), ""
+        )
+
+    async def _separates(self) -> bool:
+        return (await self._read("/upgrade", losses.Upgrade)).separates
 
     async def _renew(self, tracked: Tracked[Details]) -> None:
         """Stop for good once the service has proved its life here, or has ended."""
@@ -135,16 +217,31 @@ class EarlierMirror(Mirror[Details]):
         if self._now_s() >= tracked.seen_s + PATIENCE_S:
             return
         state = await self._state(record)
-        if (
+        if state is not None and state.cause.startswith(REPLACED):
+            await self._explain_end(tracked, state.cause)
+        elif (
             state is not None
-            and state.status != "gone"
+            and state.status != losses.GONE
             and state.lease.ttl_seconds
             and state.lease.renewed_index <= (tracked.heartbeat or 0)
         ):
             with suppress(UnknownServiceId):
                 index = await self._send("POST", "heartbeat", record)
+                if state.cause != REVIVED and await self._undo_revival(tracked):
+                    index = 0
             tracked.due_s = self._now_s() + state.lease.ttl_seconds / RENEWALS_PER_LEASE
         tracked.written, tracked.heartbeat = record if index else None, index
+
+    async def _undo_revival(self, tracked: Tracked[Details]) -> bool:
+        """End a copy again that was replaced between our look and our heartbeat."""
+        record = tracked.record
+        state = await self._state(record)
+        if state is None or state.cause != REVIVED:
+            return False
+        if successor := await self._successor(record):
+            await self._send("DELETE", "deregister", record)
+            self._become(tracked, ENDED, f"ended here: {successor} has its address")
+        return bool(successor)
 
     async def _end(self, left: list[str], listed: int) -> None:
         """End services that were deregistered at the earlier registry.
@@ -158,13 +255,22 @@ class EarlierMirror(Mirror[Details]):
             for tracked in gone
             if tracked.record.details.is_fresh and tracked.result in (COPIED, KNOWN)
         ]
+        ended: list[Tracked[Details]] = []
+
+        async def ask_source(tracked: Tracked[Details]) -> None:
+            if await self._earlier.still_has(tracked.record):
+                self._tracked[tracked.record.key] = tracked
+            else:
+                ended.append(tracked)
+
         try:
             if not deregistered or not await self._earlier.lists_all(listed):
                 return
+            await for_each(deregistered, ask_source, at_once=CONCURRENT_QUESTIONS)
         except RegistryError as error:
             self._warn(f"the source: {error}")
             return
-        await for_each(deregistered, self._deregister)
+        await for_each(ended, self._deregister)
 
     async def _deregister(self, tracked: Tracked[Details]) -> None:
         with suppress(UnknownServiceId):
@@ -173,10 +279,14 @@ class EarlierMirror(Mirror[Details]):
 
     async def _state(self, record: Registrant[Details]) -> _State | None:
         try:
-            answer = await self._asker.read(_path("instances", record))
-            return msgspec.json.decode(answer.body, type=_State)
+            return await self._read(_path("instances", record), _State)
         except UnknownServiceId:
             return None
+
+    async def _read(self, path: str, shape: type[T]) -> T:
+        answer = await self._asker.read(path)
+        try:
+            return msgspec.json.decode(answer.body, type=shape)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
             raise Refused(f"no service registry is there: {error}") from None
 
@@ -206,6 +316,8 @@ class EarlierMirror(Mirror[Details]):
             "service_id": record.service_id,
             "initial_status": "healthy" if details.is_healthy else "starting",
         }
+        if record.place in self._shared:
+            body["exclusive"] = False
         while (
             details.is_healthy or fields.get("health_endpoint") or fields.get("check")
         ):

@@ -2,11 +2,12 @@
 
 import asyncio
 from abc import abstractmethod
-from collections.abc import Container, Mapping
+from collections.abc import Container, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Self
+from urllib.parse import quote
 
 import aiohttp
 import msgspec
@@ -15,15 +16,23 @@ from yarl import URL
 from registry.client import Refused, RegistryError, Unavailable
 from registry.client.asking.asker import STALE_MS, TRY_ANOTHER, now_s
 from registry.client.asking.reasons import reason
-from registry.client.asking.transport import FAILURES, MAX_ANSWER_BYTES, HttpTransport
+from registry.client.asking.transport import (
+    FAILURES,
+    MAX_ANSWER_BYTES,
+    HttpTransport,
+    WarningLog,
+)
 from registry.commands.importing.kind import (
     ANSWER_S,
     FIRST_ANSWER_S,
+    NOT_FOUND,
     D,
     Listing,
     MarkingKind,
+    Registrant,
     T,
 )
+from registry.commands.importing.losses import GONE, Upgrade
 from registry.commands.importing.source import ConsulToken, Login, Source
 from registry.texts.visible import visible
 
@@ -40,6 +49,13 @@ _CANNOT_WRITE = (b"leader", b"Consul servers", b"connection")
 
 class _Cluster(msgspec.Struct):
     cluster_id: str
+
+
+class _State(msgspec.Struct):
+    """The answer to ``GET /instances/{id}``."""
+
+    status: str = ""
+    cause: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,6 +104,13 @@ class Reply:
 class ApiTransport(HttpTransport):
     """The client's transport, with requests in the APIs of Eureka and Consul."""
 
+    # False for the source, whose texts may repeat a secret.
+    _notes_all = False
+
+    def send_warnings_to(self, log: WarningLog) -> None:
+        """Let ``log`` note the warnings of all answers."""
+        self._warnings, self._notes_all = log, True
+
     async def __aenter__(self) -> Self:
         return self
 
@@ -123,6 +146,8 @@ class ApiTransport(HttpTransport):
                     raise aiohttp.ClientPayloadError(
                         f"the answer is larger than {MAX_ANSWER_BYTES} bytes"
                     )
+            if self._notes_all:
+                self._warnings.note(method, path, response.headers)
             where = url + path.partition("?")[0]
             return Reply(url, where, response.status, response.headers, bytes(content))
 
@@ -229,10 +254,35 @@ class ApiKind(MarkingKind[D]):
     is_like_ours: bool
     # The source's cluster id at the last read; empty if it had none.
     _last_id: str = ""
+    separates: bool = False
 
     @abstractmethod
     async def _list_source(self) -> Listing[D]:
         """Return all that the source lists."""
+
+    @abstractmethod
+    async def _list_here(self) -> Listing[D]:
+        """Return all that this registry lists."""
+
+    @abstractmethod
+    def _our_ids(self, record: Registrant[D]) -> Iterable[str]:
+        """Return the ids that a copy may have in our own API, the most exact first."""
+
+    async def read_here(self) -> Listing[D]:
+        if not self.separates:
+            reply = await self.here.ask("GET", "/upgrade", also=(NOT_FOUND,))
+            if reply.status != NOT_FOUND:
+                self.separates = reply.decoded(Upgrade, "a service registry").separates
+        return await self._list_here()
+
+    async def cause_of_end(self, record: Registrant[D]) -> str:
+        for our_id in self._our_ids(record):
+            path = f"/instances/{quote(our_id, safe='')}"
+            reply = await self.here.ask("GET", path, also=(NOT_FOUND, *DENIED))
+            if reply.status in OK:
+                state = reply.decoded(_State, "a service registry")
+                return state.cause if state.status == GONE else ""
+        return ""
 
     async def read_source(self) -> Listing[D]:
         """The source's name may have been switched to this registry meanwhile."""

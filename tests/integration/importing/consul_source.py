@@ -24,7 +24,7 @@ async def register(api: Harness, host: str = A, **fields: object) -> None:
 
 def real_consul(*instances: tuple[str, str, dict[str, str]]) -> dict[str, Any]:
     """Return the answers for `web` on nodes: name, address, and statuses by check."""
-    types = {"serfHealth": "", "probe": "http", "service:web": "ttl"}
+    types = {"probe": "http", "service:web": "ttl"}
     health = [
         {
             "Node": {"ID": node, "Node": node, "Address": address},
@@ -34,8 +34,8 @@ def real_consul(*instances: tuple[str, str, dict[str, str]]) -> dict[str, Any]:
             },
             "Checks": [
                 {
-                    "CheckID": check, "Status": status, "Type": types[check],
-                    "ServiceID": "" if check == "serfHealth" else "web",
+                    "CheckID": check, "Status": status, "Type": types.get(check, ""),
+                    "ServiceID": "web" if types.get(check) else "",
                 }
                 for check, status in checks.items()
             ],

@@ -1,22 +1,33 @@
 """Two registries in this process, and an import between them that goes step by step."""
 
+import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Any
 
 import orjson
+from click.testing import CliRunner, Result
 
 from registry.client.credentials import Authorization
 from registry.commands.importing.connecting import Options, connected
 from registry.commands.importing.following import Run
 from registry.commands.importing.kind import News
 from registry.commands.importing.source import CONSUL, Source
+from registry.commands.root import root
+from registry.services.registration import Settings
 from tests.support.api.consul import running_consul
 from tests.support.api.eureka import running_eureka
 from tests.support.api.harness import Harness
 
 # Longer than a look takes, so that the next one is due.
 STEP_S = 2.0
+# The schemas on both sides of the finalize that lets each id be an instance.
+BEFORE, AFTER = 8, 9
+
+
+def agree(api: Harness, schema: int) -> None:
+    api.consensus.write_schema(schema)
+    api.cases.machine.agreed(schema)
 
 
 class Rig:
@@ -66,15 +77,22 @@ class Rig:
 
 
 @asynccontextmanager
-async def rig_of(kind: str, **options: Any) -> AsyncIterator[Rig]:
-    """``options`` are those of ``running``, for both registries."""
+async def rig_of(
+    kind: str,
+    settings_here: Settings | None = None,
+    schema: int = AFTER,
+    **options: Any,
+) -> AsyncIterator[Rig]:
+    """``schema`` is the target's. ``options`` go to ``running``, for both."""
     running = running_consul if kind == CONSUL else running_eureka
     async with (
         running(**options) as there,
-        running(**options) as here,
+        running(settings=settings_here, **options) as here,
         AsyncExitStack() as stack,
     ):
         there.consensus.refound("old")
+        agree(there, AFTER)
+        agree(here, schema)
         yield Rig(kind, there, here, stack)
 
 
@@ -92,5 +110,15 @@ async def listed(api: Harness, name: str) -> list[str]:
 
 def registrations(api: Harness) -> int:
     catalog = api.cases.machine.catalog
-    slots = map(catalog.slot, catalog.keys())
-    return sum(len(slot.ids) for slot in slots if slot is not None)
+    slots = map(catalog.slots_at, catalog.keys())
+    return sum(len(slot.ids) for of_address in slots for slot in of_address)
+
+
+async def run(url: str, *arguments: str, **settings: str) -> Result:
+    unset = dict.fromkeys(("CONSUL_HTTP_TOKEN", "CONSUL_HTTP_TOKEN_FILE"))
+    return await asyncio.to_thread(
+        CliRunner().invoke,
+        root,
+        ["import", *arguments, "--url", url],
+        env=unset | settings,
+    )

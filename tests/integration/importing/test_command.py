@@ -1,6 +1,5 @@
 """The command itself: which source it takes, where secrets go, and how it ends."""
 
-import asyncio
 import json
 import signal
 import ssl
@@ -13,13 +12,11 @@ from pathlib import Path
 import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
-from click.testing import CliRunner, Result
 
 from registry.commands.importing.source import parse_source
-from registry.commands.root import root
 from tests.integration.importing.consul_source import real_consul, register
 from tests.integration.importing.eureka_source import netflix
-from tests.integration.importing.rig import registrations, rig_of
+from tests.integration.importing.rig import registrations, rig_of, run
 from tests.integration.links.certificates import Authority
 from tests.support.api.consul import running_consul
 from tests.support.api.eureka import running_eureka
@@ -34,16 +31,6 @@ OURS, THEIRS = TOKENS["ops"][0], "their-secret"
 CONSUL = real_consul(("one", "10.0.0.1", {})) | {
     "GET /v1/status/leader": (200, '"10.0.0.2:8300"')
 }
-
-
-async def run(url: str, *arguments: str, **settings: str) -> Result:
-    unset = dict.fromkeys(("CONSUL_HTTP_TOKEN", "CONSUL_HTTP_TOKEN_FILE"))
-    return await asyncio.to_thread(
-        CliRunner().invoke,
-        root,
-        ["import", *arguments, "--url", url],
-        env=unset | settings,
-    )
 
 
 @dataclass

@@ -17,7 +17,14 @@ from tests.integration.importing.consul_source import (
     real_consul,
     register,
 )
-from tests.integration.importing.rig import listed, read, registrations, rig_of
+from tests.integration.importing.rig import (
+    AFTER,
+    BEFORE,
+    listed,
+    read,
+    registrations,
+    rig_of,
+)
 from tests.support.api.harness import Harness
 from tests.support.fakes.canned_server import canned_server
 from tests.support.fakes.web_server import web_server
@@ -90,14 +97,15 @@ async def test_each_node_with_one_id_meets_its_own_copy() -> None:
         assert rig.told() == [("web", "left"), ("web", "moved")]
 
 
+@pytest.mark.parametrize("schema", [BEFORE, AFTER])
 @pytest.mark.parametrize("looks_between", [0, 2])
 @pytest.mark.parametrize("registers_first", [True, False])
 @pytest.mark.parametrize("fields", [{}, {"Check": None}, {"Port": 81}, {"ID": "new"}])
 @pytest.mark.slow
 async def test_service_moves_by_a_restart(
-    *, fields: dict[str, Any], registers_first: bool, looks_between: int
+    *, fields: dict[str, Any], registers_first: bool, looks_between: int, schema: int
 ) -> None:
-    async with rig_of("consul") as rig:
+    async with rig_of("consul", schema=schema) as rig:
         await register(rig.there)
         await rig.start()
         steps = [put(rig.there, "service/deregister/web"), register(rig.here, **fields)]

@@ -8,24 +8,22 @@ import pytest
 from registry.client import Unavailable
 from registry.commands.importing.exports import RENEW_EVERY_S
 from registry.model import COPY_MARK
-from tests.integration.importing.eureka_source import netflix
-from tests.integration.importing.rig import listed, read, registrations, rig_of
+from tests.integration.importing.eureka_source import netflix, send, since
+from tests.integration.importing.rig import (
+    AFTER,
+    BEFORE,
+    listed,
+    read,
+    registrations,
+    rig_of,
+)
 from tests.support.api.eureka import instance_body
 from tests.support.api.harness import Harness
 from tests.support.fakes.canned_server import canned_server
-from tests.support.until import until
 
 SHOP, ADDRESS = "/eureka/apps/SHOP", "10.0.0.1:8080"
 ONE = f"{SHOP}/shop-1"
 OTHER: dict[str, Any] = {"instanceId": "shop-2", "hostName": "10.0.0.2"}
-
-
-async def send(api: Harness, method: str, path: str, body: object = None) -> None:
-    # Eureka shows the times of registrations and heartbeats in milliseconds.
-    before_ms = api.cases.clock.wall_ms()
-    await until(lambda: api.cases.clock.wall_ms() > before_ms)
-    answer = await api.request(method, path, body=body)
-    assert answer.status in (200, 204), answer
 
 
 async def register(api: Harness, **fields: Any) -> None:
@@ -35,10 +33,6 @@ async def register(api: Harness, **fields: Any) -> None:
 async def shown(api: Harness) -> dict[str, Any]:
     instance: dict[str, Any] = (await read(api, ONE))["instance"]
     return instance
-
-
-def since(registered_ms: int, **more: int) -> dict[str, Any]:
-    return {"leaseInfo": {"registrationTimestamp": registered_ms, **more}}
 
 
 async def test_copy_mirrors_the_source() -> None:
@@ -101,13 +95,14 @@ async def test_client_registers_again_if_its_copy_is_out_of_date() -> None:
         assert answer.status == 404
 
 
+@pytest.mark.parametrize("schema", [BEFORE, AFTER])
 @pytest.mark.parametrize("looks_between", [0, 2])
 @pytest.mark.parametrize("registers_first", [True, False])
 @pytest.mark.parametrize("instance_id", ["shop-1", "new"])
 async def test_service_moves_by_a_restart(
-    *, instance_id: str, registers_first: bool, looks_between: int
+    *, instance_id: str, registers_first: bool, looks_between: int, schema: int
 ) -> None:
-    async with rig_of("eureka") as rig:
+    async with rig_of("eureka", schema=schema) as rig:
         await register(rig.there, lastDirtyTimestamp=5)
         await rig.start()
         stop = [
@@ -173,7 +168,7 @@ async def test_restarted_source_ends_nothing() -> None:
 async def test_dead_instances_that_eureka_lists_are_left_out() -> None:
     async with rig_of("eureka") as rig:
         preserved = OTHER | since(1, lastRenewalTimestamp=1)
-        former = {"instanceId": "former", "status": "DOWN"} | since(1)
+        former = {"instanceId": "former"} | since(1, lastRenewalTimestamp=1)
         with canned_server(netflix(since(2), former, preserved)) as eureka:
             await rig.start(url=eureka.url)
 
