@@ -3,7 +3,7 @@ instance. Pure.
 """
 
 from bisect import bisect_left, insort
-from collections.abc import Iterator
+from collections.abc import Generator, Iterable, Iterator
 from hashlib import blake2b
 
 import msgspec
@@ -20,8 +20,8 @@ from registry.protocols.consul.reading.queries import Place, Query
 # An estimate of the memory of an item, or a note about an instance, beside its text.
 OVERHEAD_BYTES = 400
 
-# An item's place, and a digest of the fields whose change wakes a watcher.
-Identity = tuple[Place, bytes]
+# An item's place, its rank, and a digest of the fields whose change wakes a watcher.
+Identity = tuple[Place, int, bytes]
 
 
 class _Rendered(msgspec.Struct, gc=False):
@@ -49,8 +49,8 @@ class AnswerItems:
         self._callable: set[InstanceKey] = set()
         self._ejected: dict[InstanceKey, ServiceEntry] = {}
         self._item_bytes = 0
-        # Rises with each change that must wake a watcher.
-        self.changes = 0
+        # During ``put_all``: the digest that each changed place has shown before.
+        self._before: dict[Place, bytes | None] | None = None
         # Rises with each change of the body.
         self.edits = 0
 
@@ -71,6 +71,20 @@ class AnswerItems:
                     yield
         self._show(key, entry)
         yield
+
+    def put_all(
+        self, changes: Iterable[tuple[InstanceKey, ServiceEntry | None]]
+    ) -> Generator[None, None, bool]:
+        """Put the changes of one entry of the log. Return True if watchers must wake.
+
+        An item that one instance loses and another gains is no change.
+        """
+        before: dict[Place, bytes | None] = {}
+        self._before = before
+        for key, entry in changes:
+            yield from self.put(key, entry)
+        self._before = None
+        return any(self._shown_at(place) != digest for place, digest in before.items())
 
     def texts(self) -> Iterator[tuple[Place, bytes]]:
         """Yield the items in order. Nothing may be put until the end."""
@@ -111,13 +125,14 @@ class AnswerItems:
         self, place: Place, document: Document | None, entry: ServiceEntry
     ) -> Identity:
         text = b"" if document is None else orjson.dumps(document)
-        identity = (place, b"" if document is None else _digest(document))
+        digest = b"" if document is None else _digest(document)
+        identity = (place, self._query.listing.rank(entry), digest)
         item = self._items.get(identity)
         if item is None:
             created = entry.instance.registration.generation >> POSITION_BITS
             item = self._items[identity] = _Rendered(created, entry.index)
+            self._note(place)
             insort(self._order, identity)
-            self.changes += 1
             self.edits += 1
         item.count += 1
         text = stamped(text, item.created, item.modified)
@@ -134,10 +149,21 @@ class AnswerItems:
         item.count -= 1
         if not item.count:
             del self._items[identity]
+            self._note(identity[0])
             del self._order[bisect_left(self._order, identity)]
             self._item_bytes -= len(item.text)
-            self.changes += 1
             self.edits += 1
+
+    def _note(self, place: Place) -> None:
+        """Call this before the items at a place change."""
+        if self._before is not None and place not in self._before:
+            self._before[place] = self._shown_at(place)
+
+    def _shown_at(self, place: Place) -> bytes | None:
+        """Return the digest of the item that is shown at a place."""
+        at = bisect_left(self._order, (place,))
+        is_there = at < len(self._order) and self._order[at][0] == place
+        return self._order[at][2] if is_there else None
 
 
 def _digest(document: Document) -> bytes:

@@ -141,10 +141,7 @@ class LiveQuery:
         for _ in range(len(self._pending)):
             index, changes = self._pending.popleft()
             self._pending_count -= len(changes)
-            before = self._items.changes
-            for key, entry in changes:
-                yield from self._items.put(key, entry)
-            if self._items.changes != before:
+            if (yield from self._items.put_all(changes)):
                 self._index = max(self._index, index)
         if readers:
             yield from self._update_outputs()

@@ -7,7 +7,6 @@ instance can be applied to an answer without a look at the others. Pure.
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from functools import cached_property
-from itertools import groupby
 
 import msgspec
 import orjson
@@ -21,7 +20,7 @@ from registry.protocols.consul.reading.documents import Document
 from registry.protocols.consul.reading.entries import ServiceEntry
 from registry.protocols.consul.reading.filtering import selectors
 from registry.protocols.consul.reading.filtering.expressions import Filter
-from registry.services.machines import is_maintenance, is_within
+from registry.services.machines import is_within
 
 # An item's place in the answer. Of several items with one place, one is shown.
 Place = tuple[str, ...]
@@ -41,6 +40,8 @@ class Listing:
     fields: selectors.Fields
     # True if records of machines add items, also those without an instance.
     has_machines: bool = False
+    # Of several items with one place, that of the entry with the lowest rank is shown.
+    rank: Callable[[ServiceEntry], int] = lambda _: 0
 
 
 class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
@@ -139,8 +140,8 @@ def _health(query: Query, entry: ServiceEntry) -> list[Item]:
 def _checks(query: Query, entry: ServiceEntry) -> list[Item]:
     place = _place(entry.instance.registration)
     return [
-        ((*place, check["CheckID"], str(number)), check)
-        for number, check in enumerate(documents.checks(entry))
+        ((*place, check["CheckID"], check["Type"]), check)
+        for check in documents.checks(entry)
         if query.status in ("", check["Status"]) and query.matches(check)
     ]
 
@@ -171,25 +172,24 @@ def _names(query: Query, entry: ServiceEntry) -> list[Item]:
     return [((name,), None), *[((name, tag), None) for tag in registration.tags]]
 
 
-def _rank(source: Registration) -> str:
-    """Of several descriptions of a node, the one with the lowest rank is shown."""
+def _node_rank(entry: ServiceEntry) -> int:
+    """A narrow token must not change what others see of a registered node."""
+    source = entry.node
     if source.name:
-        return "3"
-    if is_maintenance(source) or not nodes.is_registered(source):
-        return "4"
-    return "1" if EVERY in source.tags else "2"
+        return 2
+    if not nodes.is_registered(source):
+        return 3
+    return 0 if EVERY in source.tags else 1
 
 
 def _nodes(query: Query, entry: ServiceEntry) -> list[Item]:
     document = documents.node(entry, query.datacenter)
-    place = (document["Node"], _rank(entry.node))
-    return [(place, document)] if query.matches(document) else []
+    return [((document["Node"],), document)] if query.matches(document) else []
 
 
 def _node_services(query: Query, entry: ServiceEntry) -> list[Item]:
     registration = entry.instance.registration
-    node = documents.node(entry, query.datacenter)
-    items: list[Item] = [(("", _rank(entry.node)), node)]
+    items: list[Item] = [((), documents.node(entry, query.datacenter))]
     if entry.is_machine:
         return items
     service = documents.node_service(registration)
@@ -203,11 +203,6 @@ def _array(texts: Texts) -> Iterator[bytes]:
     for number, (_, text) in enumerate(texts):
         yield b"," + text if number else text
     yield b"]"
-
-
-def _array_of_nodes(texts: Texts) -> Iterator[bytes]:
-    by_name = groupby(texts, key=lambda text: text[0][0])
-    return _array(next(descriptions) for _, descriptions in by_name)
 
 
 def _tags_by_name(texts: Texts) -> Iterator[bytes]:
@@ -232,8 +227,6 @@ def _node_with_services(texts: Texts) -> Iterator[bytes]:
     yield b'{"Node":' + first[1] + b',"Services":{'
     last = None
     for (consul_id, service_id), text in rest:
-        if not consul_id:  # Another description of the node.
-            continue
         # Several clients or tokens may have one id on a node. Our ids tell them apart.
         key = service_id if consul_id == last else consul_id
         yield (b"" if last is None else b",") + orjson.dumps(key) + b":" + text
@@ -246,7 +239,11 @@ CHECKS = Listing(_checks, _array, selectors.CHECK)
 ALL_CHECKS = Listing(_all_checks, _array, selectors.CHECK, has_machines=True)
 CATALOG_SERVICE = Listing(_instances, _array, selectors.CATALOG_SERVICE)
 SERVICES = Listing(_names, _tags_by_name, selectors.CATALOG_SERVICE)
-NODES = Listing(_nodes, _array_of_nodes, selectors.NODE, has_machines=True)
+NODES = Listing(_nodes, _array, selectors.NODE, has_machines=True, rank=_node_rank)
 NODE = Listing(
-    _node_services, _node_with_services, selectors.SERVICE, has_machines=True
+    _node_services,
+    _node_with_services,
+    selectors.SERVICE,
+    has_machines=True,
+    rank=_node_rank,
 )

@@ -10,7 +10,13 @@ import orjson
 import pytest
 from msgspec.structs import replace
 
-from registry.catalog.commands import Register, ReportCheck, SetMaintenance, needing
+from registry.catalog.commands import (
+    SEPARATE_INSTANCES,
+    Register,
+    ReportCheck,
+    SetMaintenance,
+    needing,
+)
 from registry.catalog.records import key_of
 from registry.model import (
     BreakerState,
@@ -20,6 +26,7 @@ from registry.model import (
     ServiceId,
     ServiceName,
     Status,
+    description_of,
 )
 from registry.protocols.consul.reading import queries
 from registry.protocols.consul.reading.checks import cause_of
@@ -29,6 +36,7 @@ from registry.protocols.consul.reading.live_query import QueryResult
 from registry.protocols.consul.reading.queries import Query
 from registry.protocols.consul.reading.query_cache import UNUSED_S, QueryCache
 from registry.services.discovery import Discovery, InstanceFilter
+from registry.services.machines import record_request
 from tests.support.catalog_driver import CatalogDriver
 from tests.support.examples import examples
 from tests.support.fakes.clock import FakeClock, stepping_pacer
@@ -53,6 +61,8 @@ QUERIES = (
     Query(queries.CATALOG_SERVICE, "dc1", service="db"),
     Query(queries.CHECKS, "dc1", status="critical"),
     Query(queries.CHECKS, "dc1", readable=("d*",)),
+    Query(queries.ALL_CHECKS, "dc1", node="h1"),
+    Query(queries.ALL_CHECKS, "dc1", status="critical", readable=("d*",)),
     Query(queries.SERVICES, "dc1"),
     Query(queries.NODES, "dc1"),
     Query(queries.NODE, "dc1", node="h1"),
@@ -62,12 +72,14 @@ QUERIES = (
 class History:
     """One catalog. Its caches stand for replicas that are asked at other times."""
 
-    def __init__(self, seed: int) -> None:
+    def __init__(self, seed: int, *, separates: bool = False) -> None:
         self.random = Random(seed)
         self.driver = CatalogDriver()
         self.driver.index = 1
         self.catalog, self.clock = self.driver.catalog, FakeClock()
         machine = self.driver.machine
+        if separates:
+            machine.agreed(SEPARATE_INSTANCES)
         consensus = FakeConsensus(machine, self.clock)
         self.discovery = Discovery(consensus=consensus, machine=machine)
 
@@ -79,6 +91,9 @@ class History:
 
     def step(self) -> None:
         choice, driver = self.random.choice, self.driver
+        if self.catalog.separates and self.random.random() < 0.25:
+            self._change_machine()
+            return
         name = choice(("web", "web", "web", "db"))
         number = choice((1, 2, 3, 4)) if name == "web" else 1
         own = ServiceId(f"{name}-{number}")
@@ -108,6 +123,27 @@ class History:
             )
         )()
 
+    def _change_machine(self) -> None:
+        choice, driver = self.random.choice, self.driver
+        services = choice((["*"], ["web"], ["db"]))
+        request = record_request(choice(("h1", "h2", "empty")), services)
+        request = replace(request, checks=(REPORTED,), metadata={"n": choice("12")})
+        own = request.service_id
+        assert own is not None
+        register = Register(
+            *description_of(request), service_id=own, at_ms=0, ttl_seconds=0.0
+        )
+        finding = Finding("ttl", choice(list(CheckState)), choice("xy"))
+        choice(
+            (
+                lambda: driver.apply(replace(register, schema=needing(register))),
+                lambda: driver.apply(
+                    ReportCheck(service_id=own, finding=finding, at_ms=0)
+                ),
+                lambda: driver.deregister(own),
+            )
+        )()
+
     def _register(self, own: ServiceId, name: str, host: int) -> None:
         choice = self.random.choice
         command = Register(
@@ -117,6 +153,7 @@ class History:
             port=80,
             at_ms=0,
             ttl_seconds=300.0,
+            is_separate=self.catalog.separates and choice((True, False)),
             tags=choice(((), ("a",), ("b",), ("a", "b"))),
             checks=choice(((), (), (REPORTED,), (REPORTED, PROBED))),
             initial_status=choice((Status.HEALTHY,) * 4 + (Status.STARTING,)),
@@ -138,7 +175,7 @@ def content(answer: QueryResult) -> bytes:
 @pytest.mark.parametrize("seed", range(examples(8)))
 @pytest.mark.slow
 async def test_the_index_misses_no_change_and_invents_none(seed: int) -> None:
-    history = History(seed)
+    history = History(seed, separates=seed % 2 == 1)
     always, rarely, restored = history.cache(), history.cache(), history.cache()
     known = {query: await ask(always, query) for query in QUERIES}
     for _ in range(STEPS):
