@@ -7,7 +7,6 @@ import msgspec
 from registry.catalog import limits
 from registry.fields import NAME, SERVICE_ID
 from registry.http.reading.hosts import is_endpoint, is_host
-from registry.http.warnings import ignore
 from registry.model import NamedCheck, RegistrationRequest
 from registry.protocols.consul.writing import changes, ids, services, spelling
 from registry.protocols.consul.writing.document import Document, go_seconds
@@ -34,13 +33,13 @@ _CLIENT = ids.Client(origin="10.0.0.1")
 
 def agent(body: bytes) -> None:
     sent = Document.of_body(body)
-    spelling.judge_service(sent, ignore)
+    spelling.judge_service(sent)
     _register(services.of_agent(sent, _CLIENT.origin))
 
 
 def catalog(body: bytes) -> None:
     document = Document.of_body(body)
-    spelling.judge_entry(document, ignore)
+    spelling.judge_entry(document)
     entry = services.of_catalog(document)
     for sent in entry.checks:
         msgspec.msgpack.encode((sent.check, sent.finding))
