@@ -56,7 +56,12 @@ def _register(service: services.Service) -> None:
     assert SERVICE_ID.fullmatch(ids.private_id(service.consul_id, _CLIENT))
     plain = ids.plain_id(service.consul_id)
     request = changes.registered(
-        service, ids.Chosen(plain, plain), _CLIENT, None, keeps_checks=True
+        service,
+        ids.Chosen(plain, plain),
+        _CLIENT,
+        None,
+        keeps_checks=True,
+        separates=True,
     )
     logged = msgspec.msgpack.encode(request)
     assert msgspec.msgpack.decode(logged, type=RegistrationRequest) == request
