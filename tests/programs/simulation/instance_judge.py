@@ -50,6 +50,7 @@ class Account:
     passes: dict[str, bool] = field(default_factory=dict)
     says_healthy: bool = True
     is_expired: bool = False
+    is_replaced: bool = False
     is_in_maintenance: bool = False
     # The checks that were failing after the last command, with the cause and its time.
     failure: tuple[set[str], str, int] | None = None
@@ -130,9 +131,10 @@ class InstanceJudge(LeaseJudge):
             sent = replace(sent, is_separate=False, shares_address=False, machine=())
         sent = replace(sent, exclusive=sent.exclusive and not sent.shares_address)
         former = self._accounts.get(sent.service_id)
+        lost = self._revivable.get(sent.service_id)
         self._begin(catalog, sent, generation)
-        is_again = former is not None and former.sent.exclusive and catalog.separates
-        if not sent.exclusive or is_again:
+        is_again = (former and former.sent.exclusive) or (lost and lost.is_replaced)
+        if not sent.exclusive or (is_again and catalog.separates):
             return
         for service_id, other in list(self._accounts.items()):
             is_rival = (
@@ -142,6 +144,7 @@ class InstanceJudge(LeaseJudge):
                 self._judge.counts["replaced"] += 1
                 del self._accounts[service_id]
                 if catalog.separates:
+                    other.is_replaced = True
                     self._revivable[service_id] = other
 
     def _begin(self, catalog: Catalog, sent: Register, generation: int) -> None:
