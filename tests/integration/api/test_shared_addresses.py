@@ -5,7 +5,7 @@ from typing import Any
 from registry.client import AsyncRegistry
 from registry.services.registration import Settings
 from tests.integration.api.named_checks import finalized
-from tests.integration.api.test_events import watching
+from tests.integration.api.streams import watching
 from tests.support.api.harness import Harness
 from tests.support.oracles.event_picture import EventPicture
 from tests.support.until import until

@@ -11,8 +11,8 @@ from registry.catalog.commands import SEPARATE_INSTANCES
 from registry.model import REPORTED_KIND, CheckState, Finding, NamedCheck
 from registry.services.machines import record_request
 from registry.services.registration import Settings
+from tests.integration.eureka.reading.asking import read
 from tests.integration.eureka.reading.replicas import instances_of
-from tests.integration.eureka.reading.test_answers import read
 from tests.integration.eureka.writing.client import APP, Eureka, eureka_api
 from tests.support.api.tokens import by, gate_of
 

@@ -3,34 +3,18 @@
 import asyncio
 import gzip
 from typing import Any
-from xml.etree import ElementTree
 
-import orjson
 import pytest
 
 from registry.catalog.commands import Drain, Renew
 from registry.model import ServiceId, ServiceName, Status
+from tests.integration.eureka.reading.asking import AS_JSON, read, read_xml
 from tests.integration.eureka.reading.replicas import instances_of
 from tests.support.api.eureka import instance_body, running_eureka
 from tests.support.api.harness import Harness
 from tests.support.api.tokens import by, gate_of
 
-AS_JSON = {"Accept": "application/json"}
 WEB = {"name": "Web", "host": "10.0.0.9", "port": 80, "service_id": "web-1"}
-
-
-async def read(api: Harness, path: str, headers: dict[str, str] | None = None) -> Any:
-    answer = await api.get(f"/eureka/{path}", AS_JSON | (headers or {}))
-    assert answer.status == 200, answer.body
-    assert answer.headers["Content-Type"] == "application/json"
-    (content,) = orjson.loads(answer.body).values()
-    return content
-
-
-async def read_xml(api: Harness, path: str) -> ElementTree.Element:
-    answer = await api.get(f"/eureka/{path}")
-    assert answer.headers["Content-Type"] == "application/xml"
-    return ElementTree.fromstring(answer.body)
 
 
 async def register(api: Harness, **fields: Any) -> None:

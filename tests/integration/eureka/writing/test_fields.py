@@ -8,7 +8,7 @@ import pytest
 from registry.catalog.limits import MAX_ANNOTATIONS_BYTES
 from registry.http.warnings import HEADER
 from registry.protocols.eureka.stored import as_annotation
-from tests.integration.eureka.reading.test_answers import read, read_xml
+from tests.integration.eureka.reading.asking import read, read_xml
 from tests.integration.eureka.writing.client import APP, INSTANCE, eureka_api
 from tests.integration.eureka.writing.fields import (
     AMAZON,
