@@ -26,6 +26,7 @@
     +- UnknownService         404  no instance is registered under this name
     +- UnknownInstance        404  the service has no such instance
     +- UnknownMember          404  the cluster has no such member
+    +- UnknownMachine         404  no machine has this name or address
     +- ServiceIdTaken         409  the id belongs to a service of another name
     +- RegistrationChanged    409  the registration changed since it was read
     +- NotDrained             409  the instance is not drained
