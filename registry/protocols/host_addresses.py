@@ -200,7 +200,7 @@ class HostAddresses(Listener):
         if packed_address(name) is not None:
             return
         host = self._hosts.get(name)
-        if self._catalog.slot(key) is not None:
+        if self._catalog.count_at(key):
             if host is None:
                 host = self._hosts[name] = _Host()
             host.instances.add(key)

@@ -178,7 +178,7 @@ class ResourceCache:
             host = self._virtual_host(service, ["*"], client)
             return Resource.of(name, routes.route_configuration(name, [host]))
         view = self._catalog.service(service) if client is Client.ENVOY else None
-        is_http2 = view is not None and clusters.speaks_http2(view.instances)
+        is_http2 = view is not None and clusters.speaks_http2(tuple(view.every()))
         policy = self._catalog.policy_in_force(service)
         document = clusters.cluster(
             name, policy, self._defaults, client, caller, is_http2=is_http2
