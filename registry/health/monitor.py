@@ -449,6 +449,20 @@ class Leadership:
                 self._verdicts.put(checked, Status.UNHEALTHY, step.cause)
         elif slot.cause.startswith(UNREACHABLE) and not self._is_partly(checked.key):
             self._verdicts.put(checked, slot.status, CHECK_PASSED)
+        elif self._is_unexplained(checked, slot):
+            self._verdicts.put(checked, Status.HEALTHY, CHECK_PASSED)
+
+    def _is_unexplained(self, checked: RunningCheck, slot: Slot) -> bool:
+        """True if an instance is off the list although none of its results fails.
+
+        Then the verdict may be that of a registration that has left.
+        """
+        if slot.status is Status.HEALTHY or not checked.plan.check_id:
+            return False
+        if slot.cause.startswith(FLAPPING) or checked.judgement.is_expired:
+            return False
+        own = self._catalog.newest_lease(slot).registration
+        return not failing_of(self._catalog, own)
 
     def _is_partly(self, key: InstanceKey) -> bool:
         return any(checked in self.partly for checked in self._checks[key])

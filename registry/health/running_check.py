@@ -87,7 +87,7 @@ class RunningCheck:
 
 def stored_verdict(check_id: str, slot: Slot, failing: Failing) -> Verdict:
     """Return the status of one check and its cause, as the catalog shows them."""
-    if not check_id or not failing or slot.status is Status.HEALTHY:
+    if not check_id or slot.status is Status.HEALTHY:
         return Verdict(slot.status, slot.cause)
     verdict = _stored(check_id, slot, failing)
     # The cause names the check only if there are several.

@@ -29,6 +29,7 @@ from registry.catalog.commands import (
     SetMaintenance,
     SetStatus,
 )
+from registry.catalog.named_checks import failing_probes, status_by_results
 from registry.catalog.outcomes import Code
 from registry.catalog.records import Slot
 from registry.catalog.views import Catalog
@@ -535,10 +536,29 @@ class Registrar:
             at_ms=self._clock.wall_ms(),
             by_service=is_same,
         )
+        if report.status is Status.HEALTHY:
+            command = self._verdict_of_checks(slot) or command
         # The report is stale if the registration has expired meanwhile, or was made
         # again with a status of its own (I5).
         return await self._propose(
             command, service_id, deadline_s, accepted=(Code.STALE_GENERATION,)
+        )
+
+    def _verdict_of_checks(self, slot: Slot) -> SetStatus | None:
+        """Return the status that a failing check gives once no report hides it."""
+        newest = self._catalog.newest_lease(slot).registration
+        failing = failing_probes(newest, self._catalog.results(newest.service_id))
+        status, cause = status_by_results(failing)
+        if status is not Status.UNHEALTHY:
+            return None
+        return SetStatus(
+            service_id=newest.service_id,
+            generation=newest.generation,
+            status=status,
+            cause=cause,
+            at_ms=self._clock.wall_ms(),
+            by_check=True,
+            bodies=self._catalog.bodies(newest.service_id),
         )
 
     def _must_pass_check(self, slot: Slot) -> bool:

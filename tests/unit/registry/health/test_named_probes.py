@@ -334,3 +334,30 @@ async def test_a_failing_probe_of_a_machine_takes_its_instances_off():
         assert world.shown()[1] == "check_failed: machine m1: connect refused (1 of 1)"
         world.prober.answers = {}
         assert await seconds_until(world, Status.HEALTHY) < 2.1
+
+
+@virtually
+async def test_one_failure_does_not_count_because_another_check_fails():
+    world = World()
+    slow = every(300.0, 81, failures=10, successes=2)
+    async with world.leading():
+        await register(world, slow, check=Check(interval_seconds=5.0))
+        await asyncio.sleep(580.0)
+        world.prober.answers = {80: BROKEN, 81: BROKEN}
+        await asyncio.sleep(30.0)
+        assert world.shown()[0] is Status.UNHEALTHY
+        world.prober.answers = {}
+        assert await seconds_until(world, Status.HEALTHY) < 6.0
+
+
+@virtually
+async def test_passing_checks_end_the_verdict_of_a_registration_that_has_left():
+    world = World()
+    world.prober.answers[81] = BROKEN
+    async with world.leading():
+        await register(world, every(5.0))
+        await asyncio.sleep(1.0)
+        await register(world, every(1.0, 81, failures=1), service_id="id-81")
+        await seconds_until(world, Status.UNHEALTHY)
+        await world.deregister(81)
+        assert await seconds_until(world, Status.HEALTHY) < 6.0
