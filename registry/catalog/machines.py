@@ -41,6 +41,17 @@ def names_of(registration: Registration) -> Iterable[str]:
     return dict.fromkeys(map(host_value, registration.machine or (registration.host,)))
 
 
+def reach_of(record: Instance) -> Iterable[str]:
+    """Return the names of the machines whose instances show something of a record.
+
+    A mere description is shown under its own name only. So thousands of machines may
+    give one address, and a write to one of them does not concern the others.
+    """
+    if record.results or record.status is not Status.HEALTHY:
+        return names_of(record.registration)
+    return (host_value(record.registration.machine[0]),)
+
+
 def matches(patterns: Iterable[str], service: str) -> bool:
     """True if the patterns cover a service, or all that another pattern covers."""
     return any(

@@ -60,7 +60,7 @@ from registry.catalog.indexes import (
     recount,
 )
 from registry.catalog.limits import Limits
-from registry.catalog.machines import Machines, matches, names_of
+from registry.catalog.machines import Machines, matches, reach_of
 from registry.catalog.named_checks import (
     CheckResults,
     Results,
@@ -478,7 +478,8 @@ class State:
 
     def announce(self, slot: Slot) -> None:
         """Have the listeners told that an instance came, changed or went."""
-        self.changed.append(slot.key)
+        if not self.changed or self.changed[-1] != slot.key:
+            self.changed.append(slot.key)
         if type(slot) is SeparateSlot:
             self.changed_separately.append(slot.instance_key)
 
@@ -487,9 +488,9 @@ class State:
     ) -> None:
         """Update the instances that a record applied to, or applies to now."""
         self.changed_separately.append(slot.instance_key)
-        records = [each.registration for each in (before, after) if each is not None]
-        for guest in self.slots_on({n for record in records for n in names_of(record)}):
-            if any(matches(record.tags, guest.key[0]) for record in records):
+        records = [each for each in (before, after) if each is not None]
+        for guest in self.slots_on({n for each in records for n in reach_of(each)}):
+            if any(matches(each.registration.tags, guest.key[0]) for each in records):
                 self.show(guest, when)
 
     def log_event(

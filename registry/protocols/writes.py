@@ -129,8 +129,17 @@ class BaseWriter:
         # Only a client with the right for all services may end others at its address.
         # Services without a port share no address.
         may_replace = may_replace and request.port != 0 and self._rights.covers_all()
+        before = self._catalog.registration(request.service_id or "")
+        confined = self._rights.confined(request)
+        if (
+            before
+            and before.origin != confined.origin
+            and _keeps_probe(request, before)
+        ):
+            # Another client may have aimed that probe at this one's private pages.
+            confined = replace(confined, origin="")
         await self._registrar.register(
-            self._rights.confined(request),
+            confined,
             deadline_s=self._deadline_s,
             may_replace=may_replace,
         )
@@ -143,6 +152,17 @@ class BaseWriter:
     async def _end_if_there(self, ending: Registration) -> None:
         with suppress(UnknownServiceId):
             await self._end(ending)
+
+
+def _keeps_probe(request: RegistrationRequest, before: Registration) -> bool:
+    """True if a request has an HTTP check that its client has not sent.
+
+    Such a check is the stored object itself. One that was sent again is only equal.
+    """
+    if request.health_endpoint or request.check is not None:
+        return True  # Only our own API sends these.
+    stored = {id(check) for check in before.checks if check.kind == "http"}
+    return any(id(check) in stored for check in request.checks)
 
 
 def by_our_rule(

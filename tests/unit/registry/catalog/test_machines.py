@@ -94,3 +94,11 @@ def test_a_snapshot_keeps_records_and_their_effect(log):
 
     assert off(restored.catalog) == off(log.catalog) != {}
     assert restored.catalog.machine_records() == log.catalog.machine_records()
+
+
+def test_describing_a_machine_does_not_touch_others_at_its_address(log):
+    index = log.catalog.service_index("web")
+    described = {"machine": ("node-9", "10.0.0.7"), "is_separate": True}
+    log.register("machine/9", "", "10.0.0.7", 0, tags=("*",), **described)
+
+    assert log.catalog.service_index("web") == index
