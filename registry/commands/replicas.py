@@ -130,10 +130,11 @@ def authorization_for(urls: Iterable[str]) -> Authorization:
 def path_of(*segments: str, **query: object) -> str:
     """Make the path of a request, with every segment and option quoted.
 
-    Options that are None are left out.
+    Options that are None are left out. A tuple repeats its option.
     """
     path = "".join(f"/{quote(segment, safe='')}" for segment in segments)
-    options = urlencode({name: v for name, v in query.items() if v is not None})
+    given = {name: v for name, v in query.items() if v is not None}
+    options = urlencode(given, doseq=True)
     return f"{path}?{options}" if options else path
 
 

@@ -24,6 +24,12 @@ CANDIDATE_COLUMNS = ("service_id", "address", "kept", "weight", "why not")
 @click.option("--zone", default="", help="The caller's zone, which is preferred.")
 @click.option("--policy", default="", help="A strategy, such as p2c, for this pick.")
 @click.option(
+    "--tag",
+    "tags",
+    multiple=True,
+    help="Only instances with this tag; may be repeated.",
+)
+@click.option(
     "--attr",
     "attributes",
     multiple=True,
@@ -36,14 +42,14 @@ CANDIDATE_COLUMNS = ("service_id", "address", "kept", "weight", "why not")
 @target_options
 def route(
     name: str, key: str, zone: str, policy: str, attributes: tuple[str, ...],
-    explain: bool, url: str, output: str,
+    tags: tuple[str, ...], explain: bool, url: str, output: str,
 ) -> None:  # fmt: skip
     """Show which instance a call would go to now."""
     # Always ask for the explanation: such a request uses up no trial call of a breaker.
     wanted = {"key": key, "zone": zone, "policy": policy, "explain": "1"}
     query = {option: value for option, value in wanted.items() if value}
     query |= parse_attributes(attributes)
-    path = path_of("route", name, **query)
+    path = path_of("route", name, tag=tags, **query)
     picked = ask(parse_urls(url), "GET", path, has="instance").fields()
     if output == "json":
         if not explain:

@@ -6,6 +6,7 @@ accepted only if it has one meaning, or if the user wants all of them.
 """
 
 import ipaddress
+import shlex
 from collections.abc import Callable
 from dataclasses import dataclass
 from http import HTTPStatus
@@ -20,7 +21,7 @@ from registry.commands.replicas import ask, ask_pages, path_of
 from registry.errors import NotDrained
 from registry.model import Status
 
-SEE_IDS = "`registry services NAME` shows the ids"
+SEE_IDS = "`registry why NAME` shows the ids"
 MAX_LISTED = 20
 # An answer of `GET /why` names no more services than this.
 MAX_SERVICES = 50
@@ -68,7 +69,12 @@ def act(
         if answer.status != HTTPStatus.NOT_FOUND:
             return [(Target(wanted), answer)]
         if not is_address(wanted):
-            raise CommandFailed(f"{unknown}; {SEE_IDS}{hint}", answer.document())
+            see = (
+                "if a client of Consul or Eureka has sent it, `registry why"
+                f" {shlex.quote(wanted)}` shows our id; `registry why NAME` shows the"
+                " ids of a service"
+            )
+            raise CommandFailed(f"{unknown}; {see}{hint}", answer.document())
     targets = find(wanted)
     if not targets:
         text = f"{unknown}, and nothing is registered at this address; {SEE_IDS}"

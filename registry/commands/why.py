@@ -10,7 +10,7 @@ from registry.commands.failures import Silence, WrongSetting, all_silent, silenc
 from registry.commands.known_names import anything_known
 from registry.commands.output import address_of, plain, print_result
 from registry.commands.replicas import parse_urls, path_of, target_options
-from registry.model import CUT_OFF
+from registry.model import CUT_OFF, REPORTED_KIND
 
 MAX_LINES = 60
 MAX_QUERY_CHARS = 512
@@ -88,16 +88,25 @@ def answer_lines(answer: dict[str, object]) -> list[str]:
                 " an id to see another"
             )
     lines += (f"- {machine_line(machine)}" for machine in machines)
-    lines += map(_healthy_line, well)
-    for finding in objects_in(answer.get("findings")):
+    findings, services = objects_in(answer.get("findings")), answer.get("names")
+    with_service = isinstance(services, list) and len(services) > 1
+    # A healthy instance with a warning has a finding, which replaces its line.
+    warned = [str(f.get("text")) for f in findings if f.get("code") == "healthy"]
+    for one in well:
+        own = f"{address_of(one)} ({_ids(one.get('service_id'), one.get('client_id'))})"
+        if not any(own in plain(text) for text in warned):
+            lines.append(_healthy_line(one, _where(one, with_service=with_service)))
+    for finding in findings:
         if lines and finding.get("code") == "none_healthy":
             continue  # The first line has the same counts.
         # One string, so that merging keeps the advice with its finding.
         advice = finding.get("advice")
         suffix = f"\n    try: {plain(advice)}" if advice else ""
         lines.append(f"- {plain(finding.get('text'))}{suffix}")
+    is_asked_for = answer.get("matched") == "registration"
     for one in instances:
-        lines += _details(one, is_asked_for=answer.get("matched") == "registration")
+        where = _where(one, with_service=with_service)
+        lines += _details(one, where, is_asked_for=is_asked_for)
     for machine in machines:
         for check in objects_in(machine.get("checks")):
             if "body" in check:
@@ -131,18 +140,30 @@ def probe_lines(probe: dict[str, object]) -> Iterator[str]:
         yield f"    it answered: {plain(probe['body'])}"
 
 
-def _details(one: dict[str, object], *, is_asked_for: bool) -> Iterator[str]:
+def _where(one: dict[str, object], *, with_service: bool) -> str:
+    service = f"{plain(one.get('service_name'))} at " if with_service else ""
+    return service + address_of(one)
+
+
+def _details(
+    one: dict[str, object], where: str, *, is_asked_for: bool
+) -> Iterator[str]:
     """Yield an instance's other registrations, and its checks where they matter."""
-    who = f"{address_of(one)} ({plain(one.get('service_id'))})"
+    who = f"{where} ({plain(one.get('service_id'))})"
     ids, client_ids = one.get("service_ids"), one.get("client_ids")
     if isinstance(ids, list):
         known = client_ids if isinstance(client_ids, dict) else {}
         older = (_ids(i, known.get(i)) for i in ids if i != one.get("service_id"))
         yield f"- {who} also stands for older registrations: {'; '.join(older)}"
+    checks_matter = is_asked_for or one.get("status") in _CHECKS_MATTER
     for probe in objects_in(one.get("probes")):
-        if is_asked_for or "body" in probe or one.get("status") in _CHECKS_MATTER:
+        if checks_matter or "body" in probe:
             name = f" {plain(probe['check_id'])}" if probe.get("check_id") else ""
             yield "\n".join((f"- check{name} of {who}:", *probe_lines(probe)))
+    for check in objects_in(one.get("checks")):
+        if checks_matter and check.get("kind") == REPORTED_KIND:
+            state = f"reported by the service; it is {plain(check.get('state'))}"
+            yield f"- check {plain(check.get('id'))} of {who}:\n    {state}"
 
 
 def _ids(service_id: object, client_id: object) -> str:
@@ -150,9 +171,9 @@ def _ids(service_id: object, client_id: object) -> str:
     return plain(service_id) + theirs
 
 
-def _healthy_line(one: dict[str, object]) -> str:
+def _healthy_line(one: dict[str, object], where: str) -> str:
     since = f" since {plain(one['since'])}" if one.get("since") else ""
     breaker = f", breaker {plain(one['breaker'])}" if one.get("breaker") else ""
     ids = _ids(one.get("service_id"), one.get("client_id"))
     details = f"{plain(one.get('cause'))} ({ids}{breaker})"
-    return f"- {address_of(one)} is healthy{since}: {details}"
+    return f"- {where} is healthy{since}: {details}"

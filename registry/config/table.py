@@ -155,7 +155,8 @@ SETTINGS: tuple[Setting, ...] = (
         "registration.exclusive_address",
         "SERVICE_REGISTRY_EXCLUSIVE_ADDRESS",
         one_of("warn", "replace"),
-        "if another service has the same address: warn, or replace its registration",
+        "if another service has the same address: warn, or replace its registration"
+        " (with tokens, that needs the right to register every service)",
     ),
     Setting(
         "consul.datacenter",

@@ -277,10 +277,10 @@ ADVICE = {
     " brings it back",
     "unresolved": "register the IP address, or a name that the registry's machines can"
     " resolve; in Spring, set prefer-ip-address",
-    "shared_address": "deregister the service that has left this address",
-    "replaced": "if it still runs, its next heartbeat brings it back, and then both"
-    " services stay. A process with several names at one port should register with"
-    " `exclusive: false`",
+    "shared_address": "that is fine if one process serves all these names. If one of"
+    " these services has left this address, deregister it",
+    "replaced": "if it still runs, {way_back}, and then both services stay. A process"
+    " with several names at one port should register with {opt_out}",
     "starting": "it waits for its first passing check, or for a heartbeat that says"
     " that it is healthy",
     "draining": "registry undrain {id}",
@@ -297,7 +297,7 @@ ADVICE = {
     " whether it is cut off",
     # An unhealthy instance, by the kind of its cause.
     "reported_unhealthy": "the service itself reported it with a heartbeat: see its"
-    " log",
+    ' log. To undo that, send {{"status": "healthy"}} to POST /heartbeat/{id}',
     "partly_reachable": "the other replicas reach it: check the network of the one that"
     " cannot",
     "flapping": "its checks pass and fail in turn, so it stays unhealthy until they"

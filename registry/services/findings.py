@@ -113,7 +113,11 @@ class Explanation(msgspec.Struct, frozen=True):
     # The registrations and checks of which the body of an answer is kept.
     with_body: frozenset[tuple[ServiceId, str]] = frozenset()
     # Those in ``gone`` that a heartbeat brings back.
-    revivable: frozenset[ServiceId] = frozenset()
+    revivable: Mapping[ServiceId, Registration] = {}
+    # The addresses in ``shared`` at which every instance has chosen to share.
+    shared_by_choice: frozenset[str] = frozenset()
+    # The service of each registration, if the answer is about several services.
+    service_names: Mapping[ServiceId, str] = {}
 
 
 def findings_of(known: Explanation, settings: CheckSettings) -> Iterator[Finding]:
@@ -135,7 +139,7 @@ def findings_of(known: Explanation, settings: CheckSettings) -> Iterator[Finding
     for instance in filter(_is_unwell, known.instances):
         yield from _of_instance(instance, known, settings)
     # The instances at one address share their breaker.
-    yield from dict.fromkeys(f for i in known.instances for f in _of_breaker(i))
+    yield from dict.fromkeys(f for i in known.instances for f in _of_breaker(i, known))
     for host, reason in known.unresolved:
         text = f"{host} has no address ({reason}), so DNS and xDS leave it out"
         yield finding("unresolved", text)
@@ -144,7 +148,10 @@ def findings_of(known: Explanation, settings: CheckSettings) -> Iterator[Finding
         text = (
             f"{address} is used by {len(names)} services: {listed(names, MAX_SHARING)}"
         )
-        yield finding("shared_address", text)
+        if address in known.shared_by_choice:
+            yield Finding("shared_address", f"{text}; they share it by choice")
+        else:
+            yield finding("shared_address", text)
     if known.refusals:
         yield _refused(known.refusals)
     for warned, at_ms in known.warnings:
@@ -166,13 +173,37 @@ def _of_replica(view: ClusterView) -> Iterator[Finding]:
 
 def _gone(end: Transition, known: Explanation) -> Finding:
     code = "expired" if end.cause.startswith("lease_expired") else "gone"
-    instance = f"{_ids(end.service_id, known)} ({host_port(end.host, end.port)})"
+    instance = f"{_ids(end.service_id, known)} ({_where(end, known)})"
     text = f"{instance} is gone since {_time(end.at_ms)}: {end.cause}"
     if end.cause.startswith(cause_texts.REPLACED) and end.service_id in known.revivable:
-        return Finding(code, text, ADVICE["replaced"])
+        return Finding(code, text, _advice_on_replaced(known.revivable[end.service_id]))
     if end.cause.startswith(_FAILED_TOO_LONG):
         return Finding(code, text, ADVICE["failed_too_long"])
     return Finding(code, text, ADVICE.get(code, ""))
+
+
+def _advice_on_replaced(r: Registration) -> str:
+    """Return the advice in the words of the protocol that made the registration."""
+    protocols = {key.partition(".")[0] for key, _ in r.annotations}
+    way_back = "let it register again under its id"
+    if r.ttl_seconds:
+        way_back = "its next heartbeat brings it back"
+    opt_out = "`exclusive: false`"
+    if "eureka" in protocols:
+        opt_out = 'the metadata `registry.exclusive: "false"`'
+    elif "consul" in protocols:
+        opt_out = '`"Meta": {"registry-exclusive": "false"}`'
+        if any(check.is_reported and check.ttl_seconds for check in r.checks):
+            way_back = "the next report of its TTL check brings it back"
+    return ADVICE["replaced"].format(way_back=way_back, opt_out=opt_out)
+
+
+def _where(one: Registration | Transition, known: Explanation) -> str:
+    address, name = (
+        host_port(one.host, one.port),
+        known.service_names.get(one.service_id),
+    )
+    return f"{name} at {address}" if name else address
 
 
 def _ids(service_id: ServiceId, known: Explanation) -> str:
@@ -215,8 +246,8 @@ def _of_instance(
 ) -> Iterator[Finding]:
     """Yield a finding about the status, then one for each other check in trouble."""
     r, status = instance.registration, instance.status
-    address = host_port(r.host, r.port)
-    if r.is_separate or r.service_id in known.client_ids:
+    address = _where(r, known)
+    if r.is_separate or r.service_id in known.client_ids or status is Status.HEALTHY:
         address += f" ({_ids(r.service_id, known)})"
     # ``since_ms`` is 0 if an older version wrote the status without a time.
     since = f" since {_time(instance.since_ms)}" if instance.since_ms else ""
@@ -300,12 +331,12 @@ def _about_body(
     return f"{advice} {ADVICE['no_body']}"
 
 
-def _of_breaker(instance: Instance) -> Iterator[Finding]:
+def _of_breaker(instance: Instance, known: Explanation) -> Iterator[Finding]:
     breaker, r = instance.breaker, instance.registration
     if breaker is not None and breaker.state in BREAKERS:
         since = f"since {_time(breaker.since_ms)}: {breaker.cause}"
         code = f"breaker_{breaker.state.value}"
-        text = f"{host_port(r.host, r.port)} {BREAKERS[breaker.state]} {since}"
+        text = f"{_where(r, known)} {BREAKERS[breaker.state]} {since}"
         yield finding(code, text)
 
 

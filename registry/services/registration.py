@@ -74,7 +74,9 @@ SHARED_WARNED = 1_000
 # The number of services that a warning names.
 SHARED_NAMED = 8
 
-_NO_SUCH_CHECK = "check is not the id of a reported check of this registration"
+# For the warning about an unknown check, which has a bounded length.
+_SHOWN_ID_CHARS = 40
+_SHOWN_IDS_CHARS = 80
 
 _log = structlog.stdlib.get_logger("registry")
 
@@ -435,12 +437,14 @@ class Registrar:
                     return await self.report_check(
                         service_id, report.finding, deadline_s=deadline_s, name=name
                     )
-                doubt = _NO_SUCH_CHECK
+                doubt = _no_such_check(report.check, ())
             # As in the versions that ignored the field.
             if report.state is not None:
                 warn(f"{doubt}; the heartbeat counts without its status")
                 return index
-            warn(f"{doubt}; the status counts for the whole instance")
+            undo = ', until a heartbeat sends only {"status": "healthy"}'
+            undo = "" if report.status is Status.HEALTHY else undo
+            warn(f"{doubt}; the status counts for the whole instance{undo}")
         return max(index, await self._report(service_id, report, deadline_s, name))
 
     def _doubt_of(self, service_id: ServiceId, check_id: str) -> str:
@@ -449,8 +453,8 @@ class Registrar:
             return "check does not count until `registry upgrade finalize` has been run"
         registration = self._catalog.registration(service_id)
         checks = () if registration is None else registration.checks
-        is_known = any(one.id == check_id and one.is_reported for one in checks)
-        return "" if is_known else _NO_SUCH_CHECK
+        valid = [one.id for one in checks if one.is_reported]
+        return "" if check_id in valid else _no_such_check(check_id, valid)
 
     async def report_check(
         self,
@@ -582,6 +586,16 @@ class Registrar:
         if code not in TOOK_EFFECT and code not in accepted:
             raise _refusal(code, service_id)
         return applied.index
+
+
+def _no_such_check(sent: str, valid: Sequence[str]) -> str:
+    ids = ", ".join(valid) or "none"
+    if len(ids) > _SHOWN_IDS_CHARS:
+        ids = f"{ids[:_SHOWN_IDS_CHARS]}…"
+    return (
+        f'check "{sent[:_SHOWN_ID_CHARS]}" is not the id of a reported check of this'
+        f" registration (it has {ids})"
+    )
 
 
 def _replaces_cause(report: StatusReport, cause: str) -> bool:

@@ -109,7 +109,8 @@ class Why:
         """
         nearest: tuple[str, ...] = ()
         match = self._match(query, sees)
-        if match.kind in ("registration", "nothing"):
+        is_former_service = match.kind == "service" and not match.found
+        if match.kind in ("registration", "nothing") or is_former_service:
             namesakes = [] if is_exact else await self._namesakes(query, sees)
             if match.kind == "nothing" and not namesakes:
                 known = chain(self.catalog.names(), self.catalog.historic_names())
@@ -118,11 +119,18 @@ class Why:
                 )
             # Again after the search, so that the whole answer is of one moment.
             match = self._match(query, sees, namesakes)
+            if match.kind == "service" and not match.found and not is_exact:
+                # The history of a service must not hide registrations that live.
+                by_id = self._by_id(query, sees, namesakes)
+                match = by_id if by_id.found else match
         matched, found, left, _ = match
         claims = [each.registration for each in found]
         claims += [each.registration for each in left]
         names = (query,) if matched == "service" else _names(claims)
         lines = self._lines(query, matched, names, claims)
+        if is_former_service and matched != "service":
+            lines += self.catalog.history(query)
+            lines.sort(key=lambda line: line.position, reverse=True)
         # Instances with problems come first, so that they are not cut off the answer.
         listed = tuple(sorted(found, key=is_well)[:MAX_INSTANCES])
         ids = {claim.service_id for claim in claims}
@@ -140,6 +148,7 @@ class Why:
 
         refusals = filter(may_show, self._refused(query))
         warnings = self._warned(query, claims)
+        shared = self._shared(listed, sees)
         explanation = Explanation(
             query=query,
             matched=matched,
@@ -151,7 +160,7 @@ class Why:
             sharing=sharing,
             gone=tuple(line_for(end, sees) for end in ends),
             history=tuple(line_for(line, sees) for line in lines[:MAX_HISTORY]),
-            shared=self._shared(listed, sees),
+            shared=shared,
             refusals=tuple(r if sees("") else _without_rights(r) for r in refusals),
             nearest=nearest,
             findings=(),
@@ -165,9 +174,17 @@ class Why:
             with_body=frozenset(
                 (i, check_id) for i in checked for check_id, _ in self.catalog.bodies(i)
             ),
-            revivable=frozenset(
-                end.service_id for end in ends if self.catalog.holder(end.service_id)
+            revivable={
+                end.service_id: holder
+                for end in ends
+                if (holder := self.catalog.holder(end.service_id))
+            },
+            shared_by_choice=frozenset(
+                address for address, _ in shared if self._is_by_choice(address, sees)
             ),
+            service_names={}
+            if matched == "service"
+            else self._services(named, names, sees),
         )
         findings = tuple(findings_of(explanation, self._settings))
         return msgspec.structs.replace(explanation, findings=findings)
@@ -258,16 +275,9 @@ class Why:
         service = catalog.service(query)
         if (service is not None or catalog.history(query)) and sees(query):
             return _Match("service", list(service.every() if service else ()))
-        ids = dict.fromkeys((query, *namesakes))
-        # Several registrations may stand behind one instance.
-        instances = {
-            each.registration.service_id: each
-            for each in map(catalog.instance, ids)
-            if each is not None and sees(each.registration.name)
-        }
-        left = _seen(filter(None, map(catalog.gone, ids)), sees)
-        if instances or left:
-            return _Match("registration", list(instances.values()), left)
+        by_id = self._by_id(query, sees, namesakes)
+        if by_id.found or by_id.left:
+            return by_id
         place = _place(query)
         if place is not None:
             if found := self._shown(catalog.keys_at(*place), sees):
@@ -284,6 +294,32 @@ class Why:
         left = [] if found else _seen(catalog.gone_from(query), sees)
         kind = "host" if found or left or machines else "nothing"
         return _Match(kind, found, left, machines)
+
+    def _by_id(self, query: str, sees: Sees, namesakes: Sequence[str]) -> _Match:
+        ids = dict.fromkeys((query, *namesakes))
+        # Several registrations may stand behind one instance.
+        instances = {
+            each.registration.service_id: each
+            for each in map(self.catalog.instance, ids)
+            if each is not None and sees(each.registration.name)
+        }
+        left = _seen(filter(None, map(self.catalog.gone, ids)), sees)
+        return _Match("registration", list(instances.values()), left)
+
+    def _services(
+        self, ids: Iterable[ServiceId], names: Iterable[str], sees: Sees
+    ) -> dict[ServiceId, str]:
+        """Return the service of each id; nothing if all have the same as ``names``."""
+        holders = filter(None, map(self.catalog.last_holder, ids))
+        found: dict[ServiceId, str] = {
+            r.service_id: r.name for r in holders if sees(r.name)
+        }
+        return found if len({*names, *found.values()}) > 1 else {}
+
+    def _is_by_choice(self, address: str, sees: Sees) -> bool:
+        place = _place(address)
+        here = self._shown(self.catalog.keys_at(*place), sees) if place else []
+        return bool(here) and all(each.registration.shares_address for each in here)
 
     def _shown(self, keys: Iterable[Key], sees: Sees) -> list[Instance]:
         at = self.catalog.instances_at

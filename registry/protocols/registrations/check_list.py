@@ -235,7 +235,9 @@ def _in_our_form(sent: object, field: str) -> Fields:
             continue
         meant, shown = _NAMES.meant(name), f"{field}.{name[:MAX_SHOWN_CHARS]}"
         if meant is None:
-            raise _OtherForm(f"{shown} is unknown")
+            likely = _NAMES.nearest(name)
+            hint = f" (did you mean {likely}?)" if likely else ""
+            raise _OtherForm(f"{shown} is unknown{hint}")
         if fields.setdefault(meant, value) != value:
             raise _OtherForm(f"{shown} was sent twice")
     kind = fields.get("kind") or (fields.get("path") and DEFAULT_KIND)

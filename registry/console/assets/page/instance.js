@@ -140,7 +140,7 @@ function Gone({ told, now }) {
   return html`
     <section class="card" aria-label="Registration">
       <p>${isExpired ? "The instance stopped sending heartbeats. A heartbeat within about a day brings it back."
-        : told.revivable ? "Another service took its address. If the instance still runs, its next heartbeat brings it back, and then both stay."
+        : told.revivable ? "Another service took its address. If the instance still runs, a heartbeat or a new registration under its id brings it back, and then both stay."
         : "The instance will not come back by itself: it must register again."}</p>
       <${Known} rows=${[
         ["Client's id", told.client_id && html`<code>${told.client_id}</code>`],

@@ -29,6 +29,7 @@ MAX_NODE_ADDRESSES = 12
 DEFAULT_WEIGHT = 1
 # With "false" under this key of Meta, a service shares its address with others.
 EXCLUSIVE_KEY = "registry-exclusive"
+_EUREKAS_KEY = "registry.exclusive"
 
 _NO_MESH = "is not supported, as this registry has no service mesh"
 
@@ -115,7 +116,14 @@ def node_of(body: Document) -> str:
 
 def checked_service(definition: Document) -> str:
     """Return the id of the service that a check belongs to; empty: to the node."""
-    return definition.text("ServiceID", MAX_ID_LENGTH)
+    consul_id = definition.text("ServiceID", MAX_ID_LENGTH)
+    if not consul_id and definition.peek("ServiceName"):
+        raise definition.invalid(
+            "ServiceID",
+            "is missing: ServiceName does not choose a service, so this check would"
+            " count for all services of the machine",
+        )
+    return consul_id
 
 
 def _node(body: Document) -> Node:
@@ -213,6 +221,12 @@ def _tags(sent: Document) -> tuple[str, ...]:
 
 
 def _shares_address(sent: Document, metadata: dict[str, MetadataValue]) -> bool:
+    if EXCLUSIVE_KEY not in metadata:
+        remedy = f'to share an address, send "Meta": {{"{EXCLUSIVE_KEY}": "false"}}'
+        if sent.has("exclusive"):
+            sent.changed("exclusive", f"has no effect here: {remedy}")
+        if _EUREKAS_KEY in metadata:
+            sent.changed("Meta", f"has {_EUREKAS_KEY}, which has no effect: {remedy}")
     is_exclusive = scalars.flag(metadata.get(EXCLUSIVE_KEY, True))
     if is_exclusive is None:
         sent.changed("Meta", f'has {EXCLUSIVE_KEY}, which only counts as "false"')

@@ -13,6 +13,7 @@ from collections.abc import Callable, Sequence
 from msgspec.structs import replace
 
 from registry.addresses import canonical_host
+from registry.catalog.cause_texts import REPLACED
 from registry.catalog.machines import matches, record_id
 from registry.errors import (
     NotPermitted,
@@ -50,6 +51,7 @@ from registry.services.machines import (
     is_within,
     record_request,
 )
+from registry.texts.enumerations import listed
 
 # Registrations that one request for a whole node ends.
 MAX_OF_A_NODE = 1_000
@@ -58,6 +60,10 @@ _AMBIGUOUS = (
     " Several machines have registered it: send the request from the right machine."
 )
 _REPLACED = " Another client has since registered the service's ID."
+_ELSEWHERE = (
+    " Another machine has a check with this ID: send the request from that machine, or"
+    " name its Node in catalog/deregister."
+)
 _NARROW = " Only services that the token may register were searched."
 _FINALIZE = "`registry upgrade finalize`"
 
@@ -106,9 +112,33 @@ class Writer(BaseWriter):
             await self._end_if_there(holder)  # An id cannot change its service.
         elif before and self._client.node and changes.is_same(request, before):
             return  # Registrators repeat everything at intervals.
+        neighbours = self._neighbours(request)
         await self._register(request)
+        if neighbours:
+            self._warn_of_ended(neighbours - self._neighbours(request))
         if before is not None and not self._client.owns(before):
             self._warn_if_elsewhere(before, request)
+
+    def _neighbours(self, request: RegistrationRequest) -> set[str]:
+        """Return the other services at an address, if the client may end them."""
+        if not (self._registrar.settings.exclusive and self._rights.covers_all()):
+            return set()
+        names = self._catalog.services_at(request.host, request.port)
+        return {name for name in names if name != request.name}
+
+    def _warn_of_ended(self, left: set[str]) -> None:
+        """``left``: the services that have left the address during this request."""
+        ended = [
+            name
+            for name in sorted(left)
+            for line in self._catalog.history(name)[-1:]
+            if line.cause.startswith(REPLACED)
+        ]
+        if ended:
+            self._warn(
+                f"this ended the registration of {listed(ended, 3)} at its address:"
+                f' to share it, send "Meta": {{"{EXCLUSIVE_KEY}": "false"}}'
+            )
 
     def _warn_if_elsewhere(
         self, replaced: Registration, new: RegistrationRequest
@@ -437,13 +467,25 @@ class Writer(BaseWriter):
         if found.registration is not None and not found.registration.name:
             return found.registration
         if found.registration is None:
-            raise _unknown_check(check_id, self._why_not(found))
+            is_elsewhere = not found.is_ambiguous and self._is_elsewhere(check_id)
+            why_not = _ELSEWHERE if is_elsewhere else self._why_not(found)
+            raise _unknown_check(check_id, why_not)
         consul_id = annotations.consul_id(found.registration)
         if not allows_replaced and ids.was_replaced(
             self._scope, consul_id, self._client
         ):
             raise _unknown_check(check_id, _REPLACED)
         return found.registration
+
+    def _is_elsewhere(self, check_id: str) -> bool:
+        """True if the client could change this check, but only from another machine."""
+        owners = map(self._catalog.registration, self._catalog.check_owners(check_id))
+        return any(
+            not owner.name
+            and is_within(owner, self._rights.services())
+            and not nodes.describing(self._client.machine, (owner,))
+            for owner in filter(None, owners)
+        )
 
     def _find_check(self, check_id: str) -> Found:
         """As on an agent, the id belongs to the check that was registered last."""

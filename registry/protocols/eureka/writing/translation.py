@@ -29,6 +29,7 @@ PROBE_KEY = "registry.check"
 PROBE_ID = "healthCheckUrl"
 # With "false" here it neither ends other services at its address, nor is ended by them.
 EXCLUSIVE_KEY = "registry.exclusive"
+_CONSULS_KEY = "registry-exclusive"
 DEFAULT_WEIGHT = 1
 
 
@@ -47,7 +48,7 @@ def request_of(sent: SentInstance, warn: Warn = ignore) -> RegistrationRequest:
         checks=(*status_checks(original.status), *probes),
         annotations=_annotations(original, warn),
         is_separate=True,
-        shares_address=_shares_address(metadata.get(EXCLUSIVE_KEY), warn),
+        shares_address=_shares_address(metadata, warn),
         service_id=stored.service_id_of(original.app, original.instance_id),
         ttl_seconds=sent.lease_s,
         # A healthy instance stays healthy. A failed instance must pass its probe again.
@@ -104,7 +105,10 @@ def _weight(text: str | None, warn: Warn) -> int:
     return DEFAULT_WEIGHT
 
 
-def _shares_address(text: str | None, warn: Warn) -> bool:
+def _shares_address(metadata: Mapping[str, str], warn: Warn) -> bool:
+    text = metadata.get(EXCLUSIVE_KEY)
+    if not text and _CONSULS_KEY in metadata:
+        warn(f"metadata.{_CONSULS_KEY} has no effect: here the key is {EXCLUSIVE_KEY}")
     is_exclusive = scalars.flag(text) if text else True
     if is_exclusive is None:
         warn(f"metadata.{EXCLUSIVE_KEY} is ignored: it must be true or false")

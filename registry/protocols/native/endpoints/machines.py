@@ -9,11 +9,13 @@ from functools import partial
 import orjson
 from aiohttp import web
 
+from registry.addresses import split_host_port
 from registry.catalog.indexes import host_value
 from registry.errors import InvalidField, NotPermitted, UnknownMachine, UpgradePending
 from registry.http.access.grants import Right
 from registry.http.answers import INDEX_HEADER, json_response, read_headers
 from registry.http.guard import may
+from registry.http.reading.hosts import is_host
 from registry.http.warnings import warn
 from registry.model import Status
 from registry.protocols.native.endpoints import Endpoints, handles
@@ -82,6 +84,13 @@ class MachinesApi(Endpoints):
         body = await self._context.read_body(request) if request.body_exists else b""
         reason = orders.maintenance(body, partial(warn, request))
         machine, writer, deadline_s = await self._to_write(request)
+        is_new = not machine.records and not machine.instances
+        if is_new and split_host_port(machine.name) and not is_host(machine.name):
+            raise InvalidField(
+                f"{machine.name} has a port, but a machine is a name or a host: leave"
+                " out the port, or take one address off the list with `registry drain`",
+                field="machine",
+            )
         index = await writer.begin_maintenance(
             machine.name, reason, deadline_s=deadline_s
         )
