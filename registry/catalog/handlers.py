@@ -720,14 +720,27 @@ def _separate(state: State, item: Separation, when: When) -> Code:
     key = key_of(registration)
     if registration.is_separate or merging.canonical(key) is not key:
         return Code.UNCHANGED
-    slot = state.slot_of(registration)
-    keeps_status = slot.ids[-1] == item.service_id
-    if len(slot.ids) > 1 and slot.cause.startswith(cause_texts.REPORTED):
-        keeps_status = False  # Another registration may have reported it.
-    if lease.expired and slot.status is not Status.UNHEALTHY:
-        keeps_status = False  # Another registration kept the instance listed.
-    state.separate(lease, item.machine, when, keeps_status=keeps_status)
+    state.separate(
+        lease, item.machine, when, keeps_status=_has_own_status(state, lease)
+    )
     return Code.OK
+
+
+def _has_own_status(state: State, lease: Lease) -> bool:
+    """False if the status of a registration's instance may come from another one."""
+    registration = lease.registration
+    service_id, slot = registration.service_id, state.slot_of(registration)
+    if slot.ids[-1] != service_id:
+        return False
+    if lease.expired:
+        return slot.status is Status.UNHEALTHY
+    if slot.cause.startswith(cause_texts.REPORTED):
+        return len(slot.ids) == 1
+    if registration.check is not None or registration.health_endpoint:
+        return True  # These checks have no result to compare the status with.
+    results = state.results.entries.get(service_id, ())
+    failing = named_checks.failing_probes(registration, results)
+    return named_checks.status_by_results(failing)[0] is slot.status
 
 
 # Breakers and policies

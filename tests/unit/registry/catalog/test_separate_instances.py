@@ -177,3 +177,15 @@ def test_undraining_one_id_leaves_the_maintenance_of_the_others(log):
     log.apply(Undrain(keys=(KEY,), cause="undrained", at_ms=T0_MS, service_id="a"))
 
     assert [status(log, each) for each in "ab"] == [Status.HEALTHY, Status.DRAINING]
+
+
+def test_the_split_does_not_keep_the_verdict_of_a_registration_that_has_left():
+    log = CatalogDriver(schema=8)
+    for service_id in ("stays", "left"):
+        log.register(service_id, checks=(PROBE,), annotations=MARK)
+    fail(log, "left")
+    log.deregister("left")
+    log.machine.agreed(SEPARATE_INSTANCES)
+    log.apply(Separate(items=(Separation("stays", log.generation("stays")),), at_ms=0))
+
+    assert status(log, "stays") is Status.STARTING
