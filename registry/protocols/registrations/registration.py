@@ -379,7 +379,11 @@ def _checks(value: object, field: str, reading: Registering) -> tuple[NamedCheck
         reading.warn(f"{field} {_NOT_YET}")
         return ()
     own = checks.Checked(reading.parsed["host"], reading.parsed["port"], "")
-    return check_list.parse_checks(value, own, reading.warn)
+    try:
+        return check_list.parse_checks(value, own, reading.warn)
+    except InvalidField as error:  # Earlier versions accepted any value.
+        reading.warn(f"{field} does not count: {error.detail}")
+        return ()
 
 
 def _new_flag(value: object, field: str, reading: Registering) -> bool | None:

@@ -117,13 +117,14 @@ async def test_list_in_another_form_is_ignored_with_a_warning(
     ],
 )
 @on_both_paths
-async def test_wrong_value_in_our_form_is_refused(
+async def test_list_with_a_wrong_value_is_ignored_as_in_earlier_versions(
     plain: bool, checks: object, field: str
 ) -> None:
     async with finalized(plain=plain) as api:
         answer = await register(api, checks=checks)
 
-        assert (answer.code, answer.json["field"]) == ("invalid_field", field)
+        assert f"checks does not count: {field} " in warnings(answer)
+        assert stored(api).checks == ()
 
 
 @on_both_paths
