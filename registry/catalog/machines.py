@@ -72,8 +72,9 @@ class _KeysByName:
         """Return each key once, sorted: the order of the entries is not replicated."""
         return sorted({key for name in names for key in self.entries.get(name, ())})
 
-    def add(self, registration: Registration) -> None:
-        for name in names_of(registration):
+    def add(self, registration: Registration, names: Iterable[str] = ()) -> None:
+        """``names`` are some of its names; by default all."""
+        for name in names or names_of(registration):
             self.entries.setdefault(name, {})[instance_key(registration)] = None
 
     def remove(self, registration: Registration) -> None:
@@ -90,12 +91,14 @@ class Machines:
     Invariant: snapshots hold ``slots``, and the rest is derived (I8).
     """
 
-    __slots__ = ("blocking", "guests", "records", "shown", "slots")
+    __slots__ = ("blocking", "guests", "reaching", "records", "shown", "slots")
 
     def __init__(self) -> None:
         self.slots: dict[InstanceKey, Slot] = {}
         self.shown: dict[InstanceKey, Instance] = {}
         self.records = _KeysByName()
+        # The same records, under the names of ``reach_of`` only.
+        self.reaching = _KeysByName()
         # The records that are not healthy.
         self.blocking = _KeysByName()
         # The instances that name their machine. The others are found by their host.
@@ -111,6 +114,7 @@ class Machines:
         self._unlist(former)
         self.slots[key], self.shown[key] = slot, record
         self.records.add(record.registration)
+        self.reaching.add(record.registration, reach_of(record))
         if record.status is not Status.HEALTHY:
             self.blocking.add(record.registration)
         return former
@@ -125,6 +129,7 @@ class Machines:
     def _unlist(self, record: Instance | None) -> None:
         if record is not None:
             self.records.remove(record.registration)
+            self.reaching.remove(record.registration)
             self.blocking.remove(record.registration)
 
     def follow(self, former: Instance | None, instance: Instance | None) -> None:
@@ -136,7 +141,7 @@ class Machines:
 
     def over(self, registration: Registration) -> list[Instance]:
         """Return the records that apply to a registration's instance."""
-        return self._covering(self.records, registration)
+        return self._covering(self.reaching, registration)
 
     def verdict(
         self, registration: Registration, status: Status

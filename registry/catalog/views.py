@@ -309,6 +309,11 @@ class Catalog:
             return list(machines.shown.values())
         return [machines.shown[key] for key in machines.records.of([host_value(name)])]
 
+    @property
+    def machine_count(self) -> int:
+        """How many records of machines there are."""
+        return len(self._state.machines.slots)
+
     def machine_record(self, key: InstanceKey) -> Instance | None:
         """Return the record of a machine with this key."""
         return self._state.machines.shown.get(key)

@@ -194,21 +194,32 @@ class MachineWriter:
         found = self._catalog.machine_records(name)
         return [each for each in found if is_within(each.registration, self._services)]
 
+    def names_for(self, word: str) -> list[str]:
+        """Return the name, then the addresses, that a maintenance of a machine covers.
+
+        Only records count whose writers may register all of the client's services.
+        Otherwise a narrow token could aim the maintenance at other services.
+        """
+        trusted = [
+            r
+            for r in (each.registration for each in self._catalog.machine_records(word))
+            if all(machines.matches(r.tags, own) for own in self._services)
+        ]
+        named = [r for r in trusted if _is_named(r, word)]
+        others = [r for r in trusted if not _is_named(r, word)]
+        if len({host_value(r.machine[0]) for r in others}) != 1:
+            return [named[0].machine[0] if named else word, *_addresses(named)]
+        return [others[0].machine[0], *_addresses((*others, *named)), word]
+
     async def begin_maintenance(
         self, name: str, reason: str, *, deadline_s: float
     ) -> int:
-        """Take the client's services on a machine off the lists; return the index."""
-        # The addresses count that a writer with more rights gave, too.
-        addresses = _addresses(
-            r
-            for r in (each.registration for each in self._catalog.machine_records(name))
-            if _is_named(r, name)
-            and (
-                is_within(r, self._services)
-                or any(machines.matches(r.tags, own) for own in self._services)
-            )
-        )
-        request = record_request(name, self._services, addresses)
+        """Take the client's services on a machine off the lists; return the index.
+
+        ``name`` may be one of its addresses.
+        """
+        own, *addresses = self.names_for(name)
+        request = record_request(own, self._services, addresses)
         service_id = ServiceId(f"{request.service_id}{_MAINTENANCE}")
         request = replace(request, service_id=service_id)
         await self._registrar.register(request, deadline_s=deadline_s)

@@ -24,8 +24,8 @@ from registry.protocols import host_addresses, writes
 from registry.protocols.consul.reading import live_query, query_cache
 from registry.protocols.consul.reading.filtering import expressions
 from registry.protocols.consul.writing.checks import MAX_NOTES_LENGTH
-from registry.protocols.consul.writing.services import MAX_ID_LENGTH
-from registry.protocols.consul.writing.writer import MAX_OF_A_NODE
+from registry.protocols.consul.writing.services import MAX_ID_LENGTH, MAX_NODE_ADDRESSES
+from registry.protocols.consul.writing.writer import MAX_DESCRIBED_NODES, MAX_OF_A_NODE
 from registry.protocols.dns import listings, questions, responder, tcp, udp
 from registry.protocols.eureka.reading import answers, mirror, paths
 from registry.protocols.eureka.writing import bodies, instances
@@ -108,6 +108,7 @@ BOUNDS = {
     "output of a named": f"{limits.MAX_OUTPUT_LENGTH}; {MAX_NOTES_LENGTH} characters",
     "Consul's id": f"{MAX_ID_LENGTH} characters; {_size(limits.MAX_ANNOTATIONS_BYTES)}",
     "Consul's `catalog/deregister`": f"{MAX_OF_A_NODE:,} registrations",
+    "machines, for a node": f"{MAX_DESCRIBED_NODES:,}; {MAX_NODE_ADDRESSES}",
     "registrations": f"{limits.MAX_REGISTRATIONS:,}",
     "services": f"{limits.MAX_SERVICES:,}",
     "bytes of all": _size(limits.MAX_BYTES),

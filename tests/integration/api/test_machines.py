@@ -9,6 +9,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from registry.protocols.native.openapi import answers
+from registry.services.machines import record_request
 from tests.integration.api.crowds import (
     DB,
     describe,
@@ -235,3 +236,22 @@ async def test_the_id_of_a_record_is_unknown_on_the_routes_of_instances(
     assert breaker.status in (403, 404)
     assert pick.status == 200, pick.body
     assert why["matched"] == "nothing"
+
+
+@pytest.mark.parametrize("word", ["db-1", "10.0.0.5"])
+async def test_a_narrow_record_does_not_steer_a_wider_maintenance(word: str) -> None:
+    async with serving() as harness:
+        await describe(harness)
+        await separate(harness, "pg-1", host="10.9.9.9", machine=("db-1",))
+        await separate(harness, "bill-1", name="billing", host="10.0.0.9")
+        for name in ("db-1", "10.0.0.5"):
+            narrow = record_request(name, ["shop"], ["10.0.0.9"])
+            deadline_s = harness.context.deadline_s()
+            await harness.cases.registrar.register(narrow, deadline_s=deadline_s)
+
+        answer = await harness.request("PUT", f"/machines/{word}/maintenance")
+
+        assert (answer.json["name"], answer.json["instances"]) == ("db-1", 1)
+        assert "does not cover 10.0.0.9" in str(answer.json["warnings"])
+        assert status_of(harness, "pg-1") == "draining"
+        assert status_of(harness, "bill-1") == "healthy"

@@ -156,6 +156,17 @@ def _check_machines(state: State) -> None:
                 expected.setdefault(name, set()).add(_key_of(registration))
         found = {n: set(keys) for n, keys in getattr(machines, what).entries.items()}
         _demand(found == expected, f"other {what} of machines", found, expected)
+    reaching = {
+        (name, key)
+        for key, record in shown.items()
+        for name in _names(record.registration)
+        if record.results
+        or record in ill
+        or name == canonical_host(record.registration.machine[0]).lower()
+    }
+    entries = machines.reaching.entries
+    found_pairs = {(name, key) for name, keys in entries.items() for key in keys}
+    _demand(found_pairs == reaching, "records reach others", found_pairs, reaching)
 
 
 def _check_services(state: State) -> None:

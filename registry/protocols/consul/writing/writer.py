@@ -55,6 +55,9 @@ from registry.texts.enumerations import listed
 
 # Registrations that one request for a whole node ends.
 MAX_OF_A_NODE = 1_000
+# Beyond so many records, a service's node gets none. Some registrators name a new node
+# for each pod and never deregister it, which must not fill the catalog.
+MAX_DESCRIBED_NODES = 100_000
 
 _AMBIGUOUS = (
     " Several machines have registered it: send the request from the right machine."
@@ -90,6 +93,7 @@ class Writer(BaseWriter):
         own = ids.own_registrations(self._scope, service.consul_id, self._client)
         for older in own[1:]:
             await self._end_if_there(older)
+        await self._take_from_node(service.request.checks)
         if service.request.shares_address and not self._catalog.separates:
             self._warn(f"Meta {EXCLUSIVE_KEY} has no effect until {_FINALIZE}")
 
@@ -189,7 +193,9 @@ class Writer(BaseWriter):
 
         async def attempt() -> None:
             before = await self._service(consul_id)
-            await self._write_checks(before, change(before))
+            checks = change(before)
+            await self._write_checks(before, checks)
+            await self._take_from_node(checks)
 
         await repeated(attempt)
 
@@ -197,20 +203,44 @@ class Writer(BaseWriter):
         """Take a check from its registration, or from the client's machine."""
 
         async def attempt() -> None:
-            before = await self._owner(check_id)
-            others = [check for check in before.checks if check.id != check_id]
-            if before.name:
-                await self._write_checks(before, others)
-            elif others or nodes.is_registered(before):
-                await self._write_record(changes.repeating(before), before, others)
-            else:
-                await self._end_if_there(before)
+            await self._remove_from(await self._owner(check_id), check_id)
 
         try:
             await repeated(attempt)
         except UnknownCheck:
             if check_id != nodes.MAINTENANCE or not await self._end_maintenance():
                 raise
+
+    async def _remove_from(self, before: Registration, check_id: str) -> None:
+        others = [check for check in before.checks if check.id != check_id]
+        if before.name:
+            await self._write_checks(before, others)
+        elif others or nodes.is_registered(before):
+            await self._write_record(changes.repeating(before), before, others)
+        else:
+            await self._end_if_there(before)
+
+    async def _take_from_node(self, checks: Sequence[NamedCheck]) -> None:
+        """As at Consul, an id names one check on a node: registering it moves it."""
+
+        async def attempt() -> None:
+            for check in checks:
+                if (record := self._record_with(check.id)) is not None:
+                    await self._remove_from(record, check.id)
+
+        await repeated(attempt)
+
+    async def _take_from_services(self, checks: Sequence[NamedCheck]) -> None:
+        """The other direction of ``_take_from_node``."""
+
+        async def attempt() -> None:
+            for check in checks:
+                for service_id in list(self._catalog.check_owners(check.id)):
+                    owner = self._scope.exact(service_id)
+                    if owner is not None and owner.name and self._client.owns(owner):
+                        await self._remove_from(owner, check.id)
+
+        await repeated(attempt)
 
     async def report(self, finding: Finding) -> None:
         """Store the result of a TTL check."""
@@ -241,8 +271,11 @@ class Writer(BaseWriter):
             request = record_request(self._client.machine, services, [host])
             if before is not None:
                 request = replace(changes.repeating(before), host=before.host or host)
-            checks = changes.merged(request.checks, [check_at(request.host)])
-            await self._write_record(request, before, checks)
+            new = [check_at(request.host)]
+            await self._write_record(
+                request, before, changes.merged(request.checks, new)
+            )
+            await self._take_from_services(new)
 
         await repeated(attempt)
 
@@ -361,7 +394,16 @@ class Writer(BaseWriter):
         self, entry: CatalogEntry, checks: Sequence[NamedCheck]
     ) -> None:
         self._rights.permit_any()
+        is_optional = entry.service is not None and not checks
+        is_full = self._catalog.machine_count >= MAX_DESCRIBED_NODES
+        if is_optional and is_full and self._own_record() is None:
+            self._warn(
+                f"the Node is stored with its service only, as {MAX_DESCRIBED_NODES:,}"
+                " machines are known: deregister nodes that are gone"
+            )
+            return
         await repeated(lambda: self._try_to_register_node(entry.node, checks))
+        await self._take_from_services(checks)
         for sent in entry.checks:
             if not sent.consul_id and (record := self._own_record()) is not None:
                 await self._set_status(record, sent.finding)

@@ -8,6 +8,7 @@ from functools import partial
 
 import orjson
 from aiohttp import web
+from msgspec.structs import replace
 
 from registry.addresses import split_host_port
 from registry.catalog.indexes import host_value
@@ -91,11 +92,20 @@ class MachinesApi(Endpoints):
                 " out the port, or take one address off the list with `registry drain`",
                 field="machine",
             )
-        index = await writer.begin_maintenance(
-            machine.name, reason, deadline_s=deadline_s
-        )
-        covers = Rights(request).covers
-        count = sum(covers(each.registration.name) for each in machine.instances)
+        word = parameters.MACHINE.read(request)
+        names = writer.names_for(word)
+        index = await writer.begin_maintenance(word, reason, deadline_s=deadline_s)
+        covers, catalog = Rights(request).covers, self._context.catalog
+        guests = (i.registration for name in names for i in catalog.instances_on(name))
+        count = len({guest.service_id for guest in guests if covers(guest.name)})
+        known = {host_value(each) for each in (machine.name, *machine.addresses)}
+        if left_out := sorted(known - set(map(host_value, names))):
+            warn(
+                request,
+                f"the maintenance does not cover {', '.join(left_out)}, which only a"
+                " token for fewer services has given: begin one for that, too",
+            )
+        machine = replace(machine, name=names[0])
         if not count:
             text = f"no instance that you may register is on {machine.name} now"
             warn(request, f"{text}; the maintenance holds for those that come later")

@@ -2,6 +2,7 @@
 
 from registry.catalog.commands import SetStatus
 from registry.model import CheckState, Finding, Status
+from registry.protocols.consul.writing import writer
 from registry.protocols.host_addresses import HostAddresses
 from tests.integration.consul.writing.machines import B, C, consul_api
 
@@ -52,3 +53,27 @@ async def test_two_heartbeats_do_not_list_an_instance_whose_check_fails():
             Status.UNHEALTHY,
             "check_failed: service:web1: 503",
         )
+
+
+async def test_a_check_id_moves_between_the_machine_and_a_service():
+    async with consul_api() as consul:
+        await consul.register()
+        check = {"Name": "c", "TTL": "60s"}
+        await consul.ok("agent/check/register", check)
+        await consul.ok("agent/check/register", {**check, "ServiceID": "web"})
+        await consul.ok("agent/check/pass/c")
+        assert await consul.passing() == ["web"]
+
+        await consul.ok("agent/check/register", check)
+        assert (consul.check_ids(), await consul.passing()) == ([], [])
+
+
+async def test_services_still_register_when_there_are_too_many_nodes(monkeypatch):
+    monkeypatch.setattr(writer, "MAX_DESCRIBED_NODES", 1)
+    async with consul_api() as consul:
+        for node in ("pod-1", "pod-2"):
+            body = {"Node": node, "Address": "10.0.0.5", "Service": {"Service": "web"}}
+            await consul.ok("catalog/register", body)
+
+        assert (len(consul.instances()), consul.catalog.machine_count) == (2, 1)
+        assert "deregister nodes that are gone" in str(await consul.warnings())

@@ -102,3 +102,4 @@ def test_describing_a_machine_does_not_touch_others_at_its_address(log):
     log.register("machine/9", "", "10.0.0.7", 0, tags=("*",), **described)
 
     assert log.catalog.service_index("web") == index
+    assert log.catalog.machine_records_over(log.catalog.registration("by-host")) == []
