@@ -51,6 +51,8 @@ class Account:
     says_healthy: bool = True
     is_expired: bool = False
     is_replaced: bool = False
+    # Whether its instance, which it may share, was healthy after the last command.
+    was_healthy: bool = False
     is_in_maintenance: bool = False
     # The checks that were failing after the last command, with the cause and its time.
     failure: tuple[set[str], str, int] | None = None
@@ -198,7 +200,9 @@ class InstanceJudge(LeaseJudge):
                     is_alone=self.replicas == 1,
                 )
             account.passes[finding.check_id] = passes
-        if command.status is Status.HEALTHY:
+        # Storing one result is no proof of life, as another check may be failing.
+        is_result_only = account.was_healthy and not account.is_expired
+        if command.status is Status.HEALTHY and not is_result_only:
             account.is_expired, account.proof_s = False, self._now_s()
         self._judge.counts["bodies"] += len(catalog.bodies(command.service_id))
 
@@ -240,6 +244,7 @@ class InstanceJudge(LeaseJudge):
             if stored is None or stored.generation != account.generation:
                 self._judge.violated(f"LOST: {service_id} is {stored} after {command}")
                 return
+            account.was_healthy = catalog.slot_of(stored).status is Status.HEALTHY
             if stored.is_separate:
                 self._demand_own_status(catalog, account, command)
             if not stored.name:
