@@ -478,10 +478,11 @@ class State:
 
     def announce(self, slot: Slot) -> None:
         """Have the listeners told that an instance came, changed or went."""
-        if not self.changed or self.changed[-1] != slot.key:
-            self.changed.append(slot.key)
         if type(slot) is SeparateSlot:
             self.changed_separately.append(slot.instance_key)
+            if self.changed and self.changed[-1] == slot.key:
+                return  # A drain or a breaker changes all instances at the address.
+        self.changed.append(slot.key)
 
     def _show_machine(
         self, slot: Slot, when: When, before: Instance | None, after: Instance | None
