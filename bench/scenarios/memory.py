@@ -17,7 +17,7 @@ WORKLOAD = (
     "and a lease. Memory is what its process has taken since it was empty."
 )
 TURNS = 3
-# Of our memory over that of the released version.
+# The limits for our memory, divided by that of the released version.
 AIM, FLOOR = 1.0, 1.05
 
 

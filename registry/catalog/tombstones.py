@@ -80,7 +80,7 @@ class GoneList:
         self.maintenance: dict[ServiceId, Drain] = {}
         self.size_bytes = 0
         self.substitutes = Substitutes()
-        # Those that lost their address, under the ids of their reported checks.
+        # Replaced registrations, under the ids of their reported checks.
         self.by_check: dict[str, dict[ServiceId, None]] = {}
 
     def __len__(self) -> int:

@@ -112,7 +112,7 @@ class Explanation(msgspec.Struct, frozen=True):
     machines: tuple[Machine, ...] = ()
     # The registrations and checks of which the body of an answer is kept.
     with_body: frozenset[tuple[ServiceId, str]] = frozenset()
-    # Those in ``gone`` that a heartbeat brings back.
+    # The registrations in ``gone`` that a heartbeat brings back.
     revivable: Mapping[ServiceId, Registration] = {}
     # The addresses in ``shared`` at which every instance has chosen to share.
     shared_by_choice: frozenset[str] = frozenset()

@@ -111,7 +111,7 @@ def test_the_python_client_that_was_cut_off_is_back_with_its_heartbeat(
         one.is_cut_off = True
         cut_off_s = time.monotonic()
         wait_until(
-            lambda: cause(url, service_id).startswith("lease_expired: "),
+            lambda: told(url, service_id)["lease"]["expired"],
             "the end of its lease",
         )
         assert time.monotonic() - cut_off_s >= 2 * TTL_S

@@ -364,7 +364,7 @@ async def _read(side: Side, *, is_source: bool) -> Listing[Details]:
         if is_source and name == _SERVERS:
             listing.witnesses += [record.stamp for record in records]
         elif is_source:
-            # Of several records with one key the last counts, so let it be a good one.
+            # The last record with a key counts, so good records come last.
             listing.add(sorted(records, key=_is_failing, reverse=True))
             twins.extend(_twins(records))
         else:  # A service's own registration counts, and not a copy beside it.

@@ -40,7 +40,7 @@ class Listing:
     fields: selectors.Fields
     # True if records of machines add items, also those without an instance.
     has_machines: bool = False
-    # Of several items with one place, that of the entry with the lowest rank is shown.
+    # Where items have the same place, the entry with the lowest rank shows its own.
     rank: Callable[[ServiceEntry], int] = lambda _: 0
 
 

@@ -39,7 +39,7 @@ class MachinesApi(Endpoints):
 
     @handles("GET /machines")
     async def listed(self, request: web.Request) -> web.Response:
-        """Those that have a record, by name."""
+        """List the machines that have a record, by name."""
         page, consistency = options.services_options(request.rel_url)
         only_troubled = options.TROUBLED.read(request.query)
         provenance = await self._context.reach(consistency)
