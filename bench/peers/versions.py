@@ -12,8 +12,10 @@ from tests.support.processes.other_version import (
 )
 from tests.support.processes.replica import TOP
 
-# The version with this name has targets.
-RELEASED = "released"
+# Versions with these names have targets: writes must cost less than in 0.1.0, and at
+# most 5 % more than in the last release.
+RELEASED, LAST = "released", "last"
+LAST_LIMITS = (1.0, 1.05)
 
 
 def among(named: Mapping[str, str]) -> dict[str, str]:

@@ -4,7 +4,7 @@ from pathlib import Path
 
 from bench.load.cores import ALL
 from bench.peers.ours import as_peer, starting
-from bench.peers.versions import RELEASED
+from bench.peers.versions import LAST, LAST_LIMITS
 from bench.runs.results import Outcome, figure, ratio
 from bench.scenarios.filling import fill
 from bench.scenarios.growth import rss_bytes
@@ -17,8 +17,6 @@ WORKLOAD = (
     "and a lease. Memory is what its process has taken since it was empty."
 )
 TURNS = 3
-# The limits for our memory, divided by that of the released version.
-AIM, FLOOR = 1.0, 1.05
 
 
 def run(stage: Stage) -> Outcome:
@@ -34,7 +32,7 @@ def run(stage: Stage) -> Outcome:
     ours = taken_kb.pop(OURS)
     figures = [figure("memory per instance", ours, "kB", better="lower")]
     for name, theirs in taken_kb.items():
-        aim, floor = (AIM, FLOOR) if name == RELEASED else (None, None)
+        aim, floor = LAST_LIMITS if name == LAST else (None, None)
         title = f"memory per instance / {name}"
         figures.append(ratio(title, ours, theirs, aim=aim, floor=floor, better="lower"))
     return Outcome(NAME, WORKLOAD, (), tuple(figures), absent=())
