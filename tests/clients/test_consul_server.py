@@ -226,6 +226,16 @@ def test_a_node_is_a_record_with_checks_of_its_own(server: Server) -> None:
     assert server.get("catalog/node/db1") is None
 
 
+def test_a_service_without_address_moves_with_its_node(server: Server) -> None:
+    node = {"Node": "db2", "Address": "192.0.2.15"}
+    for name, own in (("moving", {}), ("fixed", {"Address": node["Address"]})):
+        server.put("catalog/register", {**node, "Service": {"Service": name, **own}})
+    server.put("catalog/register", {**node, "Address": "192.0.2.16"})
+
+    assert server.addresses("moving") == ["192.0.2.16"]
+    assert server.addresses("fixed") == ["192.0.2.15"]
+
+
 def test_checks_of_the_agents_machine_decide_for_its_services(server: Server) -> None:
     server.register("guest", Address="192.0.2.7", Port=80)
     tcp = {"TCP": f"{LOOPBACK}:{server.pages.port}", "Interval": "1s"}

@@ -16,6 +16,8 @@ ID = "consul.id"
 NODE = "consul.node"
 NODE_ADDRESS = "consul.node_address"
 NODE_META = "consul.node_meta"
+# "true" if a service of a node has sent no address, and so moves with its node.
+FOLLOWS_NODE = "consul.follows_node"
 # Only on the record of a node: its ID, and its tagged addresses as a JSON object.
 NODE_ID = "consul.node_id"
 NODE_TAGGED_ADDRESSES = "consul.node_tagged_addresses"

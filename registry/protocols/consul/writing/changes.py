@@ -32,7 +32,12 @@ from registry.protocols.scope import annotations_for
 # Enough for the machines of a rolling move that have not stopped yet.
 MAX_FORMER_ORIGINS = 8
 
-_OF_NODE = (annotations.NODE, annotations.NODE_ADDRESS, annotations.NODE_META)
+_OF_NODE = (
+    annotations.NODE,
+    annotations.NODE_ADDRESS,
+    annotations.NODE_META,
+    annotations.FOLLOWS_NODE,
+)
 _OF_CLIENTS = (annotations.ORIGIN, annotations.FORMER_ORIGINS)
 
 
@@ -93,6 +98,12 @@ def with_checks(
     return bounded(replace(request, initial_status=_same_status(request, former)))
 
 
+def moved(former: Former, host: str) -> RegistrationRequest:
+    """Return the request that changes nothing but the host."""
+    request = replace(repeating(former.registration), host=host)
+    return replace(request, initial_status=_same_status(request, former))
+
+
 def repeating(before: Registration) -> RegistrationRequest:
     """Return the request that describes a registration, or a record, as it is."""
     return RegistrationRequest(
@@ -135,6 +146,8 @@ def is_same(request: RegistrationRequest, before: Registration) -> bool:
 def _as_stored(request: RegistrationRequest, separates: bool) -> RegistrationRequest:
     """Set the fields of schema 9 as the log will store them."""
     if not separates:
+        pairs = [p for p in request.annotations if p[0] != annotations.FOLLOWS_NODE]
+        request = replace(request, annotations=tuple(pairs))
         return replace(request, is_separate=False, shares_address=False, machine=())
     if not request.annotations:  # It is of our own API, and was only changed.
         return request

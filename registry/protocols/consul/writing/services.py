@@ -84,7 +84,7 @@ class CatalogEntry:
 
 def of_agent(body: Document, default_host: str) -> Service:
     """Read ``agent/service/register``; ``default_host`` stands in for ``Address``."""
-    service = _service(body, "Name", default_host)
+    service = _service(body, "Name", _host(body) or default_host)
     request = service.request
     address = Address(request.host, request.port)
     named = checks.of_service(body, service.consul_id, address)
@@ -164,18 +164,20 @@ def _on_node(sent: Document, node: Node, known_address: str) -> Service:
         node_address = known_address
     # Registrators that skip the node's update send only its name.
     default_host = node_address or (node.name if is_host(node.name) else "")
-    service = _service(sent, "Service", default_host)
+    own_host = _host(sent)
+    service = _service(sent, "Service", own_host or default_host)
     request = service.request
     more = {
         annotations.NODE: node.name,
         annotations.NODE_ADDRESS: "" if node_address == request.host else node_address,
         annotations.NODE_META: _json(node.metadata),
+        annotations.FOLLOWS_NODE: "" if own_host else "true",
     }
     pairs = request.annotations + tuple(pair for pair in more.items() if pair[1])
     return Service(service.consul_id, replace(request, annotations=pairs))
 
 
-def _service(sent: Document, name_key: str, default_host: str) -> Service:
+def _service(sent: Document, name_key: str, host: str) -> Service:
     if sent.free_text("Kind") not in ("", "typical"):
         raise sent.invalid("Kind", _NO_MESH)
     # An empty object asks for a sidecar with all defaults.
@@ -184,7 +186,6 @@ def _service(sent: Document, name_key: str, default_host: str) -> Service:
     if not sent.get(name_key):
         raise sent.invalid(name_key, "is missing: it is the name of the service")
     name = _by_our_rule("name", sent, name_key)
-    host = _host(sent) or default_host
     if not is_host(host):
         raise sent.invalid("Address", "is missing")
     metadata = _metadata(sent, "Meta")

@@ -8,7 +8,7 @@ A look-up finds only what the client's token may register.
 """
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 
 from msgspec.structs import replace
 
@@ -53,7 +53,7 @@ from registry.services.machines import (
 )
 from registry.texts.enumerations import listed
 
-# Registrations that one request for a whole node ends.
+# Registrations that one request for a whole node ends or moves.
 MAX_OF_A_NODE = 1_000
 # Beyond so many records, a service's node gets none. Some registrators name a new node
 # for each pod and never deregister it, which must not fill the catalog.
@@ -380,6 +380,8 @@ class Writer(BaseWriter):
         elif of_node or service or not (by_service and entry.node.keeps_known):
             # First, so that a failing node never lists its new service.
             await self._register_node(entry, of_node)
+            if entry.node.address and not entry.node.skips_update:
+                await self._move_services(entry, "" if known is None else known.host)
         if service is not None:
             request = replace(service.request, checks=tuple(own))
             await self.register(Service(service.consul_id, request))
@@ -417,11 +419,43 @@ class Writer(BaseWriter):
         request = records.described(node, self._rights.services(), known)
         former = () if before is None else before.checks
         await self._write_record(request, before, changes.with_statuses(former, checks))
-        if before is not None and before.host not in ("", request.host):
+
+    async def _move_services(self, entry: CatalogEntry, former_host: str) -> None:
+        """Give the node's address to its services that have none of their own.
+
+        Only a request about the node alone does so. Clients of version 0.2.0 may send
+        one ``Node`` with another ``Address`` for each service.
+        """
+        host = canonical_host(entry.node.address)
+        if entry.service is None and not any(sent.consul_id for sent in entry.checks):
+            behind = [one for one in self._guests() if _is_left_behind(one, host)]
+            await _for_each(behind, lambda one: self._move(one, host), "moved")
+            staying = (one.host != host for one in self._guests() if _was_at_node(one))
+            if former_host != host and any(staying):
+                self._warn(
+                    "services stay at the node's former address if they sent it as"
+                    f" their own, or are older than {_FINALIZE}: register them again"
+                )
+        elif former_host not in ("", host):
             self._warn(
-                "the node has a new Address: its services keep their addresses until"
-                " they are registered again"
+                "the node has a new Address, but only a Service in this request gets"
+                " it: to move the others, register the node by itself"
             )
+
+    async def _move(self, guest: Registration, host: str) -> None:
+        async def attempt() -> None:
+            before = self._scope.exact(guest.service_id)
+            if before and self._client.owns(before) and _is_left_behind(before, host):
+                request = changes.moved(self._former(before), host)
+                await self._register(request, may_replace=False)
+
+        await repeated(attempt)
+
+    def _guests(self) -> list[Registration]:
+        """Return the registrations on the client's node that it may change."""
+        instances = self._catalog.instances_on(self._client.node)
+        found = (instance.registration for instance in instances)
+        return [r for r in found if self._scope.covers(r.name) and self._client.owns(r)]
 
     def _warn_of_lost_node(self, entry: CatalogEntry) -> None:
         node = entry.node
@@ -446,16 +480,7 @@ class Writer(BaseWriter):
         """End the client's node and its registrations, as far as the client may."""
         self._rights.permit_any()
         await self._catch_up()
-        found = await self._on_node()
-        ends = [self._end_if_there(one) for one in found[:MAX_OF_A_NODE]]
-        for result in await asyncio.gather(*ends, return_exceptions=True):
-            if result is not None:
-                raise result
-        if len(found) > MAX_OF_A_NODE:
-            raise Overloaded(
-                f"{MAX_OF_A_NODE} services of the node were deregistered: send the"
-                " request again for the others"
-            )
+        await _for_each(await self._on_node(), self._end_if_there, "deregistered")
         await self._machines().remove(self._client.node, deadline_s=self._deadline_s)
         if nodes.describing(self._client.node, self._records_of_others()):
             self._warn("the Node stays, as a token with more rights has registered it")
@@ -606,6 +631,33 @@ class Writer(BaseWriter):
             )
         except (UnknownServiceId, UnknownCheck) as error:
             raise _unknown_check(finding.check_id) from error
+
+
+async def _for_each(
+    found: Sequence[Registration],
+    write: Callable[[Registration], Awaitable[None]],
+    done: str,
+) -> None:
+    """Write to the services of a node together. ``done`` is for the message."""
+    writes = map(write, found[:MAX_OF_A_NODE])
+    for result in await asyncio.gather(*writes, return_exceptions=True):
+        if result is not None:
+            raise result
+    if len(found) > MAX_OF_A_NODE:
+        raise Overloaded(
+            f"{MAX_OF_A_NODE} services of the node were {done}: send the request again"
+            " for the others"
+        )
+
+
+def _is_left_behind(guest: Registration, node_host: str) -> bool:
+    follows = annotations.text(guest, annotations.FOLLOWS_NODE)
+    return bool(follows) and guest.host != node_host
+
+
+def _was_at_node(guest: Registration) -> bool:
+    """True if a service had the address of its node when it was registered."""
+    return not annotations.text(guest, annotations.NODE_ADDRESS)
 
 
 def _adding(checks: Sequence[NamedCheck]) -> ChangeChecks:

@@ -2,6 +2,7 @@
 
 from typing import Any
 
+from registry.catalog.commands import Separate, Separation
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
 from registry.http.access.grants import Right
@@ -14,12 +15,15 @@ from tests.integration.consul.writing.machines import (
     consul_api,
     needs_addresses,
 )
+from tests.support.api.consul import finalize
 from tests.support.api.tokens import ENTRIES, TOKENS, by, gate_of
 
 REGISTER, DEREGISTER = "catalog/register", "catalog/deregister"
 ADD, MAINTENANCE = "agent/check/register", "agent/maintenance?enable="
 SHOP, OPS = by("shop"), by("ops")
 NODE = {"Node": "db1", "Address": "10.0.0.5"}
+MOVED = {"Node": "db1", "Address": "10.0.0.6"}
+WARNING = "X-Registry-Warning"
 DISK = {"Name": "disk", "Status": "critical", "Output": "full"}
 
 
@@ -53,6 +57,47 @@ async def test_an_update_of_a_node_shows_with_its_services_unless_skipped() -> N
         for name in ("web", "db"):
             (found,) = await consul.get(f"catalog/service/{name}?node-meta=rack:7")
             assert found["Address"] == found["ServiceAddress"] == "10.0.0.5"
+
+
+async def test_a_service_keeps_its_results_when_it_moves_with_its_node() -> None:
+    async with consul_api() as consul:
+        for own in ("well", "sick", "resting"):
+            check = {"Name": own, "ServiceID": own, "Status": "passing"}
+            service = {"ID": own, "Service": "web"}
+            await consul.ok(REGISTER, {**NODE, "Service": service, "Check": check})
+        await consul.ok("agent/check/fail/sick")
+        await consul.ok("agent/service/maintenance/resting?enable=true")
+
+        answer = await consul.ok(REGISTER, MOVED)
+        assert WARNING not in answer.headers
+        assert [one.registration.host for one in consul.instances()] == ["10.0.0.6"] * 3
+        assert await consul.passing() == ["well"]
+
+
+async def test_services_may_each_send_another_address_for_one_node() -> None:
+    async with consul_api() as consul:
+        await consul.ok(REGISTER, {**NODE, "Service": {"Service": "web"}})
+        answer = await consul.ok(REGISTER, {**MOVED, "Service": {"Service": "db"}})
+        assert "register the node by itself" in answer.headers[WARNING]
+        await consul.ok(REGISTER, {**MOVED, "Check": DISK | {"ServiceID": "db"}})
+        await consul.ok(REGISTER, {**MOVED, "SkipNodeUpdate": True})
+        assert consul.only().host == "10.0.0.5"
+
+        await consul.ok(REGISTER, MOVED)
+        assert consul.only().host == "10.0.0.6"
+
+
+async def test_a_service_from_before_the_finalize_stays_with_a_warning() -> None:
+    async with consul_api(is_finalized=False) as consul:
+        await consul.ok(REGISTER, {**NODE, "Service": {"Service": "web"}})
+        assert consul.only().annotations == (("consul.node", "db1"),)
+        finalize(consul.api)
+        split = Separation("web", consul.only().generation, ("db1",))
+        await consul.api.cases.context.propose(Separate(items=(split,), at_ms=0))
+
+        answer = await consul.ok(REGISTER, MOVED)
+        assert "register them again" in answer.headers[WARNING]
+        assert consul.only().host == "10.0.0.5"
 
 
 async def test_a_failing_node_takes_its_services_off_the_list() -> None:
@@ -161,7 +206,7 @@ async def test_a_token_reaches_only_its_services_and_its_records() -> None:
         changed = {"Node": "db1", "Address": "10.6.6.6", "Check": DISK}
         await consul.ok(REGISTER, changed, headers=SHOP)
 
-        assert consul.statuses("shop") == {"10.0.0.5": "unhealthy"}
+        assert consul.statuses("shop") == {"10.6.6.6": "unhealthy"}
         assert consul.statuses("billing") == {"10.0.0.5": "healthy"}
         (node,) = await consul.get("catalog/nodes", OPS)
         assert node["Address"] == "10.0.0.5"
