@@ -310,6 +310,8 @@ def set_status(state: State, position: int, command: SetStatus) -> Outcome:
     is_same = slot.status is status and not _has_new_cause(slot, command)
     is_proof_of_life = by_check and status is Status.HEALTHY
     when = When(position, command.at_ms)
+    if by_check and state.separates and _is_overtaken(state, lease, command, when):
+        return Outcome(Code.STALE_GENERATION)
     has_news = by_check and _take_findings(state, registration, command, when)
     if state.separates and (by_check or status is Status.HEALTHY):
         _keep_bodies(state, command)
@@ -327,6 +329,30 @@ def set_status(state: State, position: int, command: SetStatus) -> Outcome:
         )
     state.set_status(slot, status, command.cause, when)
     return Outcome(Code.OK)
+
+
+def _is_overtaken(state: State, lease: Lease, command: SetStatus, when: When) -> bool:
+    """True if a verdict rests on results of named checks that have changed since.
+
+    A former leader's last verdict can enter the log behind those of its successor.
+    """
+    registration = lease.registration
+    former = state.results.entries.get(registration.service_id)
+    if former is None:
+        return False
+    results = named_checks.with_findings(registration, former, command.findings, when)
+    failing = {r.check_id for r in named_checks.failing_probes(registration, results)}
+    if any(check_id and check_id not in failing for check_id, _ in command.bodies):
+        return True
+    if command.status is state.slot_of(registration).status:
+        return False
+    if command.status is Status.HEALTHY:
+        return bool(failing)
+    # A single check has no result, and a flapping one is held although it passes.
+    has_single = registration.check is not None or bool(registration.health_endpoint)
+    is_failure = command.cause.startswith(cause_texts.CHECK_FAILED)
+    is_waiting = command.status is Status.STARTING
+    return (is_failure or is_waiting) and not failing and not has_single
 
 
 def _keep_bodies(state: State, command: SetStatus) -> None:

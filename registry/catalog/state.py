@@ -465,6 +465,11 @@ class State:
             service = self.open_service(key[0], index)
         service.index = index
         before, after = self.put_slot(slot)
+        was_off = before is not None and before.status is not Status.HEALTHY
+        is_back = was_off and after.status is Status.HEALTHY
+        if is_back and self.separates and after.since_ms < when.at_ms:
+            # A drain or its machine has kept it off the list until now.
+            _, after = self.put_slot(replace(slot, since_ms=when.at_ms))
         self.announce(slot)
         was, cause = "", why or after.cause
         if (before := before or split_from) is not None:

@@ -45,6 +45,7 @@ TTL_S = 4.0
 SPELLS_S = (2.0, 4.0, 10.0)
 RETRY_S = 0.5
 POLL_S = 0.1
+SPLIT_WITHIN_S = 5.0
 # For the questions to the other replicas, and the way through the log.
 SLACK_S = 2.0
 
@@ -130,6 +131,11 @@ class Member:
         while not judge.knows(self.service_id) and not self.command.exclusive:
             if not await self.register():
                 await asyncio.sleep(RETRY_S)
+        # A shared instance has one status, so the split cannot know each id's report.
+        for _ in range(round(SPLIT_WITHIN_S / POLL_S)):
+            if not self.reports or judge.is_separate(self.service_id):
+                break
+            await asyncio.sleep(POLL_S)
         while self.reports and not await self.report():
             await asyncio.sleep(RETRY_S)
 

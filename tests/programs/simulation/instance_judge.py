@@ -9,6 +9,7 @@ After each command the catalog must show what follows from that account:
    those of the services that its record names.
 4. An address is listed, once, if one of its instances is.
 5. While the same checks fail, the cause and its time stay, also beyond the lease.
+6. An instance that returns to the list is healthy since that command.
 """
 
 from collections.abc import Callable
@@ -53,6 +54,8 @@ class Account:
     is_replaced: bool = False
     # Whether its instance, which it may share, was healthy after the last command.
     was_healthy: bool = False
+    # Whether readers saw it as a separate instance that was not healthy.
+    was_off: bool = False
     is_in_maintenance: bool = False
     # The checks that were failing after the last command, with the cause and its time.
     failure: tuple[set[str], str, int] | None = None
@@ -76,6 +79,9 @@ class InstanceJudge(LeaseJudge):
 
     def knows(self, service_id: ServiceId) -> bool:
         return service_id in self._accounts
+
+    def is_separate(self, service_id: ServiceId) -> bool:
+        return self.knows(service_id) and self._accounts[service_id].sent.is_separate
 
     def has_expired(self, service_id: ServiceId) -> bool:
         """True if a registration without heartbeats was removed after its lease."""
@@ -107,6 +113,8 @@ class InstanceJudge(LeaseJudge):
                     self._beat(catalog, command, service_id, code)
             case SetStatus() if is_done:
                 self._status_set(catalog, command, decision)
+            case SetStatus():
+                pass  # It may have replaced bodies, and must have changed nothing else.
             case SetMaintenance() if is_done:
                 self._accounts[command.service_id].is_in_maintenance = command.is_on
             case Drain() if outcome.items == (Code.OK,):
@@ -254,6 +262,9 @@ class InstanceJudge(LeaseJudge):
             is_healthy = instance.status is Status.HEALTHY
             if is_healthy:
                 listed.add(account.key)
+                if account.was_off and instance.since_ms < command.at_ms:
+                    self._judge.violated(f"OUTAGE HIDDEN: {instance} after {command}")
+            account.was_off = stored.is_separate and not is_healthy
             if instance.registration.service_id == service_id:
                 is_well = catalog.slot_of(stored).status is Status.HEALTHY
                 if is_healthy != (is_well and not self._is_taken_off(account)):

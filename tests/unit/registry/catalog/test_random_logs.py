@@ -50,7 +50,10 @@ def assert_others_stay(command, before, after):
             is_replaced = (
                 may_end and key not in after and key[0] not in ("", command.name)
             )
-            assert is_replaced or after.get(key) == slot, command
+            allowed = [slot]
+            if slot.status is Status.HEALTHY:  # It may have returned to the list.
+                allowed.append(msgspec.structs.replace(slot, since_ms=command.at_ms))
+            assert is_replaced or after.get(key) in allowed, command
 
 
 def assert_readers_agree(catalog, state):

@@ -189,3 +189,40 @@ def test_the_split_does_not_keep_the_verdict_of_a_registration_that_has_left():
     log.apply(Separate(items=(Separation("stays", log.generation("stays")),), at_ms=0))
 
     assert status(log, "stays") is Status.STARTING
+
+
+@pytest.mark.parametrize(
+    ("now", "late", "bodies"),
+    [
+        (CheckState.FAILING, Status.HEALTHY, ()),
+        (CheckState.PASSING, Status.UNHEALTHY, ()),
+        (CheckState.FAILING, Status.UNHEALTHY, (("other", "pool exhausted"),)),
+    ],
+)
+def test_a_late_verdict_does_not_overrule_newer_results(log, now, late, bodies):
+    log.register("a", is_separate=True, checks=(PROBE, NamedCheck(id="other")))
+    fail(log, "a", now)
+    before = log.catalog.instance("a")
+    verdict = SetStatus(
+        service_id="a",
+        generation=log.generation("a"),
+        status=late,
+        cause="check_passed" if late is Status.HEALTHY else "check_failed: 503",
+        at_ms=T0_MS,
+        by_check=True,
+        bodies=bodies,
+    )
+
+    assert log.apply(verdict).code is Code.STALE_GENERATION
+    assert (log.catalog.instance("a"), log.catalog.bodies("a")) == (before, ())
+
+
+@pytest.mark.parametrize("schema", [8, SEPARATE_INSTANCES])
+def test_since_schema_9_an_instance_is_healthy_since_its_return(schema):
+    log = CatalogDriver(schema=schema)
+    log.register("a")
+    first_ms = log.catalog.instance("a").since_ms
+    log.apply(SetMaintenance(service_id="a", is_on=True, at_ms=first_ms + 1))
+    log.apply(SetMaintenance(service_id="a", is_on=False, at_ms=first_ms + 2))
+
+    assert log.catalog.instance("a").since_ms == first_ms + (0 if schema == 8 else 2)
