@@ -481,7 +481,7 @@ class Leadership:
         if dead:
             self.partly.pop(checked, None)
             # The question may have come early, to get a proof of life for the lease.
-            is_early = checked.fails_here and checked.judgement.must_wait
+            is_early = checked.judgement.must_wait
             if not is_early and self.lenient.may_delist(checked, slot):
                 self._verdicts.put(checked, Status.UNHEALTHY, checked.unhealthy_cause)
             return

@@ -361,3 +361,20 @@ async def test_passing_checks_end_the_verdict_of_a_registration_that_has_left():
         await seconds_until(world, Status.UNHEALTHY)
         await world.deregister(81)
         assert await seconds_until(world, Status.HEALTHY) < 6.0
+
+
+@virtually
+async def test_one_failure_at_the_others_does_not_skip_the_threshold():
+    world = World(others=("b", "c"))
+    async with world.leading():
+        await register(world, every(2.0, failures=10), ttl_s=1.0)
+        await seconds_until(world, Status.HEALTHY)
+        world.prober.answers[80] = replace(BROKEN, is_inconclusive=True)
+        for prober in world.probers.values():
+            prober.answers[80] = REFUSED
+        async with asyncio.timeout(60.0):
+            while not world.commands("opinion"):
+                await asyncio.sleep(0.1)
+        await asyncio.sleep(1.0)
+
+    assert world.shown()[0] is Status.HEALTHY
