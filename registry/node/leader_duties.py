@@ -22,7 +22,7 @@ from registry.health.plan import CheckSettings
 from registry.health.scheduler import MAX_AT_ONCE
 from registry.health.second_opinion import OpinionGiver
 from registry.ports import Prober
-from registry.protocols.consul.annotations import machine_of
+from registry.protocols import machine_of
 from registry.replication.context import ReplicaContext
 from registry.replication.respelling import Respelling
 from registry.replication.separating import Separating

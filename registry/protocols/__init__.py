@@ -11,8 +11,8 @@ from registry.model import Registration
 from registry.protocols.consul import annotations
 from registry.protocols.consul.frontend import ConsulFrontend
 from registry.protocols.dns.frontend import DnsFrontend
+from registry.protocols.eureka import stored
 from registry.protocols.eureka.frontend import EurekaFrontend
-from registry.protocols.eureka.stored import original_of
 from registry.protocols.frontend import Context, Frontend
 from registry.protocols.native.frontend import NativeFrontend
 from registry.protocols.scope import wanted_id
@@ -31,9 +31,16 @@ def known_ids(registration: Registration) -> tuple[str, ...]:
     """Return the ids of a registration besides ours: its client's own id first."""
     if not registration.annotations:
         return ()
-    original = original_of(registration)
+    original = stored.original_of(registration)
     sent = (
         original.instance_id if original else annotations.consul_id(registration),
         wanted_id(registration),
     )
     return tuple(one for one in dict.fromkeys(sent) if one != registration.service_id)
+
+
+def machine_of(registration: Registration) -> tuple[str, ...]:
+    """Return the field ``machine`` for a registration that was stored without it."""
+    if original := stored.original_of(registration):
+        return stored.machine_of(registration.host, original)
+    return annotations.machine_of(registration)

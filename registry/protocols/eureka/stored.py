@@ -11,8 +11,10 @@ from enum import StrEnum
 
 import msgspec
 
+from registry.addresses import canonical_host, is_loopback, is_wildcard
 from registry.catalog import limits
 from registry.fields import NAME, SERVICE_ID
+from registry.http.reading.hosts import is_host
 from registry.model import (
     Drain,
     InstanceDescription,
@@ -134,6 +136,15 @@ def original_of(described: InstanceDescription) -> Original | None:
         if key == ANNOTATION:
             return _DECODER.decode(value)
     return None
+
+
+def machine_of(host: str, original: Original) -> tuple[str, ...]:
+    """Return the field ``machine``: an instance is also on that of its ``ipAddr``."""
+    address = original.ip_address
+    if not is_host(address) or is_loopback(address) or is_wildcard(address):
+        return ()
+    names = canonical_host(host), canonical_host(address)
+    return () if names[0] == names[1] else names
 
 
 def identity_of(registration: Registration) -> tuple[str, str]:

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from registry.catalog.commands import SEPARATE_INSTANCES
 from registry.model import REPORTED_KIND, CheckState, Finding, NamedCheck
+from registry.protocols import machine_of
 from registry.services.machines import record_request
 from registry.services.registration import Settings
 from tests.integration.eureka.reading.asking import read
@@ -181,3 +182,16 @@ async def test_a_replaced_instance_stays_ended_until_the_upgrade_is_finalized() 
 
         assert "upgrade finalize" in answer.headers["X-Registry-Warning"]
         assert (await eureka.put(), eureka.catalog.names()) == (404, ("cafe",))
+
+
+@pytest.mark.parametrize("machine", ["web-7", "10.0.0.7"])
+async def test_a_maintenance_reaches_an_instance_by_name_or_ip(machine: str) -> None:
+    async with eureka_api() as eureka:
+        agree(eureka)
+        await eureka.register(hostName="web-7", ipAddr="10.0.0.7")
+        await eureka.api.request("PUT", f"/machines/{machine}/maintenance")
+
+        assert await statuses(eureka) == {"shop-1": "OUT_OF_SERVICE"}
+        # The split at the finalize finds the same machine.
+        stored = eureka.api.cases.machine.catalog.registration("shop~shop-1")
+        assert machine_of(stored) == stored.machine

@@ -48,6 +48,7 @@ def request_of(sent: SentInstance, warn: Warn = ignore) -> RegistrationRequest:
         checks=(*status_checks(original.status), *probes),
         annotations=_annotations(original, warn),
         is_separate=True,
+        machine=stored.machine_of(address.host, original),
         shares_address=_shares_address(metadata, warn),
         service_id=stored.service_id_of(original.app, original.instance_id),
         ttl_seconds=sent.lease_s,
