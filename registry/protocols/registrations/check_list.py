@@ -3,7 +3,7 @@
 People also send the lists of Consul or Docker under this name, and earlier versions
 ignored the field. So a list counts only if it is in our form: each check has a ``kind``
 or a ``path``, and no field that is unknown. Any other is ignored with a warning. In our
-form a wrong value is refused, as in ``check``.
+form a time or a threshold is brought within its limits, with a warning.
 """
 
 import re
@@ -42,6 +42,7 @@ from registry.http.warnings import Warn
 from registry.model import REPORTED_KIND, NamedCheck
 from registry.protocols.registrations import checks
 from registry.services.registration import DEFAULT_KIND
+from registry.texts import scalars
 from registry.texts.spelling import Names
 
 MAX_TEXT_LENGTH = 512
@@ -179,6 +180,11 @@ _UNSET: tuple[object, ...] = ("", 0, [], {})
 _TABLE: Table = tuple(replace(field, unset=_UNSET) for field, _ in _ROWS)
 _COUNTS_FOR = {field.name: kinds for field, kinds in _ROWS}
 _NAMES = Names(_COUNTS_FOR)
+_BOUNDS = {
+    field.name: (field.kind.schema["minimum"], field.kind.schema["maximum"])
+    for field in _TABLE
+    if field.name.endswith(("_seconds", "failures", "successes"))
+}
 # The fields that a ``NamedCheck`` calls differently.
 _IN_MODEL = {
     "tls": "uses_tls",
@@ -248,7 +254,7 @@ def _in_our_form(sent: object, field: str) -> Fields:
 
 def _parse(sent: Fields, place: int, own: checks.Checked, warn: Warn) -> NamedCheck:
     path = f"checks[{place}]."
-    found = Reading(sent).values(_TABLE, path)
+    found = Reading(_within_limits(sent, path, warn)).values(_TABLE, path)
     kind = found.setdefault("kind", DEFAULT_KIND)
     found.setdefault("id", f"check-{place + 1}")
     for name in [name for name in found if kind not in _COUNTS_FOR[name]]:
@@ -260,6 +266,18 @@ def _parse(sent: Fields, place: int, own: checks.Checked, warn: Warn) -> NamedCh
         for name in sorted(found.keys() & {"tls_server_name", "tls_skip_verify"}):
             warn(f"{path}{name} does not count without tls")
     return NamedCheck(**{_IN_MODEL.get(name, name): found[name] for name in found})
+
+
+def _within_limits(sent: Fields, path: str, warn: Warn) -> Fields:
+    """One number beyond its limit must not leave an instance without any check."""
+    fields = dict(sent)
+    for name, (low, high) in _BOUNDS.items():
+        read = scalars.seconds if name.endswith("_seconds") else scalars.whole_number
+        number = read(sent.get(name)) or 0
+        if 0 < number < low or number > high:
+            fields[name] = limit = min(max(number, low), high)
+            warn(f"{path}{name} was changed to its limit of {limit:.10g}")
+    return fields
 
 
 def _endpoint(found: dict[str, Any], own: checks.Checked, field: str) -> str:

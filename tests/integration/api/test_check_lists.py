@@ -104,7 +104,7 @@ async def test_list_in_another_form_is_ignored_with_a_warning(
 @pytest.mark.parametrize(
     ("checks", "field"),
     [
-        ([{"kind": "tcp", "interval_seconds": 0.01}], "checks[0].interval_seconds"),
+        ([{"kind": "tcp", "interval_seconds": -1}], "checks[0].interval_seconds"),
         ([{"kind": "tcp", "host": "a/b"}], "checks[0].host"),
         ([{"path": "http://elsewhere/"}], "checks[0].path"),
         ([{"path": "http://10.0.0.1/", "tls": True}], "checks[0].path"),
@@ -125,6 +125,18 @@ async def test_list_with_a_wrong_value_is_ignored_as_in_earlier_versions(
 
         assert f"checks does not count: {field} " in warnings(answer)
         assert stored(api).checks == ()
+
+
+@on_both_paths
+async def test_numbers_beyond_their_limits_are_cut_with_a_warning(plain: bool) -> None:
+    sent = {"interval_seconds": 0.01, "timeout_seconds": "10m", "failures": 5000}
+    limits = {"interval_seconds": 0.1, "timeout_seconds": 300, "failures": 1000}
+    async with finalized(plain=plain) as api:
+        said = warnings(await register(api, checks=[{"kind": "tcp", **sent}]))
+
+        for name, limit in limits.items():
+            assert f"checks[0].{name} was changed to its limit of {limit}" in said
+            assert getattr(stored(api).checks[0], name) == limit
 
 
 @on_both_paths

@@ -1,5 +1,6 @@
 """Translates Consul's definitions of checks into named checks. Pure."""
 
+import math
 import re
 from urllib.parse import SplitResult
 
@@ -157,12 +158,20 @@ def _probed(definition: Document, check: NamedCheck, kind: str) -> NamedCheck:
     return replace(
         check,
         kind=kind,
-        timeout_seconds=definition.seconds("Timeout", *TIMEOUT_S) or DEFAULT_TIMEOUT_S,
+        timeout_seconds=_timeout_s(definition),
         failures=definition.integer("FailuresBeforeCritical", MAX_TIMES) or 1,
         successes=definition.integer("SuccessBeforePassing", MAX_TIMES) or 1,
         server_name=server_name,
         skips_verification=definition.flag("TLSSkipVerify"),
     )
+
+
+def _timeout_s(definition: Document) -> float:
+    low_s, high_s = TIMEOUT_S
+    sent_s = definition.seconds("Timeout", low_s, math.inf) or DEFAULT_TIMEOUT_S
+    if sent_s > high_s:
+        definition.changed("Timeout", f"was cut to the maximum of {high_s:g}s")
+    return min(sent_s, high_s)
 
 
 def _http(definition: Document, check: NamedCheck, address: Address) -> NamedCheck:

@@ -128,3 +128,12 @@ async def test_a_check_needs_a_service_that_is_registered() -> None:
         unknown = await consul.put(ADD, {"Name": "a", "ServiceID": "web", **TTL})
 
         assert unknown.status == 404
+
+
+async def test_a_time_out_beyond_the_limit_is_cut_with_a_warning() -> None:
+    async with consul_api() as consul:
+        check = {"TCP": "localhost:80", "Interval": "1h", "Timeout": "10m"}
+        await consul.register(Check=check)
+
+        assert consul.only().checks[0].timeout_seconds == 300
+        assert "Timeout was cut to the maximum of 300s" in str(await consul.warnings())

@@ -77,7 +77,7 @@ OF_CHECK: list[Row] = [
     ("Interval", "100ms", WARNED, HTTP),
     ("Timeout", "30s", GIVEN_BACK, HTTP),
     ("Timeout", "1ms", WARNED, HTTP),
-    ("Timeout", "1h", REFUSED, HTTP),
+    ("Timeout", "1h", WARNED, HTTP),
     ("Timeout", "30s", WARNED),
     ("Method", "POST", GIVEN_BACK, HTTP),
     ("Method", "POST", WARNED, TCP),
