@@ -28,6 +28,7 @@ from registry.client.credentials import Authorization
 from registry.client.decoding import UNREADABLE, decode
 from registry.client.errors import Refused, UnknownServiceId
 from registry.client.instance import Instance, MetadataValue, Pick, ServiceSummary
+from registry.client.options import warn_of_unknown
 from registry.client.presence.claim import Details, claim_of
 from registry.client.presence.keeper import Registered
 from registry.client.presence.registrations import DRAIN_S, Registrations
@@ -271,6 +272,8 @@ class AsyncRegistry:
         Unlike ``call`` this includes canaries and failover. Pass the result to
         ``report`` after the call. Raises NoInstance or UnknownService.
         """
+        for option in options.keys() - RouteOptions.__optional_keys__:
+            warn_of_unknown("route", option)
         return _decoded(await self._asker.read(route_path(name, **options)), Pick)
 
     async def report(

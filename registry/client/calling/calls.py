@@ -17,6 +17,7 @@ from registry.client.calling.picking import ROUND_ROBIN, key_of
 from registry.client.calling.reporter import Reporter
 from registry.client.errors import NoInstance, Refused, Unavailable
 from registry.client.instance import Instance
+from registry.client.options import warn_of_unknown
 from registry.client.watching.view import View
 
 # A call that takes longer counts as slow. The registry has the same default.
@@ -187,6 +188,9 @@ class Calls:
 
         Raises NoInstance. It may be called from any thread.
         """
+        for option in choice:
+            if option not in Choice.__optional_keys__:
+                warn_of_unknown("call", option)
         instance = view.pick(
             choice.get("policy") or ROUND_ROBIN,
             key=choice.get("key", ""),

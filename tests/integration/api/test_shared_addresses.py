@@ -145,3 +145,18 @@ async def test_library_reports_a_check_also_to_a_registry_that_lost_it() -> None
 
         await registry.heartbeat(me.service_id, check="db", status="warning", note="a")
         assert cause() == "warning: db: a"
+
+
+async def test_library_says_how_to_pick_a_role(caplog: Any) -> None:
+    async with finalized() as api, AsyncRegistry(api.url) as registry:
+        for role in ("master", "replica"):
+            await register(api, role, separate=True, tags=[role])
+        for _ in range(2):
+            async with registry.call("pg", tag="master", zone="a"):
+                await registry.route("pg", tags=["master"])
+        pick = await registry.route("pg", tag="master")
+
+    assert pick.instance.service_id == "master"
+    advised = [line for line in caplog.messages if "has no option" in line]
+    assert [line.partition("(")[0] for line in advised] == ["call", "route"]
+    assert all("use route(name, tag=...)" in line for line in advised)

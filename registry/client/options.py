@@ -1,0 +1,17 @@
+"""Warns of options that a method does not have.
+
+Released versions accepted any keyword, so an unknown one is no error.
+"""
+
+import logging
+from functools import lru_cache
+
+_log = logging.getLogger("registry.client")
+
+
+@lru_cache(100)
+def warn_of_unknown(method: str, option: str) -> None:
+    """Log once that an option is ignored."""
+    is_filter = option in ("tag", "tags")
+    advice = ": to choose by tags, use route(name, tag=...)" if is_filter else ""
+    _log.warning("%s() has no option %r, and ignores it%s", method, option, advice)
