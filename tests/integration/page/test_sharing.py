@@ -48,3 +48,15 @@ async def test_many_come_in_pages_and_the_search_finds_a_clients_id() -> None:
 
         await page.tell("location.hash = '#/services?text=my+target'")
         await page.until(_shows("my target names 1 instance"))
+
+
+async def test_the_filter_and_the_history_tell_roles_at_one_address_apart() -> None:
+    async with serving() as harness, browsing() as page:
+        for role in ("master", "replica"):
+            await separate(harness, f"pg-{role}", tags=(role,))
+        await separate(harness, "other", name="cache")
+        await page.open(f"{harness.url}/#/services?tag=master")
+
+        await page.until(_shows("1 of 2 services"))
+        await page.click("a.row", "pg")
+        await page.until(_shows("pg-master · registered"))

@@ -25,6 +25,7 @@ export function History({ name, state, of = () => true }) {
   const [isWhole, setWhole] = useState(false);
   const lines = (body?.history ?? []).filter(of);
   const isFull = body?.history.length === MAX_CHANGES;
+  const isShared = (line) => lines.some((other) => other.host === line.host && other.port === line.port && other.service_id !== line.service_id);
   return html`
     <section class="card" aria-label="History">
       <h2>History</h2>
@@ -37,7 +38,7 @@ export function History({ name, state, of = () => true }) {
           <${Since} time=${line.at} />
           <${Mark} level=${level}>${word}<//>
           ${line.service_id && html`<a href=${link(["services", name, line.service_id])}>${address(line)}</a>`}
-          <span class="dim">${cause}</span>
+          <span class="dim">${isShared(line) && `${line.service_id} · `}${cause}</span>
         </li>`;
       })}</ol>
       ${lines.length > FIRST && html`

@@ -1,6 +1,7 @@
 // The list of services, problems first, with its filter.
 
 import { OBSTACLES } from "./actions.js";
+import { useAnswer } from "./answer.js";
 import { useCatalog } from "./catalog.js";
 import { html, useMemo, useState } from "./dom.js";
 import { Explanation } from "./explanation.js";
@@ -46,8 +47,26 @@ function Row({ name, verdict, found, query }) {
     <a class="row" href=${link(["services", name], query)} data-level=${level}>
       <b>${name}</b>
       <span class="why">${why}</span>
-      <span class="count">${found < total && html`<small class="dim">${found} match</small> `}<${Mark} level=${level}>${listed} of ${total} listed<//></span>
+      <span class="count">${found > 0 && found < total && html`<small class="dim">${found} match</small> `}<${Mark} level=${level}>${listed} of ${total} listed<//></span>
     </a>`;
+}
+
+// Beyond so many matches in the page, the registry's answer would be too long.
+const MAX_ASKED = 1_000;
+
+// The services in which any registration matches a filter with a tag or a zone. The page has only one registration for each
+// address, but Prometheus' targets have them all.
+function useAllMatching(catalog, query, matches, isWanted) {
+  const asked = new URLSearchParams(catalog.query ?? "");
+  const fields = ["tag", "zone"].filter((field) => query.get(field));
+  for (const field of fields) asked.set(field, query.get(field));
+  const { body } = useAnswer(isWanted && fields.length && `sd/prometheus?${asked}`);
+  const instances = (body ?? []).map(({ targets: [target], labels }) => {
+    const [service_name, service_id, status, zone, tags = ""] = ["service", "service_id", "health", "zone", "tags"].map((name) => labels[`__meta_registry_${name}`]);
+    const [, host, port] = target.match(/^\[?(.*?)\]?:(\d+)$/);
+    return { service_name, service_id, status, zone, host, port, cause: "", tags: tags.split(",") };
+  });
+  return new Set(instances.filter((one) => matches?.(one)).map((one) => one.service_name));
 }
 
 export function Services({ query }) {
@@ -57,7 +76,7 @@ export function Services({ query }) {
   const text = query.toString();
   const matches = useMemo(() => filterOf(query), [text]);
   const { level, ...kept } = Object.fromEntries(query);
-  const rows = [];
+  const all = [];
   for (const name of catalog.sorted()) {
     if (level && catalog.verdict(name).level !== level) continue;
     const instances = services.get(name);
@@ -66,8 +85,11 @@ export function Services({ query }) {
       found = 0;
       for (const instance of instances.values()) if (matches(instance)) found += 1;
     }
-    if (found) rows.push({ name, found, verdict: catalog.verdict(name) });
+    all.push({ name, found, verdict: catalog.verdict(name) });
   }
+  const isFew = isKnown && all.reduce((sum, row) => sum + row.found, 0) <= MAX_ASKED;
+  const others = useAllMatching(catalog, query, matches, isFew && !query.get("status"));
+  const rows = all.filter((row) => row.found || others.has(row.name));
   const isFiltered = matches || level;
   const why = OBSTACLES.registerAny();
   return html`
