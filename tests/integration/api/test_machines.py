@@ -255,3 +255,11 @@ async def test_a_narrow_record_does_not_steer_a_wider_maintenance(word: str) -> 
         assert "does not cover 10.0.0.9" in str(answer.json["warnings"])
         assert status_of(harness, "pg-1") == "draining"
         assert status_of(harness, "bill-1") == "healthy"
+
+
+async def test_a_machine_that_a_token_can_only_read_is_not_called_unknown() -> None:
+    async with serving(gate=gate_of("shop")) as harness:
+        await describe(harness)
+        answer = await harness.request("DELETE", "/machines/db-1", headers=by("shop"))
+
+    assert answer.code == "not_permitted"

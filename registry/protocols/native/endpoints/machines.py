@@ -131,6 +131,9 @@ class MachinesApi(Endpoints):
         """Its checks and its maintenance go; its instances stay."""
         machine, writer, deadline_s = await self._to_write(request)
         if not machine.records:
+            # The client may read a record that it cannot change.
+            machine = self._find(machine.name, _sees(request))
+        if not machine.records:
             raise UnknownMachine(f"no machine has a record as {machine.name}")
         removed = await writer.remove(machine.name, deadline_s=deadline_s)
         if removed < len(machine.records):
