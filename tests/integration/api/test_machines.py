@@ -263,3 +263,14 @@ async def test_a_machine_that_a_token_can_only_read_is_not_called_unknown() -> N
         answer = await harness.request("DELETE", "/machines/db-1", headers=by("shop"))
 
     assert answer.code == "not_permitted"
+
+
+async def test_an_instance_that_consuls_catalog_moves_leaves_its_machine() -> None:
+    service = {"ID": "pg-1", "Service": "pg", "Address": "10.0.0.9", "Port": 5432}
+    entry = {"Node": "10.0.0.5", "SkipNodeUpdate": True, "Service": service}
+    async with serving() as harness:
+        await separate(harness, "pg-1", machine=("10.0.0.5", "10.1.0.5"))
+        await harness.request("PUT", "/v1/catalog/register", body=entry)
+        await harness.request("PUT", "/machines/10.0.0.9/maintenance")
+
+        assert status_of(harness, "pg-1") == "draining"

@@ -193,13 +193,15 @@ def _written_back(
     """Keep a service's origins, lease and probe when a catalog write changes it."""
     pairs = [pair for pair in request.annotations if pair[0] not in _OF_NODE]
     pairs += [pair for pair in before.annotations if pair[0] in _OF_CLIENTS]
+    is_same_host = canonical_host(before.host) == canonical_host(request.host)
+    keeps_machine = is_same_host and not annotations.text(before, annotations.ORIGIN)
     request = replace(
         request,
         annotations=tuple(pairs),
         ttl_seconds=before.ttl_seconds,
         is_separate=before.is_separate,
         shares_address=before.shares_address or request.shares_address,
-        machine=() if annotations.text(before, annotations.ORIGIN) else before.machine,
+        machine=before.machine if keeps_machine else (),
     )
     if not _is_at(before, request):
         return request

@@ -427,6 +427,8 @@ class Writer(BaseWriter):
         one ``Node`` with another ``Address`` for each service.
         """
         host = canonical_host(entry.node.address)
+        if entry.checks and former_host in ("", host):
+            return  # It only reports checks.
         if entry.service is None and not any(sent.consul_id for sent in entry.checks):
             behind = [one for one in self._guests() if _is_left_behind(one, host)]
             await _for_each(behind, lambda one: self._move(one, host), "moved")

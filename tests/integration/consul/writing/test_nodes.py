@@ -81,6 +81,7 @@ async def test_services_may_each_send_another_address_for_one_node() -> None:
         assert "register the node by itself" in answer.headers[WARNING]
         await consul.ok(REGISTER, {**MOVED, "Check": DISK | {"ServiceID": "db"}})
         await consul.ok(REGISTER, {**MOVED, "SkipNodeUpdate": True})
+        await consul.ok(REGISTER, {**MOVED, "Check": DISK})
         assert consul.only().host == "10.0.0.5"
 
         await consul.ok(REGISTER, MOVED)
