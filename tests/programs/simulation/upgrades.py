@@ -116,6 +116,13 @@ async def old_version_returns(
 
     The others go on, and it loses nothing: in the new version it is one of them again.
     """
+    try:
+        async with asyncio.timeout(within_s):
+            # A replica with a new disk votes only a moment after it has caught up.
+            while any(map(_is_joining, others)):
+                await asyncio.sleep(POLL_S)
+    except TimeoutError:
+        judge.violated(f"a replica is still joining after {within_s:.0f} s")
     _run_version(node, old_schema)
     try:
         async with asyncio.timeout(within_s):
@@ -137,6 +144,11 @@ def _run_version(node: SimNode, schema: int) -> None:
     node.kill(f"the version of schema {schema} is installed")
     node.config = replace(node.config, schema=schema)
     node.start()
+
+
+def _is_joining(node: SimNode) -> bool:
+    status = node.status()
+    return status is not None and "joining" in status.degraded
 
 
 def _is_refused(node: SimNode) -> bool:
