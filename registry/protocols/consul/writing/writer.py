@@ -39,7 +39,6 @@ from registry.protocols.consul.writing.ids import Client, Found
 from registry.protocols.consul.writing.services import (
     EXCLUSIVE_KEY,
     CatalogEntry,
-    Node,
     Service,
 )
 from registry.protocols.frontend import Context
@@ -380,8 +379,6 @@ class Writer(BaseWriter):
         elif of_node or service or not (by_service and entry.node.keeps_known):
             # First, so that a failing node never lists its new service.
             await self._register_node(entry, of_node)
-            if entry.node.address and not entry.node.skips_update:
-                await self._move_services(entry, "" if known is None else known.host)
         if service is not None:
             request = replace(service.request, checks=tuple(own))
             await self.register(Service(service.consul_id, request))
@@ -404,21 +401,26 @@ class Writer(BaseWriter):
                 " machines are known: deregister nodes that are gone"
             )
             return
-        await repeated(lambda: self._try_to_register_node(entry.node, checks))
+        await repeated(lambda: self._try_to_register_node(entry, checks))
         await self._take_from_services(checks)
         for sent in entry.checks:
             if not sent.consul_id and (record := self._own_record()) is not None:
                 await self._set_status(record, sent.finding)
 
     async def _try_to_register_node(
-        self, node: Node, checks: Sequence[NamedCheck]
+        self, entry: CatalogEntry, checks: Sequence[NamedCheck]
     ) -> None:
-        before, known = self._own_record(), self._known_record()
+        node, before, known = entry.node, self._own_record(), self._known_record()
         if known is not None and node.keeps_known and not checks:
             return
         request = records.described(node, self._rights.services(), known)
         former = () if before is None else before.checks
-        await self._write_record(request, before, changes.with_statuses(former, checks))
+        checks = changes.with_statuses(former, checks)
+        if node.address and not node.skips_update:
+            records.with_checks(request, before, checks)  # Refuse before any move.
+            # The record comes last, so that a retry still finds the address new.
+            await self._move_services(entry, "" if known is None else known.host)
+        await self._write_record(request, before, checks)
 
     async def _move_services(self, entry: CatalogEntry, former_host: str) -> None:
         """Give the node's address to its services that have none of their own.

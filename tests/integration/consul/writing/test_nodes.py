@@ -277,3 +277,20 @@ async def test_nodes_wait_for_the_finalize() -> None:
         answer = await consul.ok(REGISTER, NODE)
         assert "upgrade finalize" in answer.headers["X-Registry-Warning"]
         assert consul.api.consensus.proposed == []
+
+
+async def test_a_move_that_was_cut_short_goes_on_when_it_is_sent_again(
+    monkeypatch: Any,
+) -> None:
+    monkeypatch.setattr("registry.protocols.consul.writing.writer.MAX_OF_A_NODE", 1)
+    async with consul_api() as consul:
+        for own in "ab":
+            service = {"ID": own, "Service": "web"}
+            await consul.ok(REGISTER, {**NODE, "Service": service})
+        too_many = {"Check": DISK, "Checks": [{"Name": f"c{n}"} for n in range(16)]}
+        assert (await consul.put(REGISTER, MOVED | too_many)).status == 400
+        assert list(consul.statuses()) == ["10.0.0.5"]
+
+        assert (await consul.put(REGISTER, {**MOVED, "Check": DISK})).status == 503
+        await consul.ok(REGISTER, {**MOVED, "Check": DISK})
+        assert list(consul.statuses()) == ["10.0.0.6"]
