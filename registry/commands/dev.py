@@ -66,21 +66,26 @@ LogTail = Callable[[str, int], list[str]]
     help="Default: service-registry/dev in the XDG state folder.",
 )
 @click.option("--xds", is_flag=True, help="Serve xDS over gRPC at each HTTP port +2.")
-def dev(fresh: bool, base_port: int, data_dir: Path | None, xds: bool) -> None:
+@click.option("--dns", is_flag=True, help="Serve DNS at each HTTP port +3.")
+def dev(
+    fresh: bool, base_port: int, data_dir: Path | None, xds: bool, dns: bool
+) -> None:
     """Run three durable replicas on this machine until ctrl-C."""
     if unused := unused_settings(os.environ):
         text = f"the local cluster does not use {', '.join(unused)}"
         say(f"warning: {text}; `registry serve` takes all settings", err=True)
-    if xds and base_port == LAST_BASE_PORT:
-        raise CommandFailed("--xds needs a lower --base-port")
-    members = plan(base_port, xds=xds)
+    members = plan(base_port, xds=xds, dns=dns)
     taken = taken_ports(members)
     if taken:
-        lines = [f"the ports are not free; {_other_ports(base_port, xds)}", *taken]
+        advice = _other_ports(base_port, xds, dns)
+        lines = [f"the ports are not free; {advice}", *taken]
         raise CommandFailed("\n  ".join(lines))
     if xds:
         places = (f"{HOST}:{member.xds_port}" for member in members)
         say(f"xDS over gRPC: {', '.join(places)}")
+    if dns:
+        places = (f"{HOST}:{member.dns_port}" for member in members)
+        say(f"DNS: {', '.join(places)}")
     try:
         path = data_dir or state_directory(os.environ) / "dev"
     except ValueError as error:
@@ -95,12 +100,13 @@ def dev(fresh: bool, base_port: int, data_dir: Path | None, xds: bool) -> None:
         raise CommandFailed("all replicas have ended")
 
 
-def _other_ports(base_port: int, xds: bool) -> str:
+def _other_ports(base_port: int, xds: bool, dns: bool) -> str:
     """Say what to type instead, with the next base port that is free."""
     bases = range(base_port + BASE_PORT_STEP, LAST_BASE_PORT, BASE_PORT_STEP)
     tried = bases[:MAX_BASE_PORTS_TRIED]
-    free = (base for base in tried if not taken_ports(plan(base, xds=xds)))
-    option = f"--base-port {next(free, DEFAULT_BASE_PORT)}{' --xds' if xds else ''}"
+    free = (base for base in tried if not taken_ports(plan(base, xds=xds, dns=dns)))
+    option = f"--base-port {next(free, DEFAULT_BASE_PORT)}"
+    option += " --xds" * xds + " --dns" * dns
     return f'choose others: make run ARGS="{option}" (registry dev {option})'
 
 
@@ -262,7 +268,10 @@ def example_lines(members: Sequence[DevReplica]) -> list[str]:
     """Return commands to copy: write through one replica, read through another."""
     write, read = (member.url.removeprefix("http://") for member in members[:2])
     body = '{"name":"web","host":"127.0.0.1","port":9000}'
-    return [f"curl {write}/register -d '{body}'", f"curl {read}/services/web"]
+    lines = [f"curl {write}/register -d '{body}'", f"curl {read}/services/web"]
+    if (port := members[1].dns_port) is not None:
+        lines.append(f"dig @{HOST} -p {port} web.service.consul SRV")
+    return lines
 
 
 def shell_lines(line: str, width: int) -> list[str]:

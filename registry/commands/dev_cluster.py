@@ -127,11 +127,24 @@ class DevReplica:
     http_port: int
     # None if the replica serves no xDS over gRPC.
     xds_port: int | None = None
+    # None if the replica serves no DNS.
+    dns_port: int | None = None
 
     @property
     def raft_port(self) -> int:
         """The port that its peers connect to."""
         return self.http_port + 1
+
+    @property
+    def ports(self) -> dict[str, int]:
+        """The ports that it opens, by their use."""
+        ports = {
+            "HTTP": self.http_port,
+            "Raft": self.raft_port,
+            "xDS": self.xds_port,
+            "DNS": self.dns_port,
+        }
+        return {use: port for use, port in ports.items() if port is not None}
 
     @property
     def url(self) -> str:
@@ -169,29 +182,35 @@ def _exit_text(code: int) -> str:
         return f"signal {-code}"
 
 
-def plan(base_port: int, *, xds: bool = False) -> tuple[DevReplica, ...]:
-    """Lay out the members: HTTP at base, +10, +20; Raft one above each, xDS two."""
+def plan(
+    base_port: int, *, xds: bool = False, dns: bool = False
+) -> tuple[DevReplica, ...]:
+    """Lay out the members: HTTP at base, +10, +20; above each Raft, xDS and DNS."""
     ports = {name: base_port + PORT_STEP * i for i, name in enumerate(NODE_IDS)}
     return tuple(
-        DevReplica(n, port, port + 2 if xds else None) for n, port in ports.items()
+        DevReplica(name, port, port + 2 if xds else None, port + 3 if dns else None)
+        for name, port in ports.items()
     )
 
 
 def taken_ports(members: tuple[DevReplica, ...]) -> list[str]:
-    """Describe each port that is already in use."""
+    """Describe each port that is already in use, or beyond the last one."""
     taken = []
     for member in members:
-        uses = {member.http_port: "HTTP", member.raft_port: "Raft"}
-        if member.xds_port is not None:
-            uses[member.xds_port] = "xDS"
-        for port, use in uses.items():
-            with socket.socket() as probe:
-                probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                try:
+        for use, port in member.ports.items():
+            try:
+                with socket.socket() as probe:
+                    probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
                     probe.bind((HOST, port))
-                except OSError as error:
-                    reason = error.strerror or "cannot be bound"
-                    taken.append(f"port {port} ({use} of {member.node_id}): {reason}")
+                if port == member.dns_port:
+                    with socket.socket(type=socket.SOCK_DGRAM) as probe:
+                        probe.bind((HOST, port))
+                continue
+            except OverflowError:
+                reason = "needs a lower --base-port"
+            except OSError as error:
+                reason = error.strerror or "cannot be bound"
+            taken.append(f"port {port} ({use} of {member.node_id}): {reason}")
     return taken
 
 
@@ -259,6 +278,8 @@ def child_environment(
     }
     if member.xds_port is not None:
         settings["xds.bind_address"] = f"{HOST}:{member.xds_port}"
+    if member.dns_port is not None:
+        settings["dns.bind_address"] = f"{HOST}:{member.dns_port}"
     child |= {BY_NAME[name].env: value for name, value in settings.items()}
     if child.get("PYTHONPATH") and not _is_run_from_here():
         child["PYTHONPATH"] = _safe_path(child["PYTHONPATH"])

@@ -4,12 +4,14 @@ import os
 import signal
 from pathlib import Path
 
+import dns.message
+import dns.query
 import pytest
 
 from registry.commands.dev_cluster import HOST
 from tests.support.dev.ports import free_base
 from tests.support.dev.running import dev, family
-from tests.support.processes.http import try_ask
+from tests.support.processes.http import TIMEOUT_S, try_ask
 from tests.support.processes.waiting import wait_until
 from tests.support.seed_client import SeedClient, seed_client
 
@@ -55,7 +57,7 @@ def test_the_seeds_client_uses_the_local_cluster_and_ctrl_c_ends_it(
     assert [try_ask(url, "/health") for url in urls] == [None] * 3
 
 
-def test_what_was_registered_is_there_at_the_next_start(
+def test_what_was_registered_is_there_at_the_next_start_also_by_dns(
     tmp_path: Path, closed_port: int
 ) -> None:
     base = free_base()
@@ -68,7 +70,11 @@ def test_what_was_registered_is_there_at_the_next_start(
         process.wait(20.0)
 
         wait_until(lambda: family(data) == [], "the children's end")
-    with dev(base, data):
+    with dev(base, data, "--dns"):
         found = seed_client(url).discover("kept")
 
         assert [i["service_id"] for i in found] == [service_id]
+        query = dns.message.make_query("kept.service.consul", "TXT")
+        for port in (base + 3, base + 13, base + 23):
+            answer = dns.query.udp(query, HOST, timeout=TIMEOUT_S, port=port)
+            assert answer.rcode().name == "NOERROR"

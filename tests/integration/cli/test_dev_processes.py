@@ -153,6 +153,23 @@ def test_all_ports_in_use_are_named_at_once() -> None:
     assert f"port {members[2].raft_port} (Raft of c): " in taken[1]
 
 
+def test_dns_needs_its_port_for_udp_too(tmp_path: Path) -> None:
+    base = free_base()
+    with socket.socket(type=socket.SOCK_DGRAM) as holder:
+        holder.bind((HOST, base + 3))
+        arguments = ["dev", "--base-port", str(base), "--data-dir", str(tmp_path)]
+        result = CliRunner().invoke(root, [*arguments, "--dns"])
+
+    assert f"port {base + 3} (DNS of a): " in result.output
+    assert " --dns)" in result.output
+
+
+def test_a_port_beyond_the_last_one_is_named() -> None:
+    taken = taken_ports(plan(65_513, dns=True))
+
+    assert "port 65536 (DNS of c): needs a lower --base-port" in taken
+
+
 def test_taken_ports_come_with_a_command_for_free_ones(tmp_path: Path) -> None:
     base = free_base()
     with socket.socket() as holder:

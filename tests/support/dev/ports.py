@@ -12,6 +12,6 @@ def free_base() -> int:
     thousands, and nothing holds these for us until the replicas listen.
     """
     for base in Random().sample(range(10_000, 32_000), 100):
-        if not taken_ports(plan(base)):
+        if not taken_ports(plan(base, dns=True)):
             return base
-    raise AssertionError("no six free ports")
+    raise AssertionError("no free ports")

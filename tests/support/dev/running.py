@@ -13,12 +13,12 @@ COMMAND = (sys.executable, "-m", "registry", "dev")
 
 
 @contextmanager
-def dev(base: int, data: Path) -> Iterator[subprocess.Popen[bytes]]:
+def dev(base: int, data: Path, *options: str) -> Iterator[subprocess.Popen[bytes]]:
     """Run `registry dev` until it says that it is ready."""
     out = data.with_suffix(".out")
     with out.open("wb") as stream:
         process = subprocess.Popen(
-            [*COMMAND, "--base-port", str(base), "--data-dir", str(data)],
+            [*COMMAND, "--base-port", str(base), "--data-dir", str(data), *options],
             cwd=TOP,
             env=environment({}),
             stdin=subprocess.DEVNULL,
