@@ -230,7 +230,7 @@ def test_dig_reads_every_kind_of_answer(platform: Platform) -> None:
     wait_until(lambda: dig("+short", "blue.shop.service.consul") == "127.0.0.1\n", "A")
     whole = " ".join(dig("_shop._tcp.service.dc1.consul", "SRV").split())
 
-    assert "1 32768 9000 7f000001.addr.consul." in whole
+    assert "1 129 9000 7f000001.addr.consul." in whole
     assert "addr.consul. 0 IN AAAA fd00::7" in whole
     assert "Truncated, retrying in TCP" in dig("large.service.consul")
     assert len(dig("+short", "large.service.consul").split()) == 100

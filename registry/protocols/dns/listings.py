@@ -33,8 +33,10 @@ class Listing:
 
     # None: there is no record of this type.
     records: RecordSet | None
-    # False if some host names are not resolved, so that records may be missing.
-    is_complete: bool
+    # True if no instance has an address, but a name server may still give one. An
+    # address of either family counts: nginx and musl ask for both, and drop the answer
+    # for one family if the other gets SERVFAIL.
+    is_unknown: bool
     # The version of ``HostAddresses``; None if no instance has a host name.
     hosts_version: int | None
 
@@ -128,7 +130,8 @@ class Listings:
             if (addresses := self._hosts.of(each.host)) is not None:
                 found.append((each, addresses))
         records = self._services(found) if kind == SRV else self._addresses(found, kind)
-        return Listing(records, len(found) == len(listed), version)
+        is_unknown = len(found) < len(listed) and not any(each for _, each in found)
+        return Listing(records, is_unknown, version)
 
     def _addresses(
         self, found: Sequence[tuple[Registration, Addresses]], kind: int

@@ -6,6 +6,7 @@ from array import array
 from bisect import bisect_right
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import accumulate
+from math import isclose
 from random import randrange
 
 import dns.name
@@ -24,6 +25,8 @@ ANY = int(dns.rdatatype.ANY)
 ADDRESSES_LABEL = "addr"
 SERVER_LABEL = "ns"
 MAX_WEIGHT = 65_535
+# HAProxy divides a weight by this number, and rounds up.
+_HAPROXY_STEP = 256
 
 _IN = int(dns.rdataclass.IN)
 # A pointer to the name in the question. So the owner has the client's letter case.
@@ -110,11 +113,8 @@ class Renderer:
         return RecordSet([self._address(_ASKED_NAME, each) for each in addresses])
 
     def services(self, weights: Mapping[tuple[bytes, int], float]) -> RecordSet:
-        """Return an SRV record for each address and port; one at least.
-
-        The largest weight becomes 65,535: HAProxy divides weights by 256.
-        """
-        scale = MAX_WEIGHT / max(weights.values())
+        """Return an SRV record for each address and port; one at least."""
+        scale = _scale_of(set(weights.values()))
         records = []
         targets: dict[bytes, bytes] = {}
         for (address, port), weight in weights.items():
@@ -140,3 +140,22 @@ class Renderer:
         output = io.BytesIO()
         dns.rrset.from_text(self._origin, self._ttl_s, "IN", kind, text).to_wire(output)
         return output.getvalue()
+
+
+def _scale_of(weights: set[float]) -> float:
+    """Return the smallest factor with which HAProxy, too, sees the weights' proportion.
+
+    Large weights hurt nginx: after a failure an instance regains one unit of weight per
+    call, and a consistent hash has 160 points per unit.
+
+    In lowest terms, let the largest weight be n. HAProxy reads n from 256 (n - 1) + 1
+    on. So 1 : 1 stays 1 : 1, and 1 : 3 becomes 171 : 513. A proportion that is too fine
+    for HAProxy gets the whole range.
+    """
+    largest = max(weights)
+    for steps in range(1, MAX_WEIGHT // _HAPROXY_STEP + 1):
+        terms = (weight * steps / largest for weight in weights)
+        if all(isclose(term, round(term)) for term in terms):
+            unit = _HAPROXY_STEP * (steps - 1) // steps + 1
+            return unit * steps / largest
+    return MAX_WEIGHT / largest

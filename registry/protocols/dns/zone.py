@@ -130,7 +130,7 @@ class Zone:
         listing = self._listings.of(names, tag, kind)
         if listing.records is not None:
             return listing.records
-        return Lack.NO_DATA if listing.is_complete else Lack.UNKNOWN
+        return Lack.UNKNOWN if listing.is_unknown else Lack.NO_DATA
 
     def _address(self, address: bytes, kind: int) -> Found:
         if address and kind in (ANY, A if len(address) == 4 else AAAA):

@@ -2,6 +2,7 @@
 
 import asyncio
 
+import pytest
 from structlog.testing import capture_logs
 
 from registry.health.probes.causes import NAME_NOT_FOUND, NAME_SERVER_SILENT
@@ -41,12 +42,23 @@ async def test_only_a_name_that_does_not_exist_makes_an_empty_list() -> None:
     assert bed.hosts.counters()["registry_host_names_unresolved"] == 1
 
 
-def test_other_instances_are_listed_while_a_name_is_resolved() -> None:
+@pytest.mark.parametrize(
+    ("address", "kind", "other_kind"),
+    [("10.0.0.2", "A", "AAAA"), ("fd00::2", "AAAA", "A")],
+)
+async def test_an_unresolved_name_fails_no_question_about_the_other_instances(
+    address: str, kind: str, other_kind: str
+) -> None:
     bed = DnsBed()
     bed.add("web-1")
-    bed.add("10.0.0.2")
+    bed.add(address)
+    assert (bed.found(WEB, kind), bed.found(WEB, other_kind)) == ([address], "NODATA")
 
-    assert bed.found(WEB) == ["10.0.0.2"]
+    bed.resolver.names["web-1"] = NAME_SERVER_SILENT
+    async with bed.running():
+        await until(lambda: bed.hosts.failing == 1)
+
+    assert (bed.found(WEB, kind), bed.found(WEB, other_kind)) == ([address], "NODATA")
 
 
 async def test_the_addresses_of_a_host_share_its_weight() -> None:
@@ -58,9 +70,9 @@ async def test_the_addresses_of_a_host_share_its_weight() -> None:
         await until(lambda: bed.found(WEB, "AAAA") == ["fd00::1"])
 
     assert bed.found(WEB, "SRV") == [
-        "1 32768 80 0a000001.addr.consul.",
-        "1 32768 80 0a000002.addr.consul.",
-        "1 65535 80 0a000003.addr.consul.",
+        "1 129 80 0a000001.addr.consul.",
+        "1 129 80 0a000002.addr.consul.",
+        "1 258 80 0a000003.addr.consul.",
     ]
 
 

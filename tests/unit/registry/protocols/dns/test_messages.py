@@ -43,15 +43,21 @@ def test_srv_targets_stand_in_the_additional_section_and_resolve() -> None:
 @pytest.mark.parametrize(
     ("weights", "expected"),
     [
-        ((1, 1), {1: 65_535, 2: 65_535}),
-        ((1, 3), {1: 21_845, 2: 65_535}),
+        ((1, 1), {1: 1, 2: 1}),
+        ((100, 100), {1: 1, 2: 1}),
+        # HAProxy divides by 256 and rounds up.
+        ((1, 3), {1: 171, 2: 513}),
+        ((10, 90), {1: 228, 2: 2_052}),
+        ((20, 30, 50), {1: 410, 2: 615, 3: 1_025}),
+        ((1, 255), {1: 255, 2: 65_025}),
+        ((1, 256), {1: 256, 2: 65_535}),
         ((1, 65_535), {1: 1, 2: 65_535}),
-        ((0, 5), {2: 65_535}),
-        ((0, 0), {1: 65_535, 2: 65_535}),
+        ((0, 5), {2: 1}),
+        ((0, 0), {1: 1, 2: 1}),
     ],
 )
-def test_weights_are_scaled_and_0_is_the_reserve(
-    weights: tuple[int, int], expected: dict[int, int]
+def test_weights_are_as_small_as_haproxy_allows_and_0_is_the_reserve(
+    weights: tuple[int, ...], expected: dict[int, int]
 ) -> None:
     bed = DnsBed()
     for number, weight in enumerate(weights, start=1):
