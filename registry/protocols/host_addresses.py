@@ -7,6 +7,8 @@ each look-up its deadline, and keeps an answer for its TTL, at least 5 s.
 All protocols of a replica share one object. It is idle until one of them calls ``use``:
 no name server is asked unless a protocol needs addresses.
 
+Where DNS is served, names in its zone go to ``own_zone`` instead of a name server.
+
 There is one entry for each host name in the catalog, whose limits bound them.
 """
 
@@ -53,6 +55,20 @@ class NameResolver(Protocol):
     async def close(self) -> None: ...
 
 
+class OwnZone(Protocol):
+    """Resolves the names that this replica serves itself."""
+
+    def has(self, host: str) -> bool: ...
+
+    def look_up(self, host: str) -> None:
+        """Call ``HostAddresses.resolved`` soon, and whenever the result may differ."""
+
+    def forget(self, host: str) -> None: ...
+
+    def changed(self, name: str) -> None:
+        """Note that the look-up of a host outside the zone has a new result."""
+
+
 def system_resolver() -> NameResolver:
     """Return a resolver that allows all networks, as nothing connects to the result."""
     return Resolver(NetworkRules(allow=(), deny=()))
@@ -68,13 +84,16 @@ def packed_address(host: str) -> bytes | None:
         return socket.inet_pton(
             socket.AF_INET6 if ":" in host else socket.AF_INET, host
         )
-    except OSError:
+    except (OSError, ValueError):
         return None
 
 
 @dataclass(slots=True)
 class _Host:
     instances: set[Key] = field(default_factory=set)
+    # How many descriptions of nodes have this host as their address.
+    nodes: int = 0
+    is_in_own_zone: bool = False
     addresses: Addresses | None = None
     # Why the last look-up failed; empty if it did not.
     failure: str = ""
@@ -109,6 +128,8 @@ class HostAddresses(Listener):
         self._is_used = asyncio.Event()
         # Each callback gets the instances whose host has got other addresses.
         self.on_change: list[Callable[[list[Key]], None]] = []
+        # It must be set before the first host is followed.
+        self.own_zone: OwnZone | None = None
         # Rises whenever ``of`` may answer differently for a registered host.
         self.version = 0
         # The names whose last look-up failed.
@@ -195,24 +216,43 @@ class HostAddresses(Listener):
         finally:
             await resolver.close()
 
+    def count_node(self, name: str, change: int) -> None:
+        """Follow a host for one node more (1) or less (-1), also without instances."""
+        if packed_address(name) is None:
+            host = self._look_up_soon(name) if change > 0 else self._hosts[name]
+            host.nodes += change
+            self._drop_if_unused(name, host)
+
     def _follow(self, key: Key) -> None:
         name = key[1]
         if packed_address(name) is not None:
             return
-        host = self._hosts.get(name)
         if self._catalog.count_at(key):
-            if host is None:
-                host = self._hosts[name] = _Host()
-            host.instances.add(key)
             # A container that registers again often has a new address.
+            self._look_up_soon(name).instances.add(key)
+        elif (host := self._hosts.get(name)) is not None:
+            host.instances.discard(key)
+            self._drop_if_unused(name, host)
+
+    def _look_up_soon(self, name: str) -> _Host:
+        host = self._hosts.get(name)
+        if host is None:
+            host = self._hosts[name] = _Host()
+        if self.own_zone is not None and self.own_zone.has(name):
+            host.is_in_own_zone = True
+            self.own_zone.look_up(name)
+        else:
             self._urgent[name] = None
             self._has_urgent.set()
-        elif host is not None:
-            host.instances.discard(key)
-            if not host.instances:
-                self.failing -= bool(host.failure)
-                del self._hosts[name]
-                self._urgent.pop(name, None)
+        return host
+
+    def _drop_if_unused(self, name: str, host: _Host) -> None:
+        if not host.instances and not host.nodes:
+            self.failing -= bool(host.failure)
+            del self._hosts[name]
+            self._urgent.pop(name, None)
+            if self.own_zone is not None:
+                self.own_zone.forget(name)
 
     async def _look_up_urgent(
         self, resolver: NameResolver, group: asyncio.TaskGroup
@@ -234,7 +274,7 @@ class HostAddresses(Listener):
         places = asyncio.Semaphore(MAX_AT_ONCE)
         while True:
             await asyncio.sleep(self._refresh_s)
-            for name in list(self._hosts):
+            for name in [n for n, h in self._hosts.items() if not h.is_in_own_zone]:
                 await places.acquire()
                 task = group.create_task(self._look_up(resolver, name))
                 task.add_done_callback(lambda _: places.release())
@@ -252,10 +292,18 @@ class HostAddresses(Listener):
         except NotReached as error:
             failure = error.cause
             addresses = () if failure == NAME_NOT_FOUND else None
+        self.resolved(name, addresses, failure)
+
+    def resolved(self, name: str, addresses: Addresses | None, failure: str) -> None:
+        """Take the result of a look-up; see ``of`` and ``failure_of``."""
         host = self._hosts.get(name)
-        if host is None:
+        if host is None or (addresses, failure) == (host.addresses, host.failure):
             return
-        if failure and not host.failure:
+        if self.own_zone is not None and not host.is_in_own_zone:
+            self.own_zone.changed(name)
+        if failure and not host.failure and not host.instances:
+            log.warning("Host of a node has no address", host=name, reason=failure)
+        elif failure and not host.failure:
             log.warning(
                 "Host of an instance has no address",
                 host=name,

@@ -11,6 +11,7 @@ import dns.rcode
 import msgspec
 
 from registry.catalog.commands import Key, Register, needing
+from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code
 from registry.config.settings import Config, DnsConfig
 from registry.health.probes.causes import NotReached
@@ -48,11 +49,19 @@ class ScriptedResolver:
 
 
 class DnsBed:
-    def __init__(self, *, zone: str = "consul", ttl_s: int = 0) -> None:
+    def __init__(
+        self,
+        *,
+        zone: str = "consul",
+        ttl_s: int = 0,
+        machine: CatalogMachine | None = None,
+    ) -> None:
+        """With ``machine``, it serves that empty catalog instead of its driver's."""
         self.driver = CatalogDriver()
+        self.machine = machine or self.driver.machine
         self.resolver = ScriptedResolver()
         self.is_caught_up = True
-        catalog = self.driver.catalog
+        catalog = self.machine.catalog
         pacer = stepping_pacer()
         self.hosts = HostAddresses(
             catalog, pacer, lambda: self.resolver, refresh_s=0.01
@@ -66,7 +75,7 @@ class DnsBed:
             view=lambda: SimpleNamespace(caught_up=self.is_caught_up),
         )
         self.server = DnsServer(context)
-        self.driver.machine.listeners += (self.server, self.hosts)
+        self.machine.listeners += (self.server, self.hosts)
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
@@ -102,7 +111,7 @@ class DnsBed:
 
     def restore(self, other: "DnsBed") -> None:
         """Install a snapshot of another catalog."""
-        for _ in self.driver.machine.restore(iter(other.driver.machine.snapshot())):
+        for _ in self.machine.restore(iter(other.machine.snapshot())):
             pass
 
     def ask(

@@ -1,8 +1,9 @@
 """The listed instances of a service as records, rendered once for each change."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
+from heapq import nsmallest
 from random import randrange
 from sys import getsizeof
 
@@ -18,6 +19,8 @@ MAX_TAGS_BYTES = 8 * 1024**2
 _ENTRY_BYTES = 1_024
 # More instances do not fit into any message: 64 KiB hold about 4,090 A records.
 MAX_INSTANCES = 4_096
+# The names and addresses that are followed from one host in our own zone.
+MAX_FOLLOWED = 64
 
 # The lengths of the addresses that a type of question asks for.
 _ADDRESS_BYTES = {A: (4,), AAAA: (16,), ANY: (4, 16)}
@@ -39,6 +42,8 @@ class Listing:
     is_unknown: bool
     # The version of ``HostAddresses``; None if no instance has a host name.
     hosts_version: int | None
+    # The hosts of the instances, up to ``MAX_FOLLOWED``.
+    hosts: tuple[str, ...]
 
 
 class Listings:
@@ -77,8 +82,23 @@ class Listings:
         if found is None or found.hosts_version not in (None, self._hosts.version):
             found = self._render(self._chosen(names, tag, kind), kind)
             size_bytes = 0 if found.records is None else found.records.size_bytes
+            size_bytes += getsizeof(found.hosts)
             self._listings.put(key, (stamp, found), size_bytes)
         return found
+
+    def hosts(self, names: Names, tag: str) -> tuple[str, ...]:
+        """Return the hosts of listed instances, which need not be resolved."""
+        cached = self._listings.get((names, tag, A))
+        if cached and cached[0] == [*map(self._catalog.service_index, names)]:
+            return cached[1].hosts
+        return self.of(names, tag, A).hosts
+
+    def of_hosts(self, hosts: tuple[str, ...], kind: int) -> Listing:
+        """Return the address records of a node. They are not cached."""
+        found = [*map(self._hosts.of, hosts)] if kind in _ADDRESS_BYTES else []
+        records = self._addresses(filter(None, found), kind) if found else None
+        is_unknown = None in found and not any(found)
+        return Listing(records, is_unknown, self._hosts.version, hosts)
 
     def tags(self, names: Names) -> frozenset[str]:
         """Return the tags of all instances, listed or not, in lower case."""
@@ -129,15 +149,17 @@ class Listings:
             version = self._hosts.version
             if (addresses := self._hosts.of(each.host)) is not None:
                 found.append((each, addresses))
-        records = self._services(found) if kind == SRV else self._addresses(found, kind)
+        if kind == SRV:
+            records = self._services(found)
+        else:
+            records = self._addresses((each for _, each in found), kind)
         is_unknown = len(found) < len(listed) and not any(each for _, each in found)
-        return Listing(records, is_unknown, version)
+        hosts = nsmallest(MAX_FOLLOWED, {each.host for each in listed})
+        return Listing(records, is_unknown, version, tuple(hosts))
 
-    def _addresses(
-        self, found: Sequence[tuple[Registration, Addresses]], kind: int
-    ) -> RecordSet | None:
+    def _addresses(self, found: Iterable[Addresses], kind: int) -> RecordSet | None:
         sizes = _ADDRESS_BYTES[kind]
-        distinct = {a: None for _, each in found for a in each if len(a) in sizes}
+        distinct = {a: None for each in found for a in each if len(a) in sizes}
         return self._renderer.addresses(distinct) if distinct else None
 
     def _services(
@@ -151,6 +173,8 @@ class Listings:
                 target = (address, registration.port)
                 share = (registration.weight or 1) / len(usable)
                 weights[target] = weights.get(target, 0.0) + share
+            if len(weights) >= MAX_INSTANCES:
+                break
         return self._renderer.services(weights) if weights else None
 
 

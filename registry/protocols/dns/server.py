@@ -1,13 +1,16 @@
 """Wires the parts of DNS, and opens its port."""
 
+import asyncio
 import socket
 from contextlib import ExitStack
 
-from registry.catalog.commands import Key
+from registry.catalog.commands import InstanceKey, Key
 from registry.catalog.machine import Listener
 from registry.config.settings import Address
 from registry.protocols import listening
 from registry.protocols.dns.listings import Listings
+from registry.protocols.dns.node_names import NodeNames
+from registry.protocols.dns.own_hosts import OwnHosts
 from registry.protocols.dns.records import Renderer
 from registry.protocols.dns.responder import Responder
 from registry.protocols.dns.service_names import ServiceNames
@@ -25,13 +28,14 @@ class DnsServer(Listener):
     def __init__(self, context: Context) -> None:
         config, catalog, hosts = context.config, context.catalog, context.hosts
         renderer = Renderer(config.dns.zone, config.dns.ttl_seconds)
-        hosts.use()
         self._services = services = ServiceNames(catalog, context.pacer)
+        self._nodes = nodes = NodeNames(catalog, hosts, context.pacer)
         self._listings = Listings(catalog, hosts, renderer)
         zone = Zone(
             name=config.dns.zone,
             datacenter=config.consul.datacenter,
             services=services,
+            nodes=nodes,
             listings=self._listings,
             renderer=renderer,
         )
@@ -41,6 +45,13 @@ class DnsServer(Listener):
                 return self._restores, catalog.index, hosts.version
             return None
 
+        def knows_all_names() -> bool:
+            return version() is not None and nodes.scan.is_done
+
+        self._own_hosts = OwnHosts(zone, hosts, context.pacer, knows_all_names)
+        nodes.on_change.append(self._own_hosts.changed)
+        hosts.own_zone = self._own_hosts
+        hosts.use()
         self._restores = 0
         self.responder = Responder(zone, renderer.soa, version)
         self._udp: UdpServer | None = None
@@ -56,16 +67,26 @@ class DnsServer(Listener):
 
     async def run(self) -> None:
         """Follow the catalog, until cancelled."""
-        await self._services.scan.run()
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._services.scan.run())
+            group.create_task(self._nodes.scan.run())
+            group.create_task(self._own_hosts.run())
 
     def changed(self, keys: list[Key]) -> None:
         for key in keys:
             self._services.follow(key[0])
+            self._own_hosts.changed(key[0])
+
+    def instances_changed(self, keys: list[InstanceKey]) -> None:
+        for key in keys:
+            self._nodes.follow(key)
 
     def restored(self) -> None:
         self._restores += 1
         self._services.restored()
+        self._nodes.restored()
         self._listings.restored()
+        self._own_hosts.restored()
 
     async def close(self) -> None:
         udp, tcp, self._udp, self._tcp = self._udp, self._tcp, None, None

@@ -3,6 +3,7 @@
     ZONE                                SOA, NS
     ns.ZONE                             the address at which this replica was asked
     HEX.addr[.DC].ZONE                  that address: the target of an SRV record
+    NODE.node[.DC].ZONE                 the address of a node, whatever its health
     [TAG.]NAME.service[.DC].ZONE        listed instances
     _NAME._TAG[.service][.DC].ZONE      the same by RFC 2782; the tag ``tcp`` means all
 
@@ -12,9 +13,12 @@ A name that only has names below it exists, too (RFC 8020): resolvers ask for
 
 import re
 from enum import Enum
+from ipaddress import ip_address
+from typing import NamedTuple
 
 from registry.protocols.dns import listings
-from registry.protocols.dns.listings import Listings
+from registry.protocols.dns.listings import Listings, Names
+from registry.protocols.dns.node_names import NodeNames, dns_name
 from registry.protocols.dns.records import (
     AAAA,
     ADDRESSES_LABEL,
@@ -29,7 +33,9 @@ from registry.protocols.dns.records import (
 from registry.protocols.dns.service_names import ServiceNames
 
 SERVICES_LABEL = "service"
+NODES_LABEL = "node"
 
+_BRANCHES = (SERVICES_LABEL, NODES_LABEL, ADDRESSES_LABEL)
 _ANY_TAG = ("_tcp", "_udp")
 _HEX_ADDRESS = re.compile(r"[0-9a-f]{8}|[0-9a-f]{32}")
 
@@ -44,7 +50,19 @@ class Lack(Enum):
     UNKNOWN = "unknown"
 
 
+class _Instances(NamedTuple):
+    names: Names
+    # Empty: all instances.
+    tag: str = ""
+
+
+class _Node(NamedTuple):
+    hosts: tuple[str, ...]
+
+
 Found = RecordSet | Lack
+# What a name stands for. Bytes are an IP address.
+_Meaning = _Instances | _Node | bytes | Lack
 
 
 class Zone:
@@ -56,12 +74,14 @@ class Zone:
         name: str,
         datacenter: str,
         services: ServiceNames,
+        nodes: NodeNames,
         listings: Listings,
         renderer: Renderer,
     ) -> None:
         self._labels = tuple(name.split("."))
         self._datacenter = datacenter
         self._services = services
+        self._nodes = nodes
         self._listings = listings
         self._renderer = renderer
         soa = RecordSet([renderer.soa])
@@ -78,59 +98,96 @@ class Zone:
             return self._apex.get(kind, Lack.NO_DATA)
         if labels == (SERVER_LABEL,):
             return self._address(own_address, kind)
-        found = self._in_datacenter(labels, kind)
+        match self._meaning(labels):
+            case Lack() as lack:
+                return lack
+            case bytes() as address:
+                return self._address(address, kind)
+            case _Node(hosts):
+                listing = self._listings.of_hosts(hosts, kind)
+            case _Instances(names, tag) if kind in listings.TYPES:
+                listing = self._listings.of(names, tag, kind)
+            case _:
+                return Lack.NO_DATA
+        return listing.records or (Lack.UNKNOWN if listing.is_unknown else Lack.NO_DATA)
+
+    def own_labels(self, host: str) -> tuple[str, ...] | None:
+        """Return the relative name of a host that names a service, node or address.
+
+        None for other hosts, also in the zone: with the zone ``example.com``, another
+        name server may know ``db.example.com``.
+        """
+        labels = self.relative(tuple(dns_name(host).split("."))) or ()
+        inner = labels[:-1] if labels[-1:] == (self._datacenter,) else labels
+        is_own = len(inner) > 1 and (inner[-1] in _BRANCHES or inner[-1][:1] == "_")
+        return labels if is_own else None
+
+    def hosts_at(self, labels: tuple[str, ...]) -> tuple[str, ...]:
+        """Return the IP addresses and host names that a relative name points to."""
+        match self._meaning(labels):
+            case bytes() as address:
+                return (str(ip_address(address)),)
+            case _Node(hosts):
+                return hosts
+            case _Instances(names, tag):
+                return self._listings.hosts(names, tag)
+        return ()
+
+    def _meaning(self, labels: tuple[str, ...]) -> _Meaning:
+        found = self._in_datacenter(labels)
         if found is Lack.NO_NAME and labels[-1] == self._datacenter:
-            return self._in_datacenter(labels[:-1], kind)
+            return self._in_datacenter(labels[:-1])
         return found
 
-    def _in_datacenter(self, labels: tuple[str, ...], kind: int) -> Found:
-        if not labels or labels in ((SERVICES_LABEL,), (ADDRESSES_LABEL,)):
+    def _in_datacenter(self, labels: tuple[str, ...]) -> _Meaning:
+        if not labels or (len(labels) == 1 and labels[0] in _BRANCHES):
             return Lack.NO_DATA
         last = labels[-1]
         if last == SERVICES_LABEL:
-            return self._service(labels[:-1], kind)
+            return self._service(labels[:-1])
+        if last == NODES_LABEL:
+            return self._node(".".join(labels[:-1]))
         if last == ADDRESSES_LABEL:
             if len(labels) == 2 and _HEX_ADDRESS.fullmatch(labels[0]):
-                return self._address(bytes.fromhex(labels[0]), kind)
+                return bytes.fromhex(labels[0])
         elif last.startswith("_"):
-            return self._by_rfc_2782(labels, kind)
+            return self._by_rfc_2782(labels)
         return Lack.NO_NAME
 
-    def _service(self, labels: tuple[str, ...], kind: int) -> Found:
+    def _node(self, name: str) -> _Meaning:
+        if not self._nodes.scan.is_done:
+            return Lack.UNKNOWN
+        if hosts := self._nodes.hosts_of(name):
+            return _Node(hosts)
+        return Lack.NO_DATA if self._nodes.dotted.is_parent(name) else Lack.NO_NAME
+
+    def _service(self, labels: tuple[str, ...]) -> _Meaning:
         """Names and tags may have dots: the longest name of a service wins."""
         whole = ".".join(labels)
         if names := self._services.spellings(whole):
-            return self._instances(names, "", kind)
-        is_parent = self._services.is_parent(whole)
+            return _Instances(names)
+        is_parent = self._services.dotted.is_parent(whole)
         for cut in range(1, len(labels)):
             if names := self._services.spellings(".".join(labels[cut:])):
                 tag, tags = ".".join(labels[:cut]), self._listings.tags(names)
                 if tag in tags:
-                    return self._instances(names, tag, kind)
+                    return _Instances(names, tag)
                 ending = f".{tag}"
                 is_parent = is_parent or any(each.endswith(ending) for each in tags)
-        found = self._by_rfc_2782(labels, kind)
+        found = self._by_rfc_2782(labels)
         return Lack.NO_DATA if found is Lack.NO_NAME and is_parent else found
 
-    def _by_rfc_2782(self, labels: tuple[str, ...], kind: int) -> Found:
+    def _by_rfc_2782(self, labels: tuple[str, ...]) -> _Meaning:
         name, protocol = ".".join(labels[:-1]), labels[-1]
         if not protocol.startswith("_") or protocol == "_":
             return Lack.NO_NAME
         if name.startswith("_") and (names := self._services.spellings(name[1:])):
             if protocol in _ANY_TAG:
-                return self._instances(names, "", kind)
+                return _Instances(names)
             if protocol[1:] in self._listings.tags(names):
-                return self._instances(names, protocol[1:], kind)
-        is_parent = not name or self._services.is_parent(name)
+                return _Instances(names, protocol[1:])
+        is_parent = not name or self._services.dotted.is_parent(name)
         return Lack.NO_DATA if is_parent else Lack.NO_NAME
-
-    def _instances(self, names: tuple[str, ...], tag: str, kind: int) -> Found:
-        if kind not in listings.TYPES:
-            return Lack.NO_DATA
-        listing = self._listings.of(names, tag, kind)
-        if listing.records is not None:
-            return listing.records
-        return Lack.UNKNOWN if listing.is_unknown else Lack.NO_DATA
 
     def _address(self, address: bytes, kind: int) -> Found:
         if address and kind in (ANY, A if len(address) == 4 else AAAA):

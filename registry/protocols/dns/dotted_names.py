@@ -1,0 +1,23 @@
+"""Tells which names only exist because there are names below them (RFC 8020)."""
+
+from bisect import bisect_left
+
+
+class DottedNames:
+    def __init__(self) -> None:
+        # Written backwards, and sorted.
+        self._names: list[str] = []
+
+    def is_parent(self, name: str) -> bool:
+        """True if a name ends in a dot and this name."""
+        ending = f".{name}"[::-1]
+        at = bisect_left(self._names, ending)
+        return at < len(self._names) and self._names[at].startswith(ending)
+
+    def update(self, name: str, *, exists: bool) -> None:
+        """Add or remove a name. A name without a dot is ignored."""
+        if "." in name:
+            backwards = name[::-1]
+            at = bisect_left(self._names, backwards)
+            was_there = self._names[at : at + 1] == [backwards]
+            self._names[at : at + was_there] = [backwards] if exists else []

@@ -1,0 +1,162 @@
+"""Finds the nodes that Consul's ``catalog/nodes`` lists, by a DNS name.
+
+Each instance and each record of a machine describes one node. Most instances only say
+that their host is a node, so these are merely counted.
+"""
+
+from collections import Counter
+from collections.abc import Callable
+from enum import IntEnum
+from typing import NamedTuple, TypeVar
+
+import orjson
+
+from registry.catalog.commands import InstanceKey
+from registry.catalog.indexes import host_value
+from registry.catalog.records import instance_key
+from registry.catalog.views import Catalog
+from registry.http.access.grants import EVERY
+from registry.model import Registration
+from registry.pacer import Pacer
+from registry.protocols.catalog_scan import CatalogScan
+from registry.protocols.dns.dotted_names import DottedNames
+from registry.protocols.host_addresses import HostAddresses, packed_address
+
+# Annotations that Consul's API writes. They are stored in the log, and never change.
+_NODE = "consul.node"
+_NODE_ADDRESS = "consul.node_address"
+_TAGGED_ADDRESSES = "consul.node_tagged_addresses"
+# The tagged addresses that Consul's DNS prefers, with their lengths in bytes.
+_PREFERRED = {"lan_ipv4": 4, "lan_ipv6": 16}
+
+_T = TypeVar("_T")
+
+
+class Rank(IntEnum):
+    """Of several descriptions the lowest counts, as in ``catalog/nodes``.
+
+    So a token for some services cannot move a node of a token for all services.
+    """
+
+    RECORD_FOR_ALL = 0
+    RECORD_FOR_SOME = 1
+    INSTANCE = 2
+    # It holds only checks or a maintenance, or has no address.
+    OTHER_RECORD = 3
+
+
+class Node(NamedTuple):
+    rank: Rank
+    # As ``dns_name`` returns it.
+    name: str
+    # IP addresses or host names.
+    hosts: tuple[str, ...]
+
+
+def dns_name(host: str) -> str:
+    """Return a host or the name of a node as it stands in a question."""
+    return host_value(host).removesuffix(".")
+
+
+class NodeNames:
+    """Knows all nodes while ``scan.is_done``."""
+
+    def __init__(self, catalog: Catalog, hosts: HostAddresses, pacer: Pacer) -> None:
+        self._catalog = catalog
+        self._hosts = hosts
+        # A text is the host of an instance that says no more about its node.
+        self._by_key: dict[InstanceKey, Node | str] = {}
+        self._plain: Counter[str] = Counter()
+        self._described: dict[str, Counter[Node]] = {}
+        self.dotted = DottedNames()
+        self.scan = CatalogScan(self._visit, pacer.lane("DNS names"))
+        # Each callback gets the name of a node that may have come, moved or gone.
+        self.on_change: list[Callable[[str], None]] = []
+
+    def hosts_of(self, name: str) -> tuple[str, ...]:
+        """Return the IP addresses or host names of a node; none if it is unknown."""
+        name = host_value(name)
+        nodes = list(self._described.get(name, ()))
+        if name in self._plain:
+            nodes.append(Node(Rank.INSTANCE, name, (name,)))
+        return min(nodes).hosts if nodes else ()
+
+    def restored(self) -> None:
+        """Follow a new catalog."""
+        catalog = self._catalog
+        records = [instance_key(r.registration) for r in catalog.machine_records()]
+        # The scan begins at the end, so hosts that stay keep their addresses.
+        self.scan.begin([*self._by_key, *catalog.keys(), *records])
+
+    def follow(self, key: InstanceKey) -> None:
+        """Note that an instance or a record may have come, changed or gone."""
+        catalog = self._catalog
+        found = catalog.instance_at(key) if key[0] else catalog.machine_record(key)
+        node = None if found is None else _node_of(found.registration)
+        former = self._by_key.get(key)
+        if node == former:
+            return
+        if node is None:
+            del self._by_key[key]
+        else:
+            self._by_key[key] = node
+            self.count(node, 1)
+        if former is not None:
+            self.count(former, -1)
+
+    def count(self, node: Node | str, change: int) -> None:
+        """Add a description of a node (1), or take it back (-1)."""
+        if isinstance(node, str):
+            name = node
+            _add(self._plain, name, change)
+        else:
+            name = node.name
+            _add(self._described.setdefault(name, Counter()), node, change)
+            if not self._described[name]:
+                del self._described[name]
+            for host in node.hosts:
+                self._hosts.count_node(host, change)
+        self.dotted.update(name, exists=name in self._plain or name in self._described)
+        for tell in self.on_change:
+            tell(name)
+
+    def _visit(self, key: InstanceKey) -> None:
+        self.follow(key)
+        if len(key) == 3:
+            for slot in self._catalog.slots_at(key):
+                self.follow(slot.instance_key)
+
+
+def _add(counts: Counter[_T], key: _T, change: int) -> None:
+    counts[key] += change
+    if not counts[key]:
+        del counts[key]
+
+
+def _node_of(registration: Registration) -> Node | str:
+    annotations, host = dict(registration.annotations), registration.host
+    if registration.name:
+        name = dns_name(annotations.get(_NODE) or host)
+        address = annotations.get(_NODE_ADDRESS) or host
+        if name == address == host:
+            return host
+        return Node(Rank.INSTANCE, name, (address,))
+    name = dns_name(registration.machine[0])
+    if not host or _NODE not in annotations:
+        return Node(Rank.OTHER_RECORD, name, (host or name,))
+    rank = Rank.RECORD_FOR_ALL if EVERY in registration.tags else Rank.RECORD_FOR_SOME
+    return Node(rank, name, _with_tagged(host, annotations.get(_TAGGED_ADDRESSES, "")))
+
+
+def _with_tagged(host: str, tagged_json: str) -> tuple[str, ...]:
+    """Return a node's hosts: a tagged address replaces the main one of its family."""
+    try:
+        tagged = orjson.loads(tagged_json)
+    except orjson.JSONDecodeError:
+        return (host,)
+    by_size = {len(packed_address(host) or b""): host}
+    for tag, size in _PREFERRED.items():
+        text = tagged.get(tag) if isinstance(tagged, dict) else None
+        if isinstance(text, str) and len(packed_address(text) or b"") == size:
+            by_size[size] = text
+    return tuple(by_size.values())

@@ -1,0 +1,115 @@
+"""Resolves the hosts that are names in our own zone, such as ``db1.node.consul``.
+
+The machine's resolver either does not know the zone, or forwards to us. So such a host
+is resolved from the catalog, and again whenever a name on its way changes. The result
+goes to ``HostAddresses``, where DNS, xDS and ``why`` find it like any other.
+
+A look-up follows the whole chain itself, and never uses the result of another one.
+Otherwise two names that point at each other would keep a former address alive.
+"""
+
+import asyncio
+from collections import OrderedDict
+from collections.abc import Callable
+
+from registry.health.probes.resolver import MAX_ADDRESSES
+from registry.pacer import Pacer
+from registry.protocols.dns.listings import MAX_FOLLOWED
+from registry.protocols.dns.node_names import dns_name
+from registry.protocols.dns.zone import Zone
+from registry.protocols.host_addresses import HostAddresses, packed_address
+
+NOT_IN_CATALOG = "it leads to no address in the catalog"
+_POLL_S = 0.05
+
+
+class OwnHosts:
+    """The ``OwnZone`` of ``HostAddresses``."""
+
+    def __init__(
+        self,
+        zone: Zone,
+        hosts: HostAddresses,
+        pacer: Pacer,
+        is_ready: Callable[[], bool],
+    ) -> None:
+        self._zone = zone
+        self._hosts = hosts
+        self._is_ready = is_ready
+        self._lane = pacer.lane("host addresses")
+        self._due: OrderedDict[str, None] = OrderedDict()
+        self._has_due = asyncio.Event()
+        # The labels of all names on the way of each host, and the reverse. Labels, as
+        # it depends on the catalog which part of a name is the service.
+        self._labels: dict[str, tuple[str, ...]] = {}
+        self._dependents: dict[str, set[str]] = {}
+
+    def has(self, host: str) -> bool:
+        return self._zone.own_labels(host) is not None
+
+    def look_up(self, host: str) -> None:
+        self._due[host] = None
+        self._has_due.set()
+
+    def forget(self, host: str) -> None:
+        self._due.pop(host, None)
+        for label in self._labels.pop(host, ()):
+            dependents = self._dependents.get(label, set())
+            dependents.discard(host)
+            if not dependents:
+                self._dependents.pop(label, None)
+
+    def changed(self, name: str) -> None:
+        """Resolve the hosts again that may lead to this service, node or host."""
+        if self._dependents:
+            for host in self._dependents.pop(_labels_of(name)[0], ()):
+                self.look_up(host)
+
+    def restored(self) -> None:
+        """Resolve all hosts again."""
+        for host in self._labels:
+            self.look_up(host)
+
+    async def run(self) -> None:
+        """Resolve hosts, until cancelled."""
+        while True:
+            await self._has_due.wait()
+            await self._lane.pause()
+            if not self._due:
+                self._has_due.clear()
+            elif self._is_ready():
+                self._resolve(next(iter(self._due)))
+            else:
+                await asyncio.sleep(_POLL_S)
+
+    def _resolve(self, host: str) -> None:
+        way = [host]
+        found: set[bytes] = set()
+        # Hosts outside the zone whose name server has not answered.
+        unknown: list[str] = []
+        for name in way:  # It grows meanwhile.
+            if (labels := self._zone.own_labels(name)) is not None:
+                way += [each for each in self._zone.hosts_at(labels) if each not in way]
+                del way[1 + MAX_FOLLOWED :]
+            elif (addresses := self._hosts.of(name)) is not None:
+                found.update(addresses)
+            else:
+                unknown.append(name)
+        self._depend(host, [name for name in way if packed_address(name) is None])
+        if found:
+            self._hosts.resolved(host, tuple(sorted(found)[:MAX_ADDRESSES]), "")
+        elif unknown:
+            self._hosts.resolved(host, None, self._hosts.failure_of(unknown[0]))
+        else:
+            self._hosts.resolved(host, (), NOT_IN_CATALOG)
+
+    def _depend(self, host: str, names: list[str]) -> None:
+        self.forget(host)
+        labels = {label for name in names for label in _labels_of(name)}
+        self._labels[host] = tuple(labels)
+        for label in labels:
+            self._dependents.setdefault(label, set()).add(host)
+
+
+def _labels_of(name: str) -> list[str]:
+    return [label.lstrip("_") for label in dns_name(name).split(".")]
