@@ -70,8 +70,10 @@ class Original(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     renewal_interval_s: int = 30
     # When the client last changed these values, by its own clock; 0 if it did not say.
     last_dirty_ms: int = 0
-    # Older versions ignore fields that they do not know, like this one.
+    # Older versions ignore fields that they do not know, like the following.
     sid: str = ""
+    # The lease that the client sent; 0 if that is the registration's TTL.
+    duration_s: int = 0
 
 
 _DECODER = msgspec.json.Decoder(Original)

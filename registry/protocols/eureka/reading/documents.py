@@ -173,6 +173,7 @@ def _fields(entry: Mirrored, heartbeat_ms: int, overridden: str) -> dict[str, An
         "secureVipAddress": said.secure_vip_address,
         "asgName": said.asg_name,
     }
+    duration_s = said.duration_s or ceil(registration.ttl_seconds)
     is_up = entry.status is EurekaStatus.UP
     return {
         "instanceId": said.instance_id,
@@ -188,7 +189,7 @@ def _fields(entry: Mirrored, heartbeat_ms: int, overridden: str) -> dict[str, An
         "dataCenterInfo": _data_center(said),
         "leaseInfo": {
             "renewalIntervalInSecs": said.renewal_interval_s,
-            "durationInSecs": ceil(registration.ttl_seconds) or ENDLESS_S,
+            "durationInSecs": duration_s or ENDLESS_S,
             "registrationTimestamp": registered_ms,
             "lastRenewalTimestamp": heartbeat_ms,
             "evictionTimestamp": 0,

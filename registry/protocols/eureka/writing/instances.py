@@ -54,9 +54,17 @@ class SentInstance:
 
     original: Original
     metadata: Mapping[str, str]
+    # The TTL of the registration.
     lease_s: float
     # This counts only if the instance has no override yet.
     override: EurekaStatus | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class _Lease:
+    duration_s: int
+    interval_s: int
+    ttl_s: float
 
 
 class _Object:
@@ -124,19 +132,19 @@ class _Object:
     def url(self, key: str) -> str:
         return self.text(key, limits.MAX_HEALTH_ENDPOINT_LENGTH)
 
-    def seconds(self, key: str, default: int) -> int:
-        """As in Eureka, 0 and less mean the default."""
+    def seconds(self, key: str) -> int | None:
+        """As in Eureka, a value that is no positive number counts as absent."""
         value = self.get(key)
         found = 0.0 if value is None else scalars.seconds(value)
         if found is None:
             found = scalars.number(value)
         if found is None:
-            raise invalid(self._prefix + key, "must be a number of seconds")
-        if found <= 0:
-            return default
-        used = max(1, int(min(found, limits.MAX_TTL_SECONDS)))
+            self.warn(key, "is ignored: it must be a number of seconds")
+        if found is None or found <= 0:
+            return None
+        used = max(1, int(min(found, _MAX_JAVA_INT)))
         if used != found:
-            rule = f"must be whole seconds from 1 to {limits.MAX_TTL_SECONDS:.0f}"
+            rule = f"must be whole seconds from 1 to {_MAX_JAVA_INT}"
             self.warn(key, f"{rule}: {used} is used")
         return used
 
@@ -161,18 +169,17 @@ def sent_instance(
         sent.finish()
         sent = _Object(_mapping(inner, "instance"), warn)
     override = _override(sent)
-    lease = sent.child("leaseInfo")
+    lease = _lease(sent.child("leaseInfo"))
     instance = SentInstance(
         _original(sent, lease, app_in_path, warn),
         sent.texts("metadata"),
-        float(lease.seconds("durationInSecs", DEFAULT_LEASE_S)),
+        lease.ttl_s,
         override,
     )
     coordinates = sent.get("isCoordinatingDiscoveryServer")
     if coordinates is not None and scalars.flag(coordinates) is not False:
         sent.warn("isCoordinatingDiscoveryServer", "is ignored: it is always false")
     sent.finish(*_SERVERS_FIELDS)
-    lease.finish(*_SERVERS_LEASE_FIELDS)
     return instance
 
 
@@ -207,7 +214,27 @@ def _override(sent: _Object) -> EurekaStatus | None:
     return None if status in (EurekaStatus.UP, EurekaStatus.UNKNOWN) else status
 
 
-def _original(sent: _Object, lease: _Object, app_in_path: str, warn: Warn) -> Original:
+def _lease(sent: _Object) -> _Lease:
+    """A lease lasts for its duration or two renewal intervals, whichever is longer.
+
+    Netflix's server keeps a lease for twice its duration, so people run clients that
+    renew only once per duration.
+    """
+    duration_s = sent.seconds("durationInSecs") or DEFAULT_LEASE_S
+    said_s = sent.seconds("renewalIntervalInSecs")
+    # A client that names only a short duration does not renew at the default interval.
+    interval_s = said_s or min(duration_s, DEFAULT_RENEWAL_INTERVAL_S)
+    ttl_s = float(min(max(duration_s, 2 * interval_s), limits.MAX_TTL_SECONDS))
+    lasts = f"the lease lasts {ttl_s:.0f} s"
+    if duration_s > ttl_s:
+        sent.warn("durationInSecs", f"is above the limit: {lasts}")
+    elif interval_s > duration_s:
+        sent.warn("renewalIntervalInSecs", f"is above durationInSecs: {lasts}")
+    sent.finish(*_SERVERS_LEASE_FIELDS)
+    return _Lease(duration_s, said_s or DEFAULT_RENEWAL_INTERVAL_S, ttl_s)
+
+
+def _original(sent: _Object, lease: _Lease, app_in_path: str, warn: Warn) -> Original:
     host_name, app = sent.required("hostName"), sent.required("app").upper()
     if app != app_in_path.upper():
         raise invalid("app", f"is {shown(app)}, but the path has {shown(app_in_path)}")
@@ -249,9 +276,8 @@ def _original(sent: _Object, lease: _Object, app_in_path: str, warn: Warn) -> Or
         country_id=sent.integer("countryId", 1),
         data_center_name=center_name,
         data_center_metadata=center_metadata,
-        renewal_interval_s=lease.seconds(
-            "renewalIntervalInSecs", DEFAULT_RENEWAL_INTERVAL_S
-        ),
+        renewal_interval_s=lease.interval_s,
+        duration_s=0 if lease.duration_s == lease.ttl_s else lease.duration_s,
         last_dirty_ms=timestamp_ms(sent.get("lastDirtyTimestamp"), warn),
         sid="" if sid in _NO_SID else sid,
     )

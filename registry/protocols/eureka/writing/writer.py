@@ -23,6 +23,7 @@ from registry.errors import RegistrationChanged, UnknownCheck, UnknownServiceId
 from registry.fields import invalid
 from registry.http.warnings import Warn
 from registry.model import (
+    COPY_MARK,
     CheckState,
     Finding,
     Registration,
@@ -180,12 +181,14 @@ class Writer(BaseWriter):
         else:
             found = self._found()
             await self._set_maintenance(found.service_id, found.name, status)
+        await self._count_as_heartbeat()
 
     async def remove_override(self, status: EurekaStatus | None) -> None:
         """End an override, if there is one. ``status`` replaces the client's status."""
         await self._catch_up()
         if self._override(self._found().service_id) is not None:
             await self._end_override(status)
+        await self._count_as_heartbeat()
 
     async def _end_override(self, status: EurekaStatus | None) -> None:
         found = self._found()
@@ -204,6 +207,15 @@ class Writer(BaseWriter):
         await self._change(
             "metadata", lambda sent: replace(sent, metadata={**sent.metadata, **pairs})
         )
+        await self._count_as_heartbeat()
+
+    async def _count_as_heartbeat(self) -> None:
+        """As in Eureka, a write to the status or the metadata renews the lease."""
+        living = self._living()
+        # `registry import` would conclude from a renewal that the service has moved.
+        if living and self._is_meant(living) and COPY_MARK not in living.metadata:
+            with suppress(UnknownServiceId):
+                await self._renew()
 
     async def _change(
         self, field: str, change: Callable[[SentInstance], SentInstance]

@@ -31,6 +31,7 @@ GIVEN_BACK: list[dict[str, Any]] = [
     {"dataCenterInfo": OWN_CENTER | {"name": "Netflix"}},
     {"dataCenterInfo": AMAZON | {"metadata": {"instance-id": "i-1"}}},
     {"leaseInfo": {"renewalIntervalInSecs": 7, "durationInSecs": 21}},
+    {"leaseInfo": {"renewalIntervalInSecs": 60, "durationInSecs": 60}},
     {"metadata": {"weight": "0", "zone": "a", "empty": "", "registry.exclusive": "on"}},
     {"isCoordinatingDiscoveryServer": "false"},
     {"lastDirtyTimestamp": "1700000000000"},

@@ -6,9 +6,10 @@ import pytest
 
 from registry.catalog.commands import Register
 from registry.errors import NoLeader, UpgradePending
-from registry.model import Status, description_of
+from registry.model import COPY_MARK, Status, description_of
 from registry.protocols.eureka.conventions import CAUSE_HEADER
 from registry.protocols.eureka.writing.writer import LATE_WITHIN_S
+from tests.integration.eureka.reading.asking import read
 from tests.integration.eureka.writing.client import (
     APP,
     INSTANCE,
@@ -179,3 +180,46 @@ async def test_a_replica_that_is_cut_off_does_not_keep_a_client_waiting() -> Non
 
         await consensus.elect()
         assert await eureka.put("") == 200
+
+
+@pytest.mark.parametrize(
+    ("duration", "interval", "ttl_s", "shown_s"),
+    [
+        (None, None, 90, 90),
+        (0, 0, 90, 90),
+        (15, 5, 15, 15),
+        (3, 3, 6, 3),
+        (10, 30, 60, 10),
+        (None, 60, 120, 90),
+        ("5", None, 10, 5),
+        (45, None, 60, 45),
+        (2**31 - 1, 2**31 - 1, 30 * 86_400, 2**31 - 1),
+    ],
+)
+async def test_a_lease_lasts_at_least_two_renewal_intervals(
+    duration: object, interval: object, ttl_s: int, shown_s: int
+) -> None:
+    async with eureka_api() as eureka:
+        lease = {"durationInSecs": duration, "renewalIntervalInSecs": interval}
+        await eureka.register(leaseInfo=lease)
+        for write in ("", "/metadata?a=b"):
+            assert await eureka.put(write) == 200
+            shown = await read(eureka.api, "instances/shop-1")
+            assert shown["leaseInfo"]["durationInSecs"] == shown_s
+            assert eureka.instance.registration.ttl_seconds == ttl_s
+
+
+@pytest.mark.parametrize("is_copy", [False, True])
+@pytest.mark.parametrize(
+    ("method", "path"),
+    [("PUT", "/status?value=UP"), ("DELETE", "/status"), ("PUT", "/metadata")],
+)
+async def test_an_update_renews_the_lease_unless_it_is_an_imported_copy(
+    method: str, path: str, is_copy: bool
+) -> None:
+    async with eureka_api() as eureka:
+        await eureka.register(metadata={COPY_MARK: "source"} if is_copy else {})
+        before = eureka.catalog.lease(OUR_ID)
+
+        assert (await eureka.api.request(method, INSTANCE + path)).status == 200
+        assert (eureka.catalog.lease(OUR_ID) == before) is is_copy
