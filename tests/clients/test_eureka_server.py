@@ -10,7 +10,7 @@ from tests.clients.eureka_server import SERVER, eureka_server
 from tests.clients.running import installed
 from tests.clients.site import Site
 from tests.integration.eureka.reading.replicas import instances_of
-from tests.integration.eureka.writing.fields import GIVEN_BACK
+from tests.integration.eureka.writing.fields import GIVEN_BACK, IDS, NO_ID
 from tests.support.processes.http import ask
 
 pytestmark = pytest.mark.clients
@@ -169,6 +169,13 @@ def compare_fields(urls: tuple[str, str]) -> None:
         write(urls, "DELETE", INSTANCE)
 
 
+def compare_ids(urls: tuple[str, str]) -> None:
+    for sent, its_id in IDS:
+        write(urls, "POST", "/apps/SHOP", {"instance": REGISTRATION | NO_ID | sent})
+        for method in ("PUT", "DELETE"):
+            write(urls, method, f"/apps/SHOP/{its_id}")
+
+
 def compare_three_instances_at_one_route(site: Site, urls: tuple[str, str]) -> None:
     for own, status in (("a", "UP"), ("b", "UP"), ("c", "STARTING"), ("c", "DOWN")):
         instance = REGISTRATION | {"instanceId": own, "status": status}
@@ -189,4 +196,5 @@ def test_our_answers_have_the_fields_and_values_of_eurekas(site: Site) -> None:
         urls = site.replica.url, theirs
         compare_one_instance(urls)
         compare_fields(urls)
+        compare_ids(urls)
         compare_three_instances_at_one_route(site, urls)

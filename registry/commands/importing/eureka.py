@@ -82,6 +82,11 @@ class _Lease(msgspec.Struct, rename="camel"):
     last_renewal_timestamp: int = 0
 
 
+class _DataCenter(msgspec.Struct):
+    name: str | None = None
+    metadata: Document | str | None = None
+
+
 class _Instance(msgspec.Struct, rename="camel"):
     """The fields that the import looks at."""
 
@@ -90,6 +95,7 @@ class _Instance(msgspec.Struct, rename="camel"):
     instance_id: str | int | None = None
     port: _Port | int | None = None
     secure_port: _Port | int | None = None
+    data_center_info: _DataCenter | None = None
     lease_info: _Lease | None = None
     metadata: Document | None = None
     overridden_status: str | None = None
@@ -292,7 +298,7 @@ def _record(document: Document) -> Registrant[Details]:
     metadata = dict(read.metadata or {})
     metadata.pop("@class", None)  # Java's class of an empty map.
     copy_mark, export_mark = metadata.pop(COPY_MARK, ""), metadata.pop(EXPORT_MARK, "")
-    app, instance_id = read.app.upper(), str(read.instance_id or read.host_name)
+    app, instance_id = read.app.upper(), _id_of(read)
     instance = {key: value for key, value in document.items() if key not in _NOT_COPIED}
     instance |= {
         "instanceId": instance_id,
@@ -318,6 +324,14 @@ def _record(document: Document) -> Registrant[Details]:
         lease_s=lease_s,
         heartbeat=lease.last_renewal_timestamp,
     )
+
+
+def _id_of(read: _Instance) -> str:
+    """Eureka lists an instance without an id if its client has sent none."""
+    center, machine = read.data_center_info, None
+    if center and center.name == "Amazon" and isinstance(center.metadata, dict):
+        machine = center.metadata.get("instance-id")
+    return str(read.instance_id or machine or read.host_name).strip()
 
 
 def _number(port: _Port | int | None) -> int:

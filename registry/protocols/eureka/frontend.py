@@ -10,7 +10,7 @@ from registry.protocols.frontend import Context, Frontend
 class EurekaFrontend(Frontend):
     def __init__(self, context: Context) -> None:
         self._reads = Reads(context)
-        self._writes = Writes(context)
+        self._writes = Writes(context, self._reads.id_behind)
 
     async def run(self) -> None:
         await self._reads.run()

@@ -74,6 +74,8 @@ class Original(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     sid: str = ""
     # The lease that the client sent; 0 if that is the registration's TTL.
     duration_s: int = 0
+    # The id that Netflix's own server would give the instance, if that is another one.
+    alias: str = ""
 
 
 _DECODER = msgspec.json.Decoder(Original)

@@ -165,6 +165,16 @@ async def test_restarted_source_ends_nothing() -> None:
         assert {request.split()[0] for request, _ in eureka.asked} == {"GET"}
 
 
+async def test_copy_without_an_id_has_that_of_its_amazon_machine() -> None:
+    center = {"name": "Amazon", "metadata": {"instance-id": "i-1"}}
+    answers = netflix({"instanceId": None, "dataCenterInfo": center})
+    async with rig_of("eureka") as rig:
+        with canned_server(answers) as eureka:
+            await rig.start(url=eureka.url)
+
+        await send(rig.here, "PUT", f"{SHOP}/i-1")
+
+
 async def test_dead_instances_that_eureka_lists_are_left_out() -> None:
     async with rig_of("eureka") as rig:
         preserved = OTHER | since(1, lastRenewalTimestamp=1)

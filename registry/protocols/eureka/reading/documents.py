@@ -213,7 +213,9 @@ def _data_center(said: Original) -> dict[str, object]:
         return {
             "@class": "com.netflix.appinfo.AmazonInfo",
             "name": "Amazon",
-            "metadata": _Texts(said.data_center_metadata),
+            "metadata": _Texts(
+                {"instance-id": said.instance_id} | said.data_center_metadata
+            ),
         }
     return {
         "@class": "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo",

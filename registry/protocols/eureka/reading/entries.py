@@ -50,6 +50,8 @@ class Names(msgspec.Struct, frozen=True, gc=False):
     address: Address
     vips: str
     secure_vips: str
+    # A second id that works in paths; usually empty.
+    alias: str = ""
 
 
 class Mirrored(msgspec.Struct, gc=False):
@@ -93,6 +95,7 @@ def entry_of(
         (said.host_name, said.port),
         said.vip_address,
         said.secure_vip_address,
+        said.alias,
     )
     status = EurekaStatus.OUT_OF_SERVICE if is_spare else _status(sighting, said.status)
     return Mirrored(sighting, names, status, changed_s)

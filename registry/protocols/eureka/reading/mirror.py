@@ -303,6 +303,8 @@ def term_of(by: By, text: str) -> Term:
 def _terms(names: Names) -> set[Term]:
     app, instance_id = names.identity
     terms = {term_of(By.APP, app), term_of(By.ID, instance_id)}
+    if names.alias:
+        terms.add(term_of(By.ID, names.alias))
     for by, vips in ((By.VIP, names.vips), (By.SECURE_VIP, names.secure_vips)):
         terms.update([term_of(by, vip.strip()) for vip in vips.split(",") if vip])
     return terms

@@ -66,6 +66,22 @@ class Reads:
         finally:
             self._answers.close()
 
+    async def id_behind(self, request: web.Request, app: str, alias: str) -> str | None:
+        """Return the id of the only instance that a write with this alias can mean."""
+        try:
+            async with asyncio.timeout(self._context.config.request_deadline_seconds):
+                await self._mirror.settle()
+        except TimeoutError:
+            return None  # After a 404 the client registers again.
+        found = [
+            entry.names
+            for entry in self._mirror.find(term_of(By.ID, alias))
+            if entry.names.identity[0] == app.upper()
+            and may(request, Right.REGISTER, entry.names.service)
+        ]
+        is_clear = len(found) == 1 and found[0].alias == alias
+        return found[0].identity[1] if is_clear else None
+
     async def _read(self, handler: Handler, request: web.Request) -> web.Response:
         context = self._context
         await context.reach()
@@ -107,7 +123,8 @@ class Reads:
 
     async def _instance(self, request: web.Request) -> web.Response:
         await self._mirror.settle()
-        wanted, app = request.match_info["id"], request.match_info.get("app", "")
+        wanted = request.match_info["id"].strip()
+        app = request.match_info.get("app", "")
         found = [
             entry
             for entry in self._mirror.find(term_of(By.ID, wanted))

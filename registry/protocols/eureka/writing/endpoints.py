@@ -1,10 +1,11 @@
 """The handlers of Eureka's writes: each parses, calls the writer and answers."""
 
+from collections.abc import Awaitable, Callable
 from functools import partial
 
 from aiohttp import web
 
-from registry.errors import EncodedBody
+from registry.errors import EncodedBody, UnknownServiceId
 from registry.http.connections.request_queue import Priority
 from registry.http.mounts import Route
 from registry.http.reading import parse
@@ -23,12 +24,16 @@ _INSTANCE = "/apps/{app}/{instance_id}"
 # Netflix's server either, unless it comes from a peer.
 _REPEATED = ("lastDirtyTimestamp", "overriddenstatus", "status")
 
+# Takes an application and an alias, and returns the id of that instance.
+IdBehind = Callable[[web.Request, str, str], Awaitable[str | None]]
+
 
 class Writes:
     """The POST, PUT and DELETE paths of one replica."""
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: Context, id_behind: IdBehind) -> None:
         self._context = context
+        self._id_behind = id_behind
 
     def routes(self) -> list[Route]:
         """Return the paths of these handlers, without the prefix."""
@@ -62,46 +67,59 @@ class Writes:
     async def _renew(self, request: web.Request) -> web.Response:
         _warn_of_options(request, *_REPEATED)
         query = request.query
-        await self._writer(request).renew(
-            instances.timestamp_ms(
-                query.get("lastDirtyTimestamp"), partial(warn, request)
-            ),
-            says_down=query.get("status", "").upper() == EurekaStatus.DOWN,
+        dirty_ms = instances.timestamp_ms(
+            query.get("lastDirtyTimestamp"), partial(warn, request)
         )
-        return web.Response()
+        says_down = query.get("status", "").upper() == EurekaStatus.DOWN
+        return await self._write(
+            request, lambda writer: writer.renew(dirty_ms, says_down=says_down)
+        )
 
     async def _cancel(self, request: web.Request) -> web.Response:
         _warn_of_options(request)
-        await self._writer(request).cancel()
-        return web.Response()
+        return await self._write(request, Writer.cancel)
 
     async def _set_override(self, request: web.Request) -> web.Response:
         _warn_of_options(request, "value", *_REPEATED)
-        writer = self._writer(request)
-        status = instances.status_of(request.query.get("value", ""), "value")
-        request[parse.SUBJECT]["status"] = status
-        await writer.set_override(status)
-        return web.Response()
+
+        async def override(writer: Writer) -> None:
+            status = instances.status_of(request.query.get("value", ""), "value")
+            request[parse.SUBJECT]["status"] = status
+            await writer.set_override(status)
+
+        return await self._write(request, override)
 
     async def _remove_override(self, request: web.Request) -> web.Response:
         _warn_of_options(request, "value", *_REPEATED)
         word = request.query.get("value") or EurekaStatus.UNKNOWN
         status = instances.status_of(word, "value")
-        is_given = status is not EurekaStatus.UNKNOWN
-        await self._writer(request).remove_override(status if is_given else None)
-        return web.Response()
+        given = None if status is EurekaStatus.UNKNOWN else status
+        return await self._write(request, lambda writer: writer.remove_override(given))
 
     async def _add_metadata(self, request: web.Request) -> web.Response:
         pairs = {key: request.query[key] for key in request.query if key != "@class"}
         if len(pairs) < len(request.query):
             warn(request, "only the first value of each key is kept, and no @class")
-        await self._writer(request).add_metadata(pairs)
+        return await self._write(request, lambda writer: writer.add_metadata(pairs))
+
+    async def _write(
+        self, request: web.Request, write: Callable[[Writer], Awaitable[None]]
+    ) -> web.Response:
+        """Write to the instance that the path names by its id, or else by its alias."""
+        # The id of a registration loses its spaces, too.
+        named = request.match_info["instance_id"].strip()
+        try:
+            await write(self._writer(request, named))
+        except UnknownServiceId:
+            meant = await self._id_behind(request, request.match_info["app"], named)
+            if meant is None:
+                raise
+            await write(self._writer(request, meant))
         return web.Response()
 
-    def _writer(self, request: web.Request, instance_id: str = "") -> Writer:
+    def _writer(self, request: web.Request, instance_id: str) -> Writer:
         """Call this after the body has arrived, because the deadline begins now."""
         app = request.match_info["app"]
-        instance_id = instance_id or request.match_info["instance_id"]
         subject = request.setdefault(parse.SUBJECT, {})
         subject["service_id"] = stored.service_id_of(app, instance_id)
         # Refuse at once: Spring abandons a heartbeat that outlasts its interval, and

@@ -85,6 +85,10 @@ class _Object:
         value = self._fields.get(lower)
         return None if _is_absent(value) else value
 
+    def has_exactly(self, key: str) -> bool:
+        """True if the key is there in this letter case, which Eureka demands."""
+        return self._sent.get(key) is not None
+
     def warn(self, key: str, what: str) -> None:
         self._warn(f"{self._prefix}{key} {what}")
 
@@ -240,9 +244,7 @@ def _original(sent: _Object, lease: _Lease, app_in_path: str, warn: Warn) -> Ori
         raise invalid("app", f"is {shown(app)}, but the path has {shown(app_in_path)}")
     center = sent.child("dataCenterInfo")
     center_name, center_metadata = _data_center(center)
-    # As Eureka's InstanceInfo.getId().
-    machine = center.child("metadata").text("instance-id")
-    default_id = machine if machine and center_name == "Amazon" else host_name
+    instance_id, alias = _ids(sent, host_name, center_name)
     port, is_enabled = _port(sent, "port", 0, is_enabled_by_default=True)
     has_port = 0 < port <= limits.MAX_PORT
     secure_port, is_secure = _port(
@@ -257,7 +259,8 @@ def _original(sent: _Object, lease: _Lease, app_in_path: str, warn: Warn) -> Ori
     sid = sent.text_if_valid("sid")
     return Original(
         app=app,
-        instance_id=sent.text("instanceId") or default_id,
+        instance_id=instance_id,
+        alias=alias,
         host_name=host_name,
         ip_address=sent.text("ipAddr"),
         status=status_of(sent.text("status") or EurekaStatus.UP, "status"),
@@ -283,9 +286,40 @@ def _original(sent: _Object, lease: _Lease, app_in_path: str, warn: Warn) -> Ori
     )
 
 
+def _ids(sent: _Object, host_name: str, center_name: str) -> tuple[str, str]:
+    """Return the id and the alias of an instance.
+
+    Without ``instanceId``, Netflix's server (``InstanceInfo.getId``) and Spring's
+    (``CloudJacksonJson``) derive different ids, and a client may expect either.
+    """
+    said, is_named = sent.text("instanceId"), sent.has_exactly("instanceId")
+    if said and is_named:
+        return said, ""
+    center = sent.child("dataCenterInfo")
+    amazons_id = center.child("metadata").text("instance-id") or host_name
+    default = amazons_id if center_name == "Amazon" else host_name
+    netflixs_id = amazons_id if center.get("@class") == _AMAZONS_CLASS else default
+    if not said and not is_named:
+        said = springs_id(host_name, _mapping(sent.get("metadata"), "metadata"))
+    instance_id = said or default
+    return instance_id, "" if netflixs_id == instance_id else netflixs_id
+
+
+def springs_id(host_name: str, metadata: Mapping[str, object]) -> str:
+    """Return the id that Spring's server takes from the metadata; empty if none."""
+    value = metadata.get("instanceId")
+    if _is_absent(value):
+        return ""
+    text = _as_text(value).rstrip()
+    found = text if text.startswith(host_name) else f"{host_name}:{text}"
+    return found if len(found) <= MAX_TEXT_LENGTH and found.isprintable() else ""
+
+
 def _data_center(center: _Object) -> tuple[str, dict[str, str]]:
     """Return its name and its metadata. Its class follows from the name."""
-    word, metadata = center.required("name"), center.texts("metadata")
+    is_implied = center.get("@class") == _AMAZONS_CLASS and not center.text("name")
+    word = "Amazon" if is_implied else center.required("name")
+    metadata = center.texts("metadata")
     name = _DATA_CENTERS.get(word.lower(), "MyOwn")
     if name.lower() != word.lower():
         center.warn("name", f"must be MyOwn, Amazon or Netflix: {name} is used")

@@ -32,7 +32,7 @@ from registry.model import (
 )
 from registry.protocols.eureka import stored
 from registry.protocols.eureka.stored import EurekaStatus, Original
-from registry.protocols.eureka.writing.instances import SentInstance
+from registry.protocols.eureka.writing.instances import SentInstance, springs_id
 from registry.protocols.eureka.writing.translation import (
     EXCLUSIVE_KEY,
     request_of,
@@ -67,6 +67,18 @@ class Writer(BaseWriter):
         # Callers also find the instance by its application and other virtual addresses.
         self._rights.permit(*stored.names_of(sent.original))
         await repeated(lambda: self._try_to_register(sent, request))
+        await self._end_predecessor(sent)
+
+    async def _end_predecessor(self, sent: SentInstance) -> None:
+        """End the registration that 0.2.0 has stored under what is now the alias.
+
+        Otherwise heartbeats to the alias would keep that one alive, not the new one.
+        """
+        said = sent.original
+        if said.alias and said.instance_id == springs_id(said.host_name, sent.metadata):
+            former = self._scope.exact(stored.service_id_of(said.app, said.alias))
+            if former is not None and springs_id(said.host_name, former.metadata):
+                await self._end_if_there(former)
 
     async def _try_to_register(
         self, sent: SentInstance, request: RegistrationRequest

@@ -1,4 +1,4 @@
-"""Fields of an instance that must be given back as they were sent."""
+"""Fields of an instance that the tests also send to Netflix's server."""
 
 from typing import Any
 
@@ -11,6 +11,7 @@ def port(number: object, enabled: str) -> dict[str, object]:
     return {"$": number, "@enabled": enabled}
 
 
+# These must be given back as they were sent.
 GIVEN_BACK: list[dict[str, Any]] = [
     {"instanceId": "shop-1", "app": "SHOP"},
     {"hostName": "shop.example", "ipAddr": "10.0.0.2"},
@@ -35,4 +36,17 @@ GIVEN_BACK: list[dict[str, Any]] = [
     {"metadata": {"weight": "0", "zone": "a", "empty": "", "registry.exclusive": "on"}},
     {"isCoordinatingDiscoveryServer": "false"},
     {"lastDirtyTimestamp": "1700000000000"},
+]
+
+NO_ID: dict[str, Any] = {"instanceId": None, "hostName": "web"}
+MACHINE = {"metadata": {"instance-id": "i-1"}}
+# What a client sends beside ``NO_ID``, and the id in its paths.
+IDS: list[tuple[dict[str, Any], str]] = [
+    ({"metadata": {"instanceId": "shop:1"}}, "web:shop:1"),
+    ({"metadata": {"instanceId": "web-1"}}, "web-1"),
+    ({"metadata": {"instanceId": 1}, "dataCenterInfo": AMAZON | MACHINE}, "web:1"),
+    ({"dataCenterInfo": AMAZON | MACHINE | {"name": "MyOwn"}}, "i-1"),
+    ({"dataCenterInfo": {"@class": AMAZON["@class"], **MACHINE}}, "i-1"),
+    ({"instanceID": "other"}, "web"),
+    ({"instanceId": "shop-1 "}, "shop-1%20"),
 ]
