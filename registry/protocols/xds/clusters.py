@@ -1,7 +1,7 @@
 """A service's policy as the settings of a cluster. Pure.
 
-gRPC gets only what it knows: gRFC A27 (clusters), A42 (ring hash), A48 (least request),
-A50 (outlier detection) and A52 (lists of balancing policies).
+gRPC gets only what it knows: gRFC A27 (clusters), A32 (open calls), A42 (ring hash),
+A48 (least request), A50 (outlier detection) and A52 (lists of balancing policies).
 """
 
 from collections.abc import Sequence
@@ -36,6 +36,8 @@ _HTTP_OPTIONS = "upstreams.http.v3.HttpProtocolOptions"
 # How many instances are compared for a call. gRPC allows at most 10.
 _CHOICES = {"p2c": 2, "least_connections": 10}
 _LEAST_INTERVAL_MS = 1_000
+# Clients allow 1,024 unless they get a number. This one also fits a signed integer.
+_UNLIMITED = 2**31 - 1
 
 
 def speaks_http2(instances: Sequence[Instance]) -> bool:
@@ -71,6 +73,7 @@ def cluster(
     is_enforced = mode is BreakerMode.ENFORCE and breaker.max_ejection_pct > 0
     if client is Client.GRPC:
         document |= _grpc_balancing(algorithm)
+        document["circuit_breakers"] = {"thresholds": [{"max_requests": _UNLIMITED}]}
         if is_enforced:
             document["outlier_detection"] = _grpc_outliers(breaker)
         return document
@@ -79,8 +82,7 @@ def cluster(
         document["outlier_detection"] = _envoy_outliers(
             breaker, is_enforced=is_enforced
         )
-    budget = {"budget_percent": {"value": policy.retry.budget_pct}}
-    document["circuit_breakers"] = {"thresholds": [{"retry_budget": budget}]}
+    document["circuit_breakers"] = _envoy_limits(policy.retry.budget_pct)
     if is_http2:
         options = typed(
             _HTTP_OPTIONS, explicit_http_config={"http2_protocol_options": {}}
@@ -102,6 +104,18 @@ def _source(caller: Caller) -> Document:
         "request_timeout": duration(REST_TIMEOUT_MS),
     }
     return {"api_config_source": source, "resource_api_version": "V3"}
+
+
+def _envoy_limits(retry_budget_pct: int) -> Document:
+    limits = {
+        "max_connections": _UNLIMITED,
+        "max_pending_requests": _UNLIMITED,
+        "max_requests": _UNLIMITED,
+        # It replaces ``max_retries``.
+        "retry_budget": {"budget_percent": {"value": retry_budget_pct}},
+    }
+    # A user's own routes may choose the high priority, which has limits of its own.
+    return {"thresholds": [{"priority": p, **limits} for p in ("DEFAULT", "HIGH")]}
 
 
 def _envoy_balancing(algorithm: str, balancing: Balancing) -> Document:

@@ -35,6 +35,21 @@ async def test_each_algorithm_has_a_policy_that_the_client_knows(
         assert ("hash_policy" in action) == (algorithm == "consistent_hash")
 
 
+async def test_clients_get_no_limit_of_open_calls() -> None:
+    async with running_bed() as bed:
+        envoy, (grpc,) = [
+            (await bed.get(Kind.CLUSTER, "shop", c))["circuit_breakers"]["thresholds"]
+            for c in Client
+        ]
+
+    assert grpc == {"max_requests": 2**31 - 1}
+    assert [each["priority"] for each in envoy] == ["DEFAULT", "HIGH"]
+    for each in envoy:
+        for limit in ("max_connections", "max_pending_requests", "max_requests"):
+            assert each[limit] == 2**31 - 1
+        assert each["retry_budget"] == {"budget_percent": {"value": 20}}
+
+
 async def test_breaker_settings_become_outlier_detection() -> None:
     async with running_bed() as bed:
         breaker = {"failure_rate_pct": 30, "open_ms": 1_500, "consecutive_errors": 0}
