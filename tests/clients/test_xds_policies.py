@@ -3,7 +3,11 @@
 The tests share the replicas and the callers. Each has instances of its own.
 """
 
-from collections.abc import Iterator, Mapping
+import socket
+import threading
+from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
 
 import grpc
 import orjson
@@ -17,8 +21,11 @@ from tests.clients.xds_callers import (
     Envoy,
 )
 from tests.clients.xds_site import CALLS, XdsSite
+from tests.support.examples import examples
 from tests.support.pages import block_with
 from tests.support.processes.http import TIMEOUT_S
+from tests.support.processes.ports import LOOPBACK
+from tests.support.processes.stranger import many_descriptors
 
 pytestmark = [pytest.mark.clients, pytest.mark.xdist_group("xds_policies")]
 
@@ -26,6 +33,9 @@ pytestmark = [pytest.mark.clients, pytest.mark.xdist_group("xds_policies")]
 SAMPLE, TOLERANCE = 100, 0.1
 CLUSTERS = "/config_dump?resource=dynamic_active_clusters"
 NO_BREAKER = {"breaker": {"mode": "disabled"}}
+V1, V2 = {"subset": {"version": "v1"}}, {"subset": {"version": "v2"}}
+# Envoy's own limits are 1,024.
+OPEN_CALLS = 1_100
 
 
 @pytest.fixture(scope="module")
@@ -121,23 +131,105 @@ def test_the_own_zone_comes_first(site: XdsSite) -> None:
     site.expect("one", "far")
 
 
+@contextmanager
+def no_failed_call(callers: Sequence[Caller]) -> Iterator[None]:
+    """Call without a pause: a wrong order of changes hurts only for milliseconds."""
+    done = threading.Event()
+
+    def keep_calling(caller: Caller) -> None:
+        while not done.is_set():
+            assert caller.call({}) != FAILED, (caller.name, caller.last_failure)
+
+    with ThreadPoolExecutor(len(callers)) as pool:
+        results = pool.map(keep_calling, callers)
+        try:
+            yield
+        finally:
+            done.set()
+        list(results)
+
+
+def expect_subsets(site: XdsSite, envoys: Sequence[Envoy], *names: str) -> None:
+    def has_them(envoy: Envoy) -> bool:
+        found = {line.partition("::")[0] for line in envoy.admin("/clusters").split()}
+        return {name for name in found if name.startswith("web/")} == set(names)
+
+    site.until(has_them, f"have just the subsets {names}", envoys)
+
+
 def test_routes_match_and_split_without_a_failed_call(site: XdsSite) -> None:
     begin(site, {}, version="v1")
     site.add("canary", version="v2")
     site.expect("one", "canary")
-    v1, v2 = {"subset": {"version": "v1"}}, {"subset": {"version": "v2"}}
-    routes = [
-        {"match": {"header.x-canary": "1"}, **v2},
-        {"split": [v1 | {"pct": 80}, v2 | {"pct": 20}]},
-    ]
-    site.for_both("PUT", "/services/{}/policy", {"routes": routes})
+    # Over REST only time gives the order, which a busy machine can spoil.
+    streaming = [envoy for envoy in site.envoys if envoy.name != "rest"]
+
+    def change(routes: Sequence[object], *subsets: str) -> None:
+        with no_failed_call([*streaming, *site.programs]):
+            site.for_both("PUT", "/services/{}/policy", {"routes": routes})
+            expect_subsets(site, streaming, *subsets)
+
+    split = {"split": [V1 | {"pct": 80}, V2 | {"pct": 20}]}
+    by_header = {"match": {"header.x-canary": "1"}, **V2}
+    change([by_header, split], "web/0", "web/1.0", "web/1.1")
     expect_share(site, "one", 0.8)
     site.expect("canary", headers={"x-canary": "1"})
 
     # This both ends clusters and adds new ones.
-    routes = [{"split": [v1 | {"pct": 20}, v2 | {"pct": 80}]}]
-    site.for_both("PUT", "/services/{}/policy", {"routes": routes})
+    change([{"split": [V1 | {"pct": 20}, V2 | {"pct": 80}]}], "web/0.0", "web/0.1")
     expect_share(site, "one", 0.2)
+
+    for _ in range(examples(8)):
+        change([V2], "web/0")
+        # This canary has no instance yet, and takes over the name of the first subset.
+        change([by_header | {"subset": {"version": "v3"}}, V2], "web/0", "web/1")
+        change([])
+        change([split], "web/0.0", "web/0.1")
+
+
+@pytest.mark.parametrize("transport", ["ads", "delta"])
+def test_envoy_catches_up_with_changes_while_it_was_away(
+    site: XdsSite, transport: str
+) -> None:
+    path = "/services/web/policy"
+    site.add("one", version="v1")
+    site.ask("PUT", path, {"routes": [V1]})
+    with site.distant_envoy(transport) as (envoy, link):
+        site.until(lambda each: each.call({}) == "one", "start", [envoy])
+        expect_subsets(site, [envoy], "web/0")
+        with no_failed_call([envoy]):
+            # One cluster changes but keeps its endpoints, one ends, and one is new.
+            with link.interrupted():
+                routes = [{"split": [V1 | {"pct": 100}]}]
+                site.ask("PUT", path, {"routes": routes} | NO_BREAKER)
+            expect_subsets(site, [envoy], "web/0.0")
+            site.until(lambda each: not each.count("warming_clusters"), "warm", [envoy])
+            assert not envoy.count("init_fetch_timeout")
+
+
+def test_envoy_does_not_limit_the_open_calls(site: XdsSite) -> None:
+    envoy = site.envoys[-1]
+    address = (LOOPBACK, int(envoy.url.rpartition(":")[2]))
+    with many_descriptors(4 * OPEN_CALLS), ExitStack() as stack:
+        server = stack.enter_context(socket.create_server((LOOPBACK, 0)))
+        server.settimeout(TIMEOUT_S)
+        where = {"host": LOOPBACK, "port": server.getsockname()[1], "ttl_seconds": 0}
+        site.ask("POST", "/register", {"name": "slow", "service_id": "slow"} | where)
+        stack.callback(site.ask, "DELETE", "/deregister/slow")
+        site.until(
+            lambda each: (
+                "slow:*" in each.admin("/config_dump")
+                and "slow::127" in each.admin("/clusters")
+            ),
+            "know the service",
+            [envoy],
+        )
+        for _ in range(OPEN_CALLS):
+            call = stack.enter_context(socket.create_connection(address, TIMEOUT_S))
+            call.sendall(b"POST / HTTP/1.1\r\nHost: slow\r\n\r\n")
+            arrived = stack.enter_context(server.accept()[0])
+            arrived.settimeout(TIMEOUT_S)
+            assert arrived.recv(4) == b"POST"
 
 
 def test_calls_fail_over_to_another_service_and_come_back(site: XdsSite) -> None:

@@ -4,9 +4,9 @@ import ssl
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -27,6 +27,7 @@ from tests.clients.xds_callers import (
     Registry,
     envoy_config,
 )
+from tests.clients.xds_link import Link
 from tests.integration.links.certificates import Authority
 from tests.support.processes.cluster import process_cluster
 from tests.support.processes.http import TIMEOUT_S, metric
@@ -276,6 +277,21 @@ class XdsSite:
                 GrpcProgram(name, self.folder, language, registry, self._answered)
             )
         return self.callers[first:]
+
+    @contextmanager
+    def distant_envoy(
+        self, transport: str, token: str = ""
+    ) -> Iterator[tuple[Envoy, Link]]:
+        """Run an Envoy that reaches the first replica over a slow link."""
+        with closing(Link((XDS_HOSTS["a"], self.registry.xds_port))) as link:
+            hosts = [LOOPBACK] * len(XDS_HOSTS)
+            far = replace(self.registry, xds_hosts=hosts, xds_port=link.port)
+            config = envoy_config(transport, replace(far, token=token))
+            envoy = Envoy(f"distant-{transport}", self.folder, self._ports, config)
+            try:
+                yield envoy, link
+            finally:
+                envoy.kill()
 
     def _keep(self, caller: AnyCaller) -> AnyCaller:
         self._stack.callback(caller.kill)

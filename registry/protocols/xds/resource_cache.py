@@ -9,7 +9,7 @@ service. gRPC would otherwise wait 15 s for it, and Envoy would not finish its s
 
 import asyncio
 from collections.abc import Hashable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from hashlib import sha256
 from itertools import count
 
@@ -31,7 +31,12 @@ from registry.protocols.xds.resources import (
     Resource,
     encoded,
 )
-from registry.protocols.xds.subsets import is_cluster_name, service_in, usable_routes
+from registry.protocols.xds.subsets import (
+    is_cluster_name,
+    is_subset,
+    service_in,
+    usable_routes,
+)
 
 # Beyond this size, the resources that were not read for longest are dropped, and built
 # again when they are needed.
@@ -176,7 +181,10 @@ class ResourceCache:
             return await self._build_all_routes(client)
         if kind is Kind.ROUTE:
             host = self._virtual_host(service, ["*"], client)
-            return Resource.of(name, routes.route_configuration(name, [host]))
+            resource = Resource.of(name, routes.route_configuration(name, [host]))
+            # The service itself may not exist.
+            subsets = frozenset(filter(is_subset, routes.clusters_in([host])))
+            return replace(resource, clusters=subsets)
         view = self._catalog.service(service) if client is Client.ENVOY else None
         is_http2 = view is not None and clusters.speaks_http2(tuple(view.every()))
         policy = self._catalog.policy_in_force(service)
@@ -200,7 +208,7 @@ class ResourceCache:
         if is_first and is_empty and any(self._hosts.of(h) is None for h in hosts):
             return None  # The client keeps what it has from another replica.
         await self.lane.pause()
-        return Resource.of(name, document)
+        return replace(Resource.of(name, document), is_empty=is_empty)
 
     async def _build_all_routes(self, client: Client) -> Resource:
         """This resource may have many megabytes, so it is encoded in slices, too."""
@@ -208,6 +216,7 @@ class ResourceCache:
         pieces = [encoded(first).removesuffix(END)]
         digest = sha256(pieces[0])
         taken: set[str] = set()
+        routed: set[str] = set()
         # Envoy ignores the case of a Host. In this order, a name in lower case wins.
         services = self._services()[::-1]
         async for part in self.lane.slices(services, _PIECE_VIRTUAL_HOSTS):
@@ -218,10 +227,11 @@ class ResourceCache:
                     domains = [domain, f"{domain}:*"]
                     some.append(self._virtual_host(service, domains, client))
             if some:
+                routed |= routes.clusters_in(some)
                 pieces.append(b"," + encoded(some)[1:-1])
                 digest.update(pieces[-1])
         version = digest.hexdigest()[:VERSION_CHARS]
-        return Resource(ALL_ROUTES, version, (*pieces, END))
+        return Resource(ALL_ROUTES, version, (*pieces, END), frozenset(routed))
 
     def _virtual_host(
         self, service: str, domains: list[str], client: Client

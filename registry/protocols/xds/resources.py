@@ -71,6 +71,10 @@ class Resource:
     # If there are several, the document ends with a long list. The first piece ends
     # with an item of it, the next ones have a comma and more items, the last is END.
     pieces: tuple[bytes, ...] = field(compare=False, repr=False)
+    # For routes: the clusters that a wildcard must include while a client has them.
+    clusters: frozenset[str] = field(default=frozenset(), compare=False, repr=False)
+    # For endpoints: there are none.
+    is_empty: bool = field(default=False, compare=False)
 
     @classmethod
     def of(cls, name: str, document: Document) -> "Resource":

@@ -101,6 +101,29 @@ def virtual_host(
     return {"name": service, "domains": domains, "routes": routes}
 
 
+def clusters_in(virtual_hosts: list[Document]) -> set[str]:
+    """Return the clusters that the routes of these services lead to."""
+    names = set()
+    for host in virtual_hosts:
+        for route in host["routes"]:
+            if split := route["route"].get("weighted_clusters"):
+                names |= {share["name"] for share in split["clusters"]}
+            else:
+                names.add(route["route"]["cluster"])
+    return names
+
+
+def with_unreachable(configuration: Document, clusters: set[str]) -> Document:
+    """Add routes to these clusters after a service's last one, which takes any call."""
+    (host,) = configuration["virtual_hosts"]
+    added = [
+        {"match": {"prefix": ""}, "route": {"cluster": name}}
+        for name in sorted(clusters)
+    ]
+    longer = host | {"routes": host["routes"] + added}
+    return route_configuration(configuration["name"], [longer])
+
+
 def _headers(route: Route) -> list[Document]:
     wanted = {attribute_name(name): value for name, value in route.match.items()}
     return [

@@ -24,6 +24,11 @@ def is_cluster_name(name: str) -> bool:
     return _CLUSTER.fullmatch(name) is not None
 
 
+def is_subset(cluster: str) -> bool:
+    """Return False for the cluster of a whole service."""
+    return "/" in cluster
+
+
 def service_in(cluster: str) -> str:
     """Return the service in the name of a cluster."""
     return cluster.partition("/")[0]

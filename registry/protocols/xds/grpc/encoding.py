@@ -54,6 +54,9 @@ class Encoded:
         self, kind: Kind, resource: Resource, value: bytes, pieces: Pieces
     ) -> None:
         self.version = resource.version
+        self.clusters = resource.clusters
+        # ``transitions`` builds on the routes that a client has.
+        self.routes = resource if kind is Kind.ROUTE else None
         self.pieces = pieces
         self._name = resource.name
         self._any = {"type_url": kind.value, "value": value}

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
 from math import ceil
@@ -30,11 +30,13 @@ from registry.http.access.grants import EVERY, Grant, Right
 from registry.protocols.frontend import Context
 from registry.protocols.xds import resources
 from registry.protocols.xds.endpoints import without_endpoints
+from registry.protocols.xds.grpc.conversation import Conversation
 from registry.protocols.xds.grpc.encoding import Encoded, Encoder, response_bytes
-from registry.protocols.xds.grpc.subscription import Conversation, Subscription
+from registry.protocols.xds.grpc.subscription import Subscription
+from registry.protocols.xds.grpc.transitions import Transitions
 from registry.protocols.xds.rejections import Rejections
 from registry.protocols.xds.resource_cache import ResourceCache
-from registry.protocols.xds.resources import ANY_CALLER, Client, Kind
+from registry.protocols.xds.resources import ANY_CALLER, Client, Kind, Resource
 from registry.protocols.xds.subsets import is_cluster_name
 from registry.replication.readiness import answer_age_ms
 
@@ -56,6 +58,8 @@ class Bounds:
     first_request_s: float = 10.0
     # The time to read and answer a response. Envoy answers clusters once they are warm.
     answer_s: float = 60.0
+    # How long a response waits for a request that the client may never send.
+    expected_request_s: float = 5.0
     # If the leader is silent for so long, clients are sent to the other replicas.
     silence_s: float = 15.0
     # From then on the port is closed and open in turn. gRPC tries again within 1.2 s.
@@ -190,6 +194,9 @@ class Stream:
         self._call = call
         self._wire = wire
         self._conversation: Conversation[Encoded] = Conversation(is_delta=call.is_delta)
+        self._transitions = Transitions(
+            self._conversation, shared.bounds.expected_request_s
+        )
         self._wake = asyncio.Event()
         self._began_s = shared.context.clock.now_s()
         # These come with the first request.
@@ -225,7 +232,7 @@ class Stream:
         self._wake.set()
 
     def check(self, now_s: float) -> None:
-        """Raise a RegistryError if the stream must end."""
+        """End the waits that are over. Raise a RegistryError if the stream must end."""
         bounds, age_s = self._shared.bounds, now_s - self._began_s
         if self._access is None:
             if age_s > bounds.first_request_s:
@@ -235,6 +242,11 @@ class Stream:
             raise BodyTimeout(f"no ACK or NACK within {bounds.answer_s:g} s")
         if self._access.is_outdated and self._access.admit():
             self.touch_all()
+        if self._conversation.is_returning and age_s > bounds.expected_request_s:
+            self._conversation.is_returning = False
+            self._wake.set()
+        if self._transitions:
+            self._wake.set()
 
     async def run(self) -> None:
         """Serve until the client ends the stream. Raises RegistryError."""
@@ -294,26 +306,36 @@ class Stream:
                     request.error_detail.message,
                     "grpc",
                 )
-        self._take_names(request, subscription)
+        self._take_names(kind, request, subscription)
+        if is_first and has_state:
+            self._resume(kind, has_state if is_delta else request.resource_names)
         if kind is Kind.ENDPOINTS:
-            if is_first and has_state:
-                self._kept.update(has_state if is_delta else request.resource_names)
             self._kept = set(filter(subscription.wants, self._kept))
         others = self._services[kind].items()
         self._services[kind] = {n: its for n, its in others if subscription.wants(n)}
 
-    def _take_names(self, request: Any, subscription: Subscription[Encoded]) -> None:
+    def _resume(self, kind: Kind, names: Collection[str]) -> None:
+        if kind is Kind.ENDPOINTS:
+            self._kept.update(names)
+        if self._client is Client.ENVOY and self._call.kind is None:
+            self._conversation.resume(kind, names)
+
+    def _take_names(
+        self, kind: Kind, request: Any, subscription: Subscription[Encoded]
+    ) -> None:
         if not self._call.is_delta:
             self._bound(len(request.resource_names))
             subscription.replace_names(request.resource_names)
             return
-        lists = (
+        add, drop, versions = lists = (
             request.resource_names_subscribe,
             request.resource_names_unsubscribe,
             request.initial_resource_versions,
         )
         self._bound(max(map(len, lists)))
-        subscription.change_names(*lists)
+        # Envoy needs even unchanged endpoints for a cluster that has changed, and that
+        # change may have been the last response of its earlier stream.
+        subscription.change_names(add, drop, {} if kind is Kind.ENDPOINTS else versions)
         self._bound(len(subscription.names))
 
     def _bound(self, names: int) -> None:
@@ -360,8 +382,9 @@ class Stream:
 
     async def _respond(self) -> None:
         shared = self._shared
+        self._transitions.touch()
         while True:
-            for kind, subscription in self._conversation.subscriptions.items():
+            for kind, subscription in self._conversation.to_look_up():
                 await self._look_up(kind, subscription)
             self._count_names()
             await shared.lane.pause()
@@ -397,7 +420,7 @@ class Stream:
             elif found := await shared.cache.get(
                 kind, name, self._client, self._caller
             ):
-                subscription.learn(name, await shared.encoder.encode(kind, found))
+                subscription.learn(name, await self._step_towards(kind, found))
                 if kind is Kind.ENDPOINTS:
                     self._kept.add(name)
             elif kind is not Kind.ENDPOINTS:
@@ -407,6 +430,15 @@ class Stream:
             elif is_cluster_name(name) and name not in self._kept:
                 empty = await shared.encoder.encode(kind, without_endpoints(name))
                 subscription.learn(name, empty)
+
+    async def _step_towards(self, kind: Kind, wanted: Resource) -> Encoded | None:
+        now_s, waiting = self._shared.context.clock.now_s(), len(self._transitions)
+        step = self._transitions.step(kind, wanted, self._client, now_s)
+        if len(self._transitions) > waiting:
+            self._wake.set()  # The next look-up may end the wait already.
+        if step is None:
+            return self._conversation.of(kind).sent(wanted.name)
+        return await self._shared.encoder.encode(kind, step)
 
     def _count_names(self) -> None:
         shared, names = self._shared, len(self._conversation)

@@ -17,17 +17,15 @@ from collections.abc import Set as AbstractSet
 from dataclasses import dataclass
 from typing import Generic, Protocol, TypeVar
 
-from registry.protocols.xds.resources import Kind
-
-_ROOTS = (Kind.CLUSTER, Kind.LISTENER)
-_CALLERS = (Kind.LISTENER, Kind.ROUTE)
-
 WILDCARD = "*"
 
 
 class Versioned(Protocol):
     @property
     def version(self) -> str: ...
+
+    @property
+    def clusters(self) -> frozenset[str]: ...
 
 
 R = TypeVar("R", bound=Versioned)
@@ -55,8 +53,10 @@ class Subscription(Generic[R]):
         self.is_wildcard = False
         # The caller must reset this, and call ``set_listed``.
         self.needs_listing = False
-        # What the wildcard stands for.
+        # What the wildcard stands for: the names that exist, and those that are kept.
         self._listed: AbstractSet[str] = frozenset()
+        self._existing: AbstractSet[str] = frozenset()
+        self._kept: list[frozenset[str]] = []
         self.is_unanswered = False
         self._has_named = False
         self._is_new = True
@@ -73,6 +73,8 @@ class Subscription(Generic[R]):
         self._claimed: dict[str, str] = {}
         self._last_changed: set[str] = set()
         self._rejected: set[str] = set()
+        # What the client has until it accepts the successor; None: nothing.
+        self._replaced: dict[str, R | None] = {}
 
     def __len__(self) -> int:
         """Return how many names it keeps in mind."""
@@ -87,6 +89,12 @@ class Subscription(Generic[R]):
         self.is_unanswered = False
         if is_rejection:
             self._rejected |= self._last_changed
+        else:
+            self._replaced = {
+                name: former
+                for name, former in self._replaced.items()
+                if name not in self._last_changed
+            }
         self._last_changed = set()
         return True
 
@@ -138,12 +146,14 @@ class Subscription(Generic[R]):
             return
         if was_wildcard:
             self.needs_listing = self._owes_response = False
-            self._listed = frozenset()
+            self._listed = self._existing = frozenset()
+            self._kept = []
             names = {*self._sent, *self._unsent, *self._stale} - self.names
         for name in names:
             self._sent.pop(name, None)
             self._unsent.pop(name, None)
             self._claimed.pop(name, None)
+            self._replaced.pop(name, None)
         for each in (self._stale, self._owed, self._rejected):
             each.difference_update(names)
 
@@ -155,8 +165,19 @@ class Subscription(Generic[R]):
 
     def set_listed(self, names: AbstractSet[str]) -> None:
         """Let the wildcard stand for these names from now on."""
-        self._stale |= self._listed ^ names
+        self._existing = names
+        # Normally nothing is added, and all streams share one set.
+        if added := [some for some in self._kept if not some <= names]:
+            names = frozenset(names).union(*added)
+        if names is not self._listed:
+            self._stale |= self._listed ^ names
         self._listed = names
+
+    def keep(self, groups: list[frozenset[str]]) -> None:
+        """Let the wildcard also stand for these names, until the next call."""
+        if groups != self._kept:
+            self._kept = groups
+            self.set_listed(self._existing)
 
     def touch(self, names: AbstractSet[str]) -> None:
         """Note that these resources may have changed."""
@@ -207,31 +228,40 @@ class Subscription(Generic[R]):
 
     # What the client is told.
 
-    @property
-    def has_news(self) -> bool:
-        return self._owes_response or bool(self._unsent)
+    def sent(self, name: str) -> R | None:
+        """Return the version of a resource that was sent last."""
+        return self._sent.get(name)
 
     @property
-    def has_additions(self) -> bool:
-        """True if there is more to say than that resources are gone."""
-        return self._owes_response or any(
-            resource is not None for resource in self._unsent.values()
-        )
+    def unsent(self) -> list[R]:
+        return [each for each in self._unsent.values() if each is not None]
 
-    def respond(self, *, with_removals: bool = True) -> Response[R] | None:
+    @property
+    def is_settled(self) -> bool:
+        """True if the client has accepted all that was learned."""
+        return not (self._unsent or self._replaced)
+
+    def in_use(self) -> list[R]:
+        """Return all versions that the client may have, or is about to get."""
+        parts = (self._replaced, self._sent, self._unsent)
+        return [each for part in parts for each in part.values() if each is not None]
+
+    def arriving(self) -> set[str]:
+        """Return the resources that are new to the client, until it has answered."""
+        unsent = {n for n, new in self._unsent.items() if new and n not in self._sent}
+        return unsent | {n for n in self._last_changed if not self._replaced.get(n)}
+
+    def respond(self) -> Response[R] | None:
         """Return the response to send now, if there is one."""
-        is_due = self.has_news if with_removals else self.has_additions
-        if self.is_unanswered or not is_due:
+        if self.is_unanswered or not (self._owes_response or self._unsent):
             return None
         is_full = self._is_root and not self._is_delta
         news, self._unsent = self._unsent, {}
-        if not with_removals:
-            self._unsent = {n: None for n, found in news.items() if found is None}
-            news = {n: found for n, found in news.items() if found is not None}
         if not self._rejected.isdisjoint(news):
-            again = self._rejected - self._unsent.keys()
-            news = {name: self._sent.get(name) for name in again} | news
+            news = {name: self._sent.get(name) for name in self._rejected} | news
             self._rejected = set()
+        for name in news:
+            self._replaced.setdefault(name, self._sent.get(name))
         changed = {name: found for name, found in news.items() if found is not None}
         removed = [name for name, found in news.items() if found is None]
         self._sent |= changed
@@ -247,49 +277,3 @@ class Subscription(Generic[R]):
 
 def _version(resource: Versioned | None) -> str | None:
     return None if resource is None else resource.version
-
-
-class Conversation(Generic[R]):
-    """The subscriptions of one stream, and the order of their responses.
-
-    Make before break: new clusters, their endpoints, listeners, routes, and only then
-    the end of clusters. So no route leads to a cluster that the client does not have.
-    """
-
-    def __init__(self, *, is_delta: bool) -> None:
-        self._is_delta = is_delta
-        self.subscriptions: dict[Kind, Subscription[R]] = {}
-
-    def __len__(self) -> int:
-        """Return how many names it keeps in mind."""
-        return sum(map(len, self.subscriptions.values()))
-
-    def of(self, kind: Kind) -> Subscription[R]:
-        """Return the subscription that a request is about."""
-        if kind not in self.subscriptions:
-            self.subscriptions[kind] = Subscription(
-                is_delta=self._is_delta, is_root=kind in _ROOTS
-            )
-        return self.subscriptions[kind]
-
-    def respond(self) -> tuple[Kind, Response[R]] | None:
-        """Return the next response. Learn all stale names before each call."""
-        found = self.subscriptions
-        clusters, endpoints = found.get(Kind.CLUSTER), found.get(Kind.ENDPOINTS)
-        callers = {kind: found[kind] for kind in _CALLERS if kind in found}
-        if clusters is not None:
-            may_break = not any(each.has_news for each in callers.values())
-            if response := clusters.respond(with_removals=may_break):
-                if endpoints is not None:
-                    # Envoy uses a changed cluster only after it got endpoints for it.
-                    endpoints.repeat(response.changed)
-                return Kind.CLUSTER, response
-        # Endpoints never wait for clusters: Envoy answers those once it has endpoints.
-        if endpoints is not None and (response := endpoints.respond()):
-            return Kind.ENDPOINTS, response
-        if clusters is not None and clusters.has_additions:
-            return None
-        for kind, subscription in callers.items():
-            if response := subscription.respond():
-                return kind, response
-        return None

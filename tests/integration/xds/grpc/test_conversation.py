@@ -2,11 +2,13 @@
 
 from collections import deque
 from dataclasses import dataclass
+from itertools import permutations
 from random import Random
 
 import pytest
 
-from registry.protocols.xds.grpc.subscription import Conversation, Response
+from registry.protocols.xds.grpc.conversation import Conversation
+from registry.protocols.xds.grpc.subscription import Response
 from registry.protocols.xds.resources import Kind
 
 CLUSTER, ENDPOINTS, ROUTE = Kind.CLUSTER, Kind.ENDPOINTS, Kind.ROUTE
@@ -16,6 +18,11 @@ variants = pytest.mark.parametrize("is_delta", [False, True], ids=["state", "del
 @dataclass(frozen=True)
 class Item:
     version: str
+
+    @property
+    def clusters(self) -> frozenset[str]:
+        """A route's version may be the name of its subset."""
+        return frozenset([self.version] if "/" in self.version else [])
 
 
 class Server:
@@ -46,12 +53,14 @@ class Server:
     def responses(self) -> list[tuple[Kind, Response[Item]]]:
         found = []
         while True:
-            for kind, subscription in self.conversation.subscriptions.items():
+            for kind, subscription in self.conversation.to_look_up():
                 if subscription.needs_listing:
                     subscription.needs_listing = False
                     subscription.set_listed(set(self.world[kind]))
                 for name in sorted(subscription.take_stale()):
                     item = self.world[kind].get(name)
+                    if kind is CLUSTER and "/" in name:  # Every subset is answered.
+                        item = Item("1")
                     subscription.learn(name, item if subscription.wants(name) else None)
             if (response := self.conversation.respond()) is None:
                 return found
@@ -124,21 +133,66 @@ def test_delta_sends_what_differs_from_the_initial_versions() -> None:
     assert server.told() == [(CLUSTER, ["-gone", "changed", "new"])]
 
 
-@variants
-def test_routes_change_between_new_and_ending_clusters(is_delta: bool) -> None:
+def routed_to_a_subset(*, is_delta: bool) -> Server:
     server = Server(is_delta=is_delta)
-    server.put(CLUSTER, old="1")
-    server.put(ROUTE, shop="old")
+    server.put(ROUTE, shop="shop/0")
     server.subscribe(ROUTE, "shop")
     server.subscribe(CLUSTER)
     server.told()
-    server.put(ROUTE, shop="new")
-    server.put(CLUSTER, old=None, new="1")
-    assert server.told() == [
-        (CLUSTER, ["new"] if is_delta else ["new", "old"]),
-        (ROUTE, ["shop"]),
-        (CLUSTER, ["-old"] if is_delta else ["new"]),
+    return server
+
+
+@variants
+def test_each_step_of_a_change_of_routes_waits_for_an_answer(is_delta: bool) -> None:
+    server = routed_to_a_subset(is_delta=is_delta)
+    server.put(ROUTE, shop="shop/1")
+    steps = []
+    while responses := server.responses():
+        ((kind, response),) = responses
+        steps.append((kind, response.changed, response.removed))
+        server.conversation.of(kind).answer(response.nonce, is_rejection=False)
+    assert steps == [
+        (CLUSTER, ["shop/1"], []),
+        (ROUTE, ["shop"], []),
+        (CLUSTER, [], ["shop/0"]),
     ]
+
+
+def test_further_changes_do_not_starve_routes() -> None:
+    server = routed_to_a_subset(is_delta=True)
+    server.put(ROUTE, shop="shop/1")
+    ((_, clusters),) = server.responses()
+    server.put(ROUTE, shop="shop/2")
+    server.put(CLUSTER, cafe="1")
+    server.conversation.of(CLUSTER).answer(clusters.nonce, is_rejection=False)
+    assert dict(server.responses())[ROUTE].resources == {"shop": Item("shop/1")}
+
+
+def test_client_that_rejects_routes_keeps_the_former_clusters() -> None:
+    server = routed_to_a_subset(is_delta=True)
+    server.put(ROUTE, shop="bad")
+    assert server.told(rejects=True) == [(ROUTE, ["shop"])]
+    server.put(ROUTE, shop="good")
+    assert server.told() == [(ROUTE, ["shop"]), (CLUSTER, ["-shop/0"])]
+
+
+@variants
+def test_client_that_returns_may_ask_in_any_order(is_delta: bool) -> None:
+    for kinds in permutations((CLUSTER, ENDPOINTS, ROUTE)):
+        server, told = Server(is_delta=is_delta), []
+        server.put(CLUSTER, **{"shop/1": "1"})
+        server.put(ROUTE, shop="shop/1")
+        for kind in kinds:
+            had = {"shop" if kind is ROUTE else "shop/0": "1"}
+            names = () if kind is CLUSTER else had
+            server.subscribe(kind, *names, **had)
+            server.conversation.resume(kind, had if is_delta else names)
+            told += [each for each in server.told() if each[0] is not ENDPOINTS]
+        assert told == [
+            (CLUSTER, ["shop/1"] if is_delta else ["shop/0", "shop/1"]),
+            (ROUTE, ["shop"]),
+            (CLUSTER, ["-shop/0"] if is_delta else ["shop/1"]),
+        ], kinds
 
 
 @variants
@@ -216,7 +270,7 @@ def test_client_ends_with_the_present_state_whatever_crosses(is_delta: bool) -> 
         for _ in range(80):
             kind, name = random.choice(list(Kind)), random.choice("abc")
             if random.random() < 0.5:
-                server.put(kind, **{name: random.choice(["1", "2", None])})
+                server.put(kind, **{name: random.choice(["1", "2", "a/0", None])})
             else:
                 is_wild = kind in (CLUSTER, Kind.LISTENER) and random.random() < 0.3
                 client.toggle(kind, "*" if is_wild else name)
@@ -231,5 +285,6 @@ def test_client_ends_with_the_present_state_whatever_crosses(is_delta: bool) -> 
             world, has = server.world[kind], client.has[kind]
             if not is_delta and kind in (ENDPOINTS, ROUTE):  # Nothing removes these.
                 has = {name: item for name, item in has.items() if name in world}
+            has = {name: item for name, item in has.items() if "/" not in name}
             expected = {n: item for n, item in world.items() if client.wants(kind, n)}
             assert has == expected, (seed, kind)

@@ -6,6 +6,7 @@ import socket
 import grpc
 import pytest
 from envoy.config.listener.v3.listener_pb2 import Listener
+from envoy.config.route.v3.route_pb2 import RouteConfiguration
 from structlog.testing import capture_logs
 
 from registry.protocols.frontend import CannotListen
@@ -87,6 +88,73 @@ async def test_policy_is_encoded_and_its_subsets_follow_instances(agent: str) ->
         while (response := await stream.take()).type_url != Kind.ENDPOINTS:
             pass
         assert ports_of(response) == {"shop/0": [81]}
+
+
+@pytest.mark.parametrize("asks", [True, False], ids=["asks", "never asks"])
+async def test_grpc_hears_of_a_cluster_before_its_calls_go_there(asks: bool) -> None:
+    async def next_routes() -> list[str]:
+        (value,) = values_of(await stream.take())
+        (host,) = RouteConfiguration.FromString(value).virtual_hosts
+        return [each.route.cluster for each in host.routes]
+
+    async with serving(expected_request_s=3600.0 if asks else 0.05) as xds:
+        await xds.cases.register("shop", 80)
+        stream = xds.stream(user_agent_name="gRPC Go")
+        await stream.ask(Kind.ROUTE, "shop")
+        assert await next_routes() == ["shop"]
+        await stream.ask(Kind.ENDPOINTS, "shop")
+        await stream.take()
+
+        policy = {"routes": [{"subset": {}}]}
+        await xds.api.request("PUT", "/services/shop/policy", body=policy)
+        assert await next_routes() == ["shop", "shop/0"]
+        if asks:
+            await stream.ask(Kind.ENDPOINTS, "shop", "shop/0")
+            assert ports_of(await stream.take()) == {"shop/0": [80]}
+        assert await next_routes() == ["shop/0"]
+
+
+@pytest.mark.parametrize("accepts", [True, False], ids=["accepts", "rejects"])
+async def test_subset_is_emptied_after_the_routes_have_left_it(accepts: bool) -> None:
+    path, rest = "/services/shop/policy", {"subset": {"tags": ["old"]}}
+    canary = {"match": {"header.x-beta": "1"}, "subset": {"tags": ["beta"]}}
+    async with serving(expected_request_s=3600.0 if accepts else 0.05) as xds:
+        instance = await xds.cases.register("shop", 80, tags=("old",))
+        await xds.api.request("PUT", path, body={"routes": [rest]})
+        stream = xds.stream()
+        for kind, name in ((Kind.ROUTE, "shop"), (Kind.ENDPOINTS, "shop/0")):
+            await stream.ask(kind, name)
+            await stream.take()
+        await stream.ask(Kind.LISTENER)  # Its response shows that all ACKs were read.
+        await stream.take()
+
+        await xds.api.request("PUT", path, body={"routes": [canary, rest]})
+        answer = {} if accepts else {"error_detail": {"message": "no"}}
+        assert (await stream.take(**answer)).type_url == Kind.ROUTE
+        assert ports_of(await stream.take()) == {"shop/0": []}
+
+        await stream.ask(Kind.ENDPOINTS, "shop/1")
+        assert ports_of(await stream.take()) == {"shop/1": [80]}
+        await xds.api.request("DELETE", f"/deregister/{instance}")
+        assert ports_of(await stream.take()) == {"shop/1": []}
+
+
+async def test_delta_client_that_returns_gets_its_endpoints_again() -> None:
+    async with serving() as xds:
+        await xds.cases.register("shop", 80)
+        first, second = xds.stream(is_delta=True), xds.stream(is_delta=True)
+        await first.ask(Kind.ENDPOINTS, "shop")
+        had = {each.name: each.version for each in (await first.take()).resources}
+        await second.ask(Kind.ENDPOINTS, "shop", initial_resource_versions=had)
+        assert ports_of(await second.take()) == {"shop": [80]}
+
+
+@pytest.mark.parametrize("kind", [Kind.CLUSTER, Kind.ROUTE], ids=["cluster", "route"])
+async def test_client_that_returns_need_not_ask_for_other_types(kind: Kind) -> None:
+    async with serving(expected_request_s=0.05) as xds:
+        stream = xds.stream()
+        await stream.ask(kind, "*", "shop", version_info="1")
+        assert (await stream.take()).type_url == kind
 
 
 async def test_listener_follows_the_service_that_its_name_means() -> None:

@@ -1,0 +1,109 @@
+"""The subscriptions of one stream, and the order of their responses. Pure.
+
+No route may lead to a cluster that the client cannot use yet, or no longer has:
+
+    new clusters -> their endpoints -> ACK of the clusters -> routes -> ACK of these
+    -> end of the former clusters
+
+1. A wildcard of clusters includes those of all routes that the client has or is about
+   to get. So the order holds even if the catalog changes between two look-ups.
+2. Routes wait until the client has answered for their new clusters. Envoy does so when
+   these have endpoints. A client that never answers loses its stream.
+3. Routes that wait are not looked up again, so further changes cannot starve them.
+4. A client that returns has the routes of an earlier stream, and asks for the types in
+   any order. Its subsets stay until it has our routes. It may never ask for some types,
+   so the caller ends the wait for them by resetting ``is_returning``.
+
+gRPC has no wildcard: it asks for the clusters of its routes. See ``transitions``.
+"""
+
+from collections.abc import Iterable, Iterator
+from typing import Generic
+
+from registry.protocols.xds.grpc.subscription import R, Response, Subscription
+from registry.protocols.xds.resources import Kind
+from registry.protocols.xds.subsets import is_subset
+
+_ROOTS = (Kind.CLUSTER, Kind.LISTENER)
+
+
+class Conversation(Generic[R]):
+    def __init__(self, *, is_delta: bool) -> None:
+        self._is_delta = is_delta
+        self.subscriptions: dict[Kind, Subscription[R]] = {}
+        self.is_returning = False
+        self._former_subsets: frozenset[str] = frozenset()
+        self._holds_routes = False
+
+    def __len__(self) -> int:
+        """Return how many names it keeps in mind."""
+        return sum(map(len, self.subscriptions.values()))
+
+    def of(self, kind: Kind) -> Subscription[R]:
+        """Return the subscription that a request is about."""
+        if kind not in self.subscriptions:
+            self.subscriptions[kind] = Subscription(
+                is_delta=self._is_delta, is_root=kind in _ROOTS
+            )
+        return self.subscriptions[kind]
+
+    def resume(self, kind: Kind, names: Iterable[str]) -> None:
+        """Note that the client has resources of this type from an earlier stream."""
+        self.is_returning = True
+        if kind in (Kind.CLUSTER, Kind.ENDPOINTS):
+            self._former_subsets |= frozenset(filter(is_subset, names))
+
+    def to_look_up(self) -> Iterator[tuple[Kind, Subscription[R]]]:
+        """Yield subscriptions. Learn the stale names of each before taking the next."""
+        for kind in (Kind.LISTENER, Kind.ROUTE, Kind.CLUSTER, Kind.ENDPOINTS):
+            if (subscription := self.subscriptions.get(kind)) is None:
+                continue
+            if kind is Kind.ROUTE and self._holds_routes and subscription.unsent:
+                continue
+            if kind is Kind.CLUSTER and subscription.is_wildcard:
+                subscription.keep(self._routed_clusters())
+            yield kind, subscription
+
+    def respond(self) -> tuple[Kind, Response[R]] | None:
+        """Return the next response. Go through ``to_look_up`` before each call."""
+        found = self.subscriptions
+        for kind in (Kind.CLUSTER, Kind.ENDPOINTS, Kind.LISTENER, Kind.ROUTE):
+            if kind not in found or (kind is Kind.CLUSTER and self._clusters_wait()):
+                continue
+            if kind is Kind.ROUTE:
+                self._holds_routes = self._routes_wait()
+                if self._holds_routes:
+                    continue
+            if response := found[kind].respond():
+                if kind is Kind.CLUSTER and Kind.ENDPOINTS in found:
+                    # Envoy uses a changed cluster only after it got endpoints for it.
+                    found[Kind.ENDPOINTS].repeat(response.changed)
+                return kind, response
+        return None
+
+    def _routed_clusters(self) -> list[frozenset[str]]:
+        routes = self.subscriptions.get(Kind.ROUTE)
+        if routes is None:
+            return [self._former_subsets] if self.is_returning else []
+        if routes.is_settled:
+            self._former_subsets = frozenset()
+        return [self._former_subsets, *(each.clusters for each in routes.in_use())]
+
+    def _is_expected(self, kind: Kind) -> bool:
+        return self.is_returning and kind not in self.subscriptions
+
+    def _clusters_wait(self) -> bool:
+        """Without delta, only a request for endpoints tells which subsets to keep."""
+        is_wildcard = self.subscriptions[Kind.CLUSTER].is_wildcard
+        return is_wildcard and not self._is_delta and self._is_expected(Kind.ENDPOINTS)
+
+    def _routes_wait(self) -> bool:
+        routes = self.subscriptions[Kind.ROUTE].unsent
+        # Envoy does not ask for clusters while one of them lacks its endpoints.
+        if self._is_expected(Kind.CLUSTER):
+            return bool(routes)
+        clusters = self.subscriptions.get(Kind.CLUSTER)
+        if not routes or clusters is None or not clusters.is_wildcard:
+            return False
+        arriving = clusters.arriving()
+        return any(not arriving.isdisjoint(each.clusters) for each in routes)
