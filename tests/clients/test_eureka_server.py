@@ -10,7 +10,7 @@ from tests.clients.eureka_server import SERVER, eureka_server
 from tests.clients.running import installed
 from tests.clients.site import Site
 from tests.integration.eureka.reading.replicas import instances_of
-from tests.integration.eureka.writing.fields import GIVEN_BACK, IDS, NO_ID
+from tests.integration.eureka.writing.fields import GIVEN_BACK, IDS, NO_ID, TOLERATED
 from tests.support.processes.http import ask
 
 pytestmark = pytest.mark.clients
@@ -161,7 +161,7 @@ def compare_one_instance(urls: tuple[str, str]) -> None:
 
 
 def compare_fields(urls: tuple[str, str]) -> None:
-    for sent in (*GIVEN_BACK, *NOT_GIVEN_BACK):
+    for sent in (*GIVEN_BACK, *NOT_GIVEN_BACK, *(row[0] for row in TOLERATED)):
         instance = REGISTRATION | sent | {"instanceId": ID}
         write(urls, "POST", "/apps/SHOP", {"instance": instance})
         ours, theirs = (answers(url, ("/apps/shop",)) for url in urls)

@@ -76,6 +76,8 @@ class Original(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     duration_s: int = 0
     # The id that Netflix's own server would give the instance, if that is another one.
     alias: str = ""
+    # The entries that are beyond the limits of the registration's own metadata.
+    more_metadata: dict[str, str] = {}
 
 
 _DECODER = msgspec.json.Decoder(Original)

@@ -187,14 +187,14 @@ async def test_dead_instances_that_eureka_lists_are_left_out() -> None:
 
 async def test_what_cannot_be_copied_is_reported_with_the_reason() -> None:
     async with rig_of("eureka") as rig:
-        wrong = [OTHER | {"status": "TIRED"}, {"instanceId": "x", "hostName": None}]
+        wrong = [OTHER | {"port": 70_000}, {"instanceId": "x", "hostName": None}]
         with canned_server(netflix({}, *wrong)) as eureka:
             await rig.start(url=eureka.url)
             await rig.look(after_s=60.0)
 
         assert rig.run.missing == 2
         (refused,) = [one for one in rig.news if one.result == "refused"]
-        assert "status must be one of" in refused.note
+        assert "port must be from" in refused.note
         (warning,) = rig.warnings
         assert "hostName" in warning
         assert await listed(rig.here, "shop") == [ADDRESS]

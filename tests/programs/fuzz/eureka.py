@@ -61,7 +61,9 @@ def register(body: bytes) -> None:
     request = request_of(sent)
     logged = msgspec.msgpack.encode(request)
     assert msgspec.msgpack.decode(logged, type=RegistrationRequest) == request
-    assert original_of(request) == sent.original
+    more = {k: v for k, v in sent.metadata.items() if k not in request.metadata}
+    original = msgspec.structs.replace(sent.original, more_metadata=more)
+    assert original_of(request) == original
     assert SERVICE_ID.fullmatch(request.service_id or "")
     assert NAME.fullmatch(request.name)
     assert is_host(request.host)

@@ -195,7 +195,7 @@ def _fields(entry: Mirrored, heartbeat_ms: int, overridden: str) -> dict[str, An
             "evictionTimestamp": 0,
             "serviceUpTimestamp": instance.since_ms if is_up else 0,
         },
-        "metadata": _metadata(registration) or _EMPTY_MAP,
+        "metadata": _metadata(registration, said) or _EMPTY_MAP,
         **{name: text for name, text in optional.items() if text},
         "isCoordinatingDiscoveryServer": "false",
         "lastUpdatedTimestamp": str(entry.sighting.changed_ms),
@@ -213,9 +213,7 @@ def _data_center(said: Original) -> dict[str, object]:
         return {
             "@class": "com.netflix.appinfo.AmazonInfo",
             "name": "Amazon",
-            "metadata": _Texts(
-                {"instance-id": said.instance_id} | said.data_center_metadata
-            ),
+            "metadata": _Texts(said.data_center_metadata),
         }
     return {
         "@class": "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo",
@@ -227,8 +225,9 @@ class _Texts(dict[str, str]):
     """A map with a user's keys, in which "@" and "$" mean nothing."""
 
 
-def _metadata(registration: Registration) -> _Texts:
+def _metadata(registration: Registration, said: Original) -> _Texts:
     texts = _Texts({k: as_text(value) for k, value in registration.metadata.items()})
+    texts.update(said.more_metadata)
     if all(key != ANNOTATION for key, _ in registration.annotations):
         # Spring's load balancer reads the zone and the weight here.
         weight = "" if registration.weight == 1 else str(registration.weight)

@@ -4,15 +4,18 @@ XML is read into the form that Eureka gives it in JSON:
 ``<port enabled="true">80</port>`` becomes ``{"@enabled": "true", "$": "80"}``.
 """
 
+import json
 import re
 import zlib
 from codecs import BOM_UTF8
+from contextlib import suppress
 from typing import NoReturn
 from xml.parsers import expat
 
-from registry.errors import EncodedBody, MalformedRequest
+from registry.errors import EncodedBody, InvalidJson, MalformedRequest
 from registry.http.problems import MAX_BODY_BYTES, body_too_large
 from registry.http.reading.json_body import Fields, json_object
+from registry.http.warnings import Warn, ignore
 
 # An instance with the largest metadata that we accept has about 150 elements.
 MAX_XML_ELEMENTS = 1_000
@@ -42,9 +45,21 @@ def unpacked(body: bytes, encoding: str) -> bytes:
     return plain
 
 
-def document_of(body: bytes) -> Fields:
+def document_of(body: bytes, warn: Warn = ignore) -> Fields:
     """Parse JSON or XML. Raises InvalidJson or MalformedRequest."""
-    return _XmlReader().read(body) if _XML.match(body) else json_object(body)
+    if _XML.match(body):
+        return _XmlReader().read(body)
+    try:
+        return json_object(body)
+    except InvalidJson:
+        # Eureka stops reading at the end of the object.
+        with suppress(ValueError, RecursionError, InvalidJson):
+            text = body.decode().lstrip()
+            _, end = json.JSONDecoder().raw_decode(text)
+            document = json_object(text[:end].encode())
+            warn("the text after the JSON object is ignored")
+            return document
+        raise
 
 
 class _XmlReader:
@@ -70,7 +85,9 @@ class _XmlReader:
         except (LookupError, ValueError) as error:
             cause = "the encoding that the XML declares is not supported: use UTF-8"
             raise MalformedRequest(cause) from error
-        return self._open[0][0]
+        # XStream also takes the name of Java's class for the root.
+        (root,) = self._open[0][0].values()
+        return {"instance": root}
 
     def _start(self, _name: str, attributes: dict[str, str]) -> None:
         self._elements += 1
@@ -92,6 +109,8 @@ class _XmlReader:
     def _end(self, name: str) -> None:
         fields, pieces = self._open.pop()
         text = "".join(pieces)
+        if text.strip():
+            fields.pop("@class", None)  # The type of a text means nothing.
         if fields and text.strip():
             fields["$"] = text
         self._open[-1][0][_ESCAPE.sub(_unescaped, name)] = fields or text

@@ -53,7 +53,7 @@ class Writes:
         subject = request[parse.SUBJECT] = {"name": str(stored.service_name_of(app))}
         noted = partial(warn, request)
         _warn_of_options(request)
-        document = bodies.document_of(await self._body(request))
+        document = bodies.document_of(await self._body(request), noted)
         sent = instances.sent_instance(document, app, noted)
         subject["name"] = stored.names_of(sent.original)[0]
         wanted = request_of(sent, noted)

@@ -12,7 +12,7 @@ import orjson
 
 from registry.catalog import limits
 from registry.errors import InvalidField
-from registry.fields import FLAG, invalid, kind_of, printable, whole_number
+from registry.fields import invalid, kind_of, printable, whole_number
 from registry.http.reading.json_body import Fields
 from registry.http.warnings import Warn, ignore
 from registry.protocols.eureka.stored import EurekaStatus, Original
@@ -24,7 +24,7 @@ DEFAULT_LEASE_S = 90
 DEFAULT_RENEWAL_INTERVAL_S = 30
 DEFAULT_SECURE_PORT = 443
 
-# The limit for ids, and for all other texts except URLs.
+# The limit for ids, and for all other texts except URLs and lists of VIP addresses.
 MAX_TEXT_LENGTH = 512
 
 _MAX_JAVA_INT = 2**31 - 1
@@ -73,7 +73,7 @@ class _Object:
     def __init__(self, value: object, warn: Warn, name: str = "") -> None:
         self._prefix = name and f"{name}."
         self._warn = warn
-        self._sent = _mapping(value, name)
+        self._sent = _mapping(value, name, warn)
         # The keys that were asked for, in lower case.
         self._known = {"@class"}
         pairs = self._sent.items()
@@ -133,8 +133,23 @@ class _Object:
             return text
         raise invalid(self._prefix + key, "is missing")
 
-    def url(self, key: str) -> str:
-        return self.text(key, limits.MAX_HEALTH_ENDPOINT_LENGTH)
+    def free_text(self, key: str, max_length: int = MAX_TEXT_LENGTH) -> str:
+        """Return a text that may hold any character, such as a line break."""
+        value = self.get(key)
+        if isinstance(value, str) and len(value) <= max_length:
+            return value.strip()
+        return self.text(key, max_length)
+
+    def long_text(self, key: str) -> str:
+        return self.free_text(key, limits.MAX_HEALTH_ENDPOINT_LENGTH)
+
+    def status(self, key: str, default: EurekaStatus) -> EurekaStatus:
+        """As in Eureka, a word that is no status means UNKNOWN."""
+        try:
+            return status_of(self.text(key) or default, key)
+        except InvalidField as error:
+            self._warn(f"{error.detail}: UNKNOWN is used")
+            return EurekaStatus.UNKNOWN
 
     def seconds(self, key: str) -> int | None:
         """As in Eureka, a value that is no positive number counts as absent."""
@@ -154,7 +169,7 @@ class _Object:
 
     def texts(self, key: str) -> dict[str, str]:
         """Return a map without the type that Jackson writes into it."""
-        pairs = _mapping(self.get(key), self._prefix + key).items()
+        pairs = _mapping(self.get(key), self._prefix + key, self._warn).items()
         if nulls := [shown(name) for name, value in pairs if value is None]:
             self.warn(key, f"loses the keys whose value is null: {', '.join(nulls)}")
         return {
@@ -171,7 +186,7 @@ def sent_instance(
     sent = _Object(document, warn)
     if (inner := sent.get("instance")) is not None:
         sent.finish()
-        sent = _Object(_mapping(inner, "instance"), warn)
+        sent = _Object(_mapping(inner, "instance", warn), warn)
     override = _override(sent)
     lease = _lease(sent.child("leaseInfo"))
     instance = SentInstance(
@@ -211,8 +226,7 @@ def timestamp_ms(value: object, warn: Warn) -> int:
 
 
 def _override(sent: _Object) -> EurekaStatus | None:
-    word = sent.text("overriddenStatus") or EurekaStatus.UNKNOWN
-    status = status_of(word, "overriddenStatus")
+    status = sent.status("overriddenStatus", EurekaStatus.UNKNOWN)
     if status is EurekaStatus.UP:
         sent.warn("overriddenStatus", "is ignored: UP overrides no status")
     return None if status in (EurekaStatus.UP, EurekaStatus.UNKNOWN) else status
@@ -245,17 +259,9 @@ def _original(sent: _Object, lease: _Lease, app_in_path: str, warn: Warn) -> Ori
     center = sent.child("dataCenterInfo")
     center_name, center_metadata = _data_center(center)
     instance_id, alias = _ids(sent, host_name, center_name)
-    port, is_enabled = _port(sent, "port", 0, is_enabled_by_default=True)
-    has_port = 0 < port <= limits.MAX_PORT
-    secure_port, is_secure = _port(
-        sent, "securePort", DEFAULT_SECURE_PORT, is_enabled_by_default=not has_port
-    )
-    if is_secure and not secure_port:
-        secure_port = DEFAULT_SECURE_PORT
-        sent.warn("securePort", f"is enabled, but 0: {secure_port} is used")
-    if port and not has_port and not is_secure:
-        port = 0  # It becomes the port of the registration.
-        sent.warn("port", f"must be from 0 to {limits.MAX_PORT}: 0 is used")
+    if center_name == "Amazon":
+        center_metadata.setdefault("instance-id", instance_id)  # As Eureka does.
+    (port, is_enabled), (secure_port, is_secure) = _ports(sent, warn)
     sid = sent.text_if_valid("sid")
     return Original(
         app=app,
@@ -263,19 +269,19 @@ def _original(sent: _Object, lease: _Lease, app_in_path: str, warn: Warn) -> Ori
         alias=alias,
         host_name=host_name,
         ip_address=sent.text("ipAddr"),
-        status=status_of(sent.text("status") or EurekaStatus.UP, "status"),
+        status=sent.status("status", EurekaStatus.UP),
         port=port,
         is_port_enabled=is_enabled,
         secure_port=secure_port,
         is_secure_port_enabled=is_secure,
-        vip_address=sent.text("vipAddress"),
-        secure_vip_address=sent.text("secureVipAddress"),
-        home_page_url=sent.url("homePageUrl"),
-        status_page_url=sent.url("statusPageUrl"),
-        health_check_url=sent.url("healthCheckUrl"),
-        secure_health_check_url=sent.url("secureHealthCheckUrl"),
-        app_group_name=sent.text("appGroupName"),
-        asg_name=sent.text("asgName"),
+        vip_address=sent.long_text("vipAddress"),
+        secure_vip_address=sent.long_text("secureVipAddress"),
+        home_page_url=sent.long_text("homePageUrl"),
+        status_page_url=sent.long_text("statusPageUrl"),
+        health_check_url=sent.long_text("healthCheckUrl"),
+        secure_health_check_url=sent.long_text("secureHealthCheckUrl"),
+        app_group_name=sent.free_text("appGroupName"),
+        asg_name=sent.free_text("asgName"),
         country_id=sent.integer("countryId", 1),
         data_center_name=center_name,
         data_center_metadata=center_metadata,
@@ -332,6 +338,36 @@ def _data_center(center: _Object) -> tuple[str, dict[str, str]]:
     return name, metadata
 
 
+def _ports(sent: _Object, warn: Warn) -> tuple[tuple[int, bool], tuple[int, bool]]:
+    """Return the plain and the secure port, each with whether it is enabled.
+
+    An invalid port is refused only if callers cannot use the other one.
+    """
+    errors: list[InvalidField] = []
+
+    def read(key: str, default: int, *, is_usual: bool) -> tuple[int, bool]:
+        try:
+            return _port(sent, key, default, is_enabled_by_default=is_usual)
+        except InvalidField as error:
+            errors.append(error)
+            return default, False
+
+    port, is_enabled = read("port", 0, is_usual=True)
+    has_port = 0 < port <= limits.MAX_PORT
+    secure, is_secure = read("securePort", DEFAULT_SECURE_PORT, is_usual=not has_port)
+    for error in errors:
+        if not is_enabled and not is_secure:
+            raise error
+        warn(f"{error.detail}, so it is disabled")
+    if is_secure and not secure:
+        secure = DEFAULT_SECURE_PORT
+        sent.warn("securePort", f"is enabled, but 0: {secure} is used")
+    if port and not has_port and not is_secure:
+        port = 0  # It becomes the port of the registration.
+        sent.warn("port", f"must be from 0 to {limits.MAX_PORT}: 0 is used")
+    return (port, is_enabled), (secure, is_secure)
+
+
 def _port(
     sent: _Object, key: str, default: int, *, is_enabled_by_default: bool
 ) -> tuple[int, bool]:
@@ -340,15 +376,20 @@ def _port(
     owner, number_key = sent, key
     if isinstance(number, dict):
         owner, number_key = sent.child(key), "$"
+        has_other_keys = not number.keys() <= {"$", "@enabled"}
         number, said = owner.get("$"), owner.get("@enabled")
-        if number is None:
+        if number is None and has_other_keys:
             raise invalid(key, 'must be a number, or {"$": 8080, "@enabled": "true"}')
         owner.finish()
-    is_enabled = is_enabled_by_default
-    if said is not None:
-        is_enabled = FLAG.check(said, f"{key}.@enabled", None)
-    if number is None or not is_enabled:
-        # Clients write -1 for a port that they do not have.
+    flag = scalars.flag(said)
+    if flag is None and said is not None:
+        owner.warn("@enabled", "is ignored: it must be true or false")
+    # Clients write -1 for a port that they do not have.
+    is_missing = number is None or _java_integer(number) == -1
+    if is_missing and flag:
+        sent.warn(key, "has no valid number, so it is disabled")
+        return default, False
+    if is_missing or not (is_enabled_by_default if flag is None else flag):
         return owner.integer(number_key, default), False
     return whole_number(number, key, 0, limits.MAX_PORT), True
 
@@ -363,10 +404,13 @@ def _is_absent(value: object) -> bool:
     return value is None or (isinstance(value, str) and not value.strip())
 
 
-def _mapping(value: object, field: str) -> Fields:
+def _mapping(value: object, field: str, warn: Warn = ignore) -> Fields:
     if isinstance(value, dict):
         return value
     if value is None or value == []:  # PHP writes an empty map like this.
+        return {}
+    if isinstance(value, str) and field in ("metadata", "leaseInfo"):
+        warn(f"{field} is ignored: it must be an object")  # As by Eureka, in XML.
         return {}
     raise invalid(field, f"must be an object, not {kind_of(value)}")
 

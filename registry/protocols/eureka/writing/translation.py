@@ -6,12 +6,15 @@ a probe finds. Readers see the instance as starting until a failure is reported.
 """
 
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any
 
 import msgspec
+import orjson
 
 from registry.addresses import is_wildcard
 from registry.catalog import limits
+from registry.errors import InvalidField
 from registry.fields import FLAG, invalid
 from registry.http.reading.hosts import HOST_RULE, is_host
 from registry.http.warnings import Warn, ignore
@@ -20,6 +23,7 @@ from registry.model import REPORTED_KIND, NamedCheck, RegistrationRequest, Statu
 from registry.protocols.eureka import stored
 from registry.protocols.eureka.stored import EurekaStatus, Original
 from registry.protocols.eureka.writing.instances import SentInstance
+from registry.protocols.plain_errors import shown
 from registry.protocols.probe_urls import Address, requesting
 from registry.protocols.writes import by_our_rule, labels_in
 from registry.texts import scalars
@@ -35,14 +39,16 @@ DEFAULT_WEIGHT = 1
 
 def request_of(sent: SentInstance, warn: Warn = ignore) -> RegistrationRequest:
     """Return the request that registers an instance."""
-    original, metadata = sent.original, sent.metadata
+    metadata = sent.metadata
+    fitting, more = _split(metadata, warn)
+    original = msgspec.structs.replace(sent.original, more_metadata=more)
     address = Address(_host(original), _port(original))
     probes = _probes(original, metadata, address)
     return RegistrationRequest(
         name=stored.names_of(original)[0],
         host=address.host,
         port=address.port,
-        metadata=by_our_rule("metadata", dict(metadata), "metadata", warn),
+        metadata=dict(fitting),
         **_labels(original, metadata, warn),
         weight=_weight(metadata.get("weight"), warn),
         checks=(*status_checks(original.status), *probes),
@@ -66,6 +72,30 @@ def status_checks(status: EurekaStatus) -> tuple[NamedCheck, ...]:
     if status is EurekaStatus.UP:
         return ()
     return (NamedCheck(kind=REPORTED_KIND, id=f"its Eureka client says {status}"),)
+
+
+def _split(
+    metadata: Mapping[str, str], warn: Warn
+) -> tuple[dict[str, str], dict[str, str]]:
+    """Return the metadata within our limits, and the rest. Eureka has no limits."""
+    try:
+        return by_our_rule("metadata", dict(metadata), "metadata", warn), {}
+    except InvalidField as error:
+        cause = error.detail
+    fitting: dict[str, str] = {}
+    free_bytes = limits.MAX_METADATA_BYTES
+    # Our own keys come first, such as the mark of `registry import`.
+    for key in sorted(metadata, key=lambda key: not key.startswith("registry")):
+        if len(fitting) == limits.MAX_METADATA_KEYS:
+            break
+        entry = {key: metadata[key]}
+        if (size_bytes := len(orjson.dumps(entry))) <= free_bytes:
+            with suppress(InvalidField):
+                fitting |= by_our_rule("metadata", entry, "metadata")
+                free_bytes -= size_bytes
+    more = {key: value for key, value in metadata.items() if key not in fitting}
+    warn(f"{cause}, so only Eureka's callers get {', '.join(map(shown, more))}")
+    return fitting, more
 
 
 def _host(original: Original) -> str:
@@ -136,7 +166,10 @@ def _annotations(original: Original, warn: Warn) -> tuple[tuple[str, str], ...]:
     annotations = (stored.as_annotation(original),)
     if len(msgspec.msgpack.encode(annotations)) <= limits.MAX_ANNOTATIONS_BYTES:
         return annotations
-    rule = f"may have at most {limits.MAX_ANNOTATIONS_BYTES} bytes beside its metadata"
+    rule = (
+        f"may have at most {limits.MAX_ANNOTATIONS_BYTES} bytes beside the metadata"
+        " that is within the registry's limits"
+    )
     if not original.sid:
         raise invalid("instance", rule)
     warn(f"sid is ignored: an instance {rule}")

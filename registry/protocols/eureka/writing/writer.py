@@ -368,6 +368,7 @@ class Writer(BaseWriter):
 
 def _as_sent(registration: Registration, original: Original) -> SentInstance:
     metadata = {key: as_text(value) for key, value in registration.metadata.items()}
+    metadata |= original.more_metadata
     return SentInstance(original, metadata, registration.ttl_seconds)
 
 

@@ -28,6 +28,7 @@ GIVEN_BACK: list[dict[str, Any]] = [
     {"homePageUrl": "http://a/", "statusPageUrl": "http://a/info"},
     {"healthCheckUrl": "http://a/health", "secureHealthCheckUrl": "https://a/health"},
     {"vipAddress": "Shop,all", "secureVipAddress": "safe"},
+    {"vipAddress": "shop,\n" + "other," * 100, "asgName": "a\tb"},
     {"dataCenterInfo": OWN_CENTER},
     {"dataCenterInfo": OWN_CENTER | {"name": "Netflix"}},
     {"dataCenterInfo": AMAZON | {"metadata": {"instance-id": "i-1"}}},
@@ -49,4 +50,15 @@ IDS: list[tuple[dict[str, Any], str]] = [
     ({"dataCenterInfo": {"@class": AMAZON["@class"], **MACHINE}}, "i-1"),
     ({"instanceID": "other"}, "web"),
     ({"instanceId": "shop-1 "}, "shop-1%20"),
+]
+
+MANY_KEYS = {f"key{number}": "v" for number in range(70)}
+# Both servers accept these, and give callers the same. We add this warning.
+TOLERATED: list[tuple[dict[str, Any], str]] = [
+    ({"status": "FINE"}, "UNKNOWN is used"),
+    ({"overriddenStatus": "NONE"}, "UNKNOWN is used"),
+    ({"securePort": port(8443, "maybe")}, "securePort.@enabled is ignored"),
+    ({"leaseInfo": {"durationInSecs": "long"}}, "leaseInfo.durationInSecs is ignored"),
+    ({"metadata": {"a": "x" * 2_000}}, 'only Eureka\'s callers get "a"'),
+    ({"metadata": MANY_KEYS}, 'only Eureka\'s callers get "key64"'),
 ]

@@ -48,6 +48,20 @@ def test_json_and_xml_give_the_same_registration() -> None:
         assert read(body) == request
 
 
+@pytest.mark.parametrize(
+    "body",
+    [
+        SPRING + b"}",
+        SPRING + b"\0",
+        XML.replace(b"instance>", b"com.netflix.appinfo.InstanceInfo>"),
+        XML.replace(b"<app>", b'<app class="string">'),
+    ],
+    ids=["bracket", "zero", "root", "class"],
+)
+def test_odd_bodies_that_eureka_reads_give_the_same_registration(body: bytes) -> None:
+    assert read(body) == read(SPRING)
+
+
 def test_a_client_without_an_id_is_known_by_its_machine() -> None:
     request = read(JAVASCRIPT)
 
@@ -66,6 +80,8 @@ def test_a_client_without_an_id_is_known_by_its_machine() -> None:
         ({"hostName": "fd00::a", "ipAddr": None}, "host", "fd00::a"),
         ({"port": "81", "securePort": 443}, "port", 81),
         (SECURE, "port", 8443),
+        (SECURE | {"port": {"@enabled": "false"}}, "port", 8443),
+        ({"securePort": {"$": None, "@enabled": "false"}}, "port", 8080),
         ({"port": None, "securePort": 8443}, "port", 8443),
         ({"securePort": {"$": -1, "@enabled": "false"}}, "port", 8080),
         ({"metadata": {"@class": "java.util.Collections$EmptyMap"}}, "metadata", {}),
@@ -127,8 +143,7 @@ def test_a_probe_goes_to_the_machine_of_the_instance() -> None:
         ({"dataCenterInfo": None}, "dataCenterInfo.name is missing"),
         ({"port": {"$": "${PORT}"}}, "placeholder"),
         ({"port": {"value": 80}}, "port must be a number, or"),
-        ({"status": "FINE"}, "status must be one of UP, DOWN"),
-        ({"metadata": {"a": "x" * 2_000}}, "metadata.a may have at most"),
+        ({"metadata": {"a": "x" * 9_000}}, "8192 bytes"),
         ({"metadata": PROBED["metadata"]}, "healthCheckUrl is missing"),
         (PROBED | {"healthCheckUrl": "health"}, "healthCheckUrl must be a URL"),
         ({"dataCenterInfo": AMAZON | {"metadata": {"a": "x" * 9_000}}}, "8192 bytes"),

@@ -7,18 +7,26 @@ import pytest
 
 from registry.catalog.limits import MAX_ANNOTATIONS_BYTES
 from registry.http.warnings import HEADER
+from registry.model import COPY_MARK
 from registry.protocols.eureka.stored import as_annotation
 from tests.integration.eureka.reading.asking import read, read_xml
 from tests.integration.eureka.writing.client import APP, INSTANCE, eureka_api
 from tests.integration.eureka.writing.fields import (
     AMAZON,
     GIVEN_BACK,
+    MANY_KEYS,
     OWN_CENTER,
+    TOLERATED,
     port,
 )
 from tests.programs.fuzz.eureka import SPRING, XML
 
 WARNED: list[tuple[dict[str, Any], str]] = [
+    *TOLERATED,
+    ({"port": port(-1, "true")}, "port has no valid number, so it is disabled"),
+    ({"port": port("none", "true"), "securePort": 8443}, "so it is disabled"),
+    ({"securePort": port(70_000, "true")}, "so it is disabled"),
+    ({"metadata": "none"}, "metadata is ignored"),
     ({"colour": "red", "size": 1}, 'unknown fields are ignored: "colour", "size"'),
     ({"sid": {"a": 1}}, "sid must be"),
     ({"sid": "x" * 600}, "sid may have at most 512 characters, so it is ignored"),
@@ -36,7 +44,6 @@ WARNED: list[tuple[dict[str, Any], str]] = [
     ({"dataCenterInfo": OWN_CENTER | {"metadata": {"a": "b"}}}, "Info.metadata reach"),
     ({"leaseInfo": {"durationInSecs": 2**31 - 1}}, "the lease lasts 2592000 s"),
     ({"leaseInfo": {"renewalIntervalInSecs": 30_000}}, "the lease lasts 60000 s"),
-    ({"leaseInfo": {"durationInSecs": "long"}}, "leaseInfo.durationInSecs is ignored"),
     ({"leaseInfo": {"durationInSecs": 2.5}}, "leaseInfo.durationInSecs must"),
     ({"leaseInfo": {"renewalIntervalInSecs": 0.5}}, "IntervalInSecs must be whole"),
     ({"leaseInfo": {"evictionDurationInSecs": 9}}, "leaseInfo.evictionDurationInSecs"),
@@ -144,3 +151,17 @@ async def test_a_version_without_sid_reads_the_annotation() -> None:
         await eureka.register(sid="s-1")
         text = as_annotation(eureka.original)[1]
         assert msgspec.json.decode(text, type=Former) == Former("shop-1")
+
+
+@pytest.mark.parametrize(
+    "metadata",
+    [MANY_KEYS, {"": "a", "k" * 200: "b"}, dict.fromkeys("abcdefghij", "x" * 1_000)],
+)
+async def test_callers_get_metadata_beyond_our_limits(metadata: dict[str, str]) -> None:
+    async with eureka_api() as eureka:
+        await eureka.register(metadata=metadata)
+        assert await eureka.put(f"/metadata?{COPY_MARK}=a") == 200
+
+        shown = await read(eureka.api, "instances/shop-1")
+        assert shown["metadata"] == metadata | {COPY_MARK: "a"}
+        assert COPY_MARK in eureka.instance.registration.metadata

@@ -172,7 +172,8 @@ async def test_wrong_values_and_unknown_instances_are_refused() -> None:
         assert await eureka.put(OVERRIDE) == await eureka.delete("/status") == 404
         await eureka.register()
         assert await eureka.put("/status") == await eureka.put("/status?value=x") == 400
-        assert await eureka.put(f"/metadata?a={'x' * 2_000}") == 400
+        assert await eureka.put(f"/metadata?a={'x' * 5_000}") == 200
+        assert await eureka.put(f"/metadata?b={'x' * 5_000}") == 400
         for target in (b"/metadata?a=\xff", b"\xff", b"/status?value=\xff"):
             head = b"PUT %s HTTP/1.1\r\nHost: a\r\n" % (INSTANCE.encode() + target)
             assert (await eureka.api.send(head)).status in (400, 404)
