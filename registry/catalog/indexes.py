@@ -1,12 +1,12 @@
 """Maps of the state that also keep an order or a count. Pure.
 
-``SortedNames``, ``Addresses`` and ``Substitutes`` are derived (I8). Snapshots hold
-``BreakerRecords``. Their ``discard`` frees about ``count`` entries of a state that is
-no longer used, and leaves the rest inconsistent.
+``SortedNames``, ``Addresses``, ``Substitutes`` and ``Annotated`` are derived (I8).
+Snapshots hold ``BreakerRecords``. Their ``discard`` frees about ``count`` entries of a
+state that is no longer used, and leaves the rest inconsistent.
 """
 
 from bisect import bisect_left, insort
-from collections.abc import ItemsView, Iterable, Iterator
+from collections.abc import Collection, ItemsView, Iterable, Iterator
 
 from registry.addresses import canonical_host
 from registry.catalog.commands import Key
@@ -25,6 +25,9 @@ from registry.model import (
 # An annotation: the id that a registration did not get, because a service of another
 # token had it. The key is stored in the log, so it never changes.
 STANDS_FOR = "stands_for"
+# The annotations that registrations can be found by. The field ``machine`` cannot serve
+# for that, as registrations from before schema 9 lack it.
+INDEXED = ("consul.origin", "consul.node", "consul.node_id")
 
 
 class SortedNames:
@@ -221,6 +224,55 @@ def stands_for(registration: Registration) -> str:
         if key == STANDS_FOR:
             return value
     return ""
+
+
+class Annotated:
+    """The registrations by the values of their ``INDEXED`` annotations, in lower case.
+
+    No command reads it, so it needs no schema. A single id is stored without a dict.
+    """
+
+    __slots__ = ("_by_key",)
+
+    def __init__(self) -> None:
+        self._by_key: dict[str, dict[str, ServiceId | dict[ServiceId, None]]] = {
+            key: {} for key in INDEXED
+        }
+
+    def of(self, key: str, value: str) -> Collection[ServiceId]:
+        """Return the registrations with an annotation, in no certain order; no copy."""
+        found = self._by_key[key].get(value.lower(), ())
+        return (found,) if isinstance(found, str) else found
+
+    def add(self, registration: Registration) -> None:
+        """Add a registration."""
+        service_id = registration.service_id
+        for key, value in dict(registration.annotations).items():
+            if (by_value := self._by_key.get(key)) is not None:
+                found = by_value.setdefault(value.lower(), service_id)
+                if isinstance(found, dict):
+                    found[service_id] = None
+                elif found != service_id:
+                    by_value[value.lower()] = {found: None, service_id: None}
+
+    def remove(self, registration: Registration) -> None:
+        """Remove a registration that was added."""
+        for key, value in dict(registration.annotations).items():
+            if (by_value := self._by_key.get(key)) is not None:
+                found = by_value[value.lower()]
+                if isinstance(found, dict) and len(found) > 1:
+                    del found[registration.service_id]
+                else:
+                    del by_value[value.lower()]
+
+    def discard(self, count: int) -> None:
+        """Free about ``count`` entries; see the module."""
+        for by_value in self._by_key.values():
+            for _ in range(min(count, len(by_value))):
+                by_value.popitem()
+
+    def __len__(self) -> int:
+        return sum(map(len, self._by_key.values()))
 
 
 class BreakerRecords:

@@ -178,8 +178,8 @@ class CheckResults:
         return len(self.entries)
 
     def owners(self, check_id: str) -> Iterable[ServiceId]:
-        """Return the registrations that have a check with this id, oldest first."""
-        return self._owners.get(check_id, ())
+        """Return the registrations that have a check with this id, newest first."""
+        return reversed(self._owners.get(check_id, {}))
 
     def add(self, service_id: ServiceId, results: Results) -> None:
         """Add the results of a registration that has none here."""

@@ -426,7 +426,9 @@ class Reader:
             raise ValueError("a snapshot holds a check without its result")
         self._state.leases[lease.registration.service_id] = lease
         self._state.bytes += lease.size_bytes
-        self._state.substitutes.add(registration)
+        if registration.annotations:
+            self._state.substitutes.add(registration)
+            self._state.annotated.add(registration)
 
     def _take_slot(self, slot: Slot) -> None:
         state = self._state

@@ -54,6 +54,7 @@ from registry.catalog.event_log import DEREGISTERED, STATUS, EventLog
 from registry.catalog.history import History
 from registry.catalog.indexes import (
     Addresses,
+    Annotated,
     BreakerRecords,
     SortedNames,
     Substitutes,
@@ -129,6 +130,7 @@ class State:
         self.events = EventLog(max_events=limits.events)
         self.addresses = Addresses()
         self.substitutes = Substitutes()
+        self.annotated = Annotated()
         self.healthy = 0
         # Sum of ``size_bytes`` of all leases.
         self.bytes = 0
@@ -243,7 +245,10 @@ class State:
         self.bytes += lease.size_bytes
         if former is not None:
             self.substitutes.remove(former.registration)
-        self.substitutes.add(registration)
+            self.annotated.remove(former.registration)
+        if registration.annotations:
+            self.substitutes.add(registration)
+            self.annotated.add(registration)
         if self.bodies:
             for other in ids:
                 self.bodies.pop(other, None)
@@ -327,7 +332,9 @@ class State:
     def _pop_lease(self, service_id: ServiceId) -> Lease:
         lease = self.leases.pop(service_id)
         self.bytes -= lease.size_bytes
-        self.substitutes.remove(lease.registration)
+        if lease.registration.annotations:
+            self.substitutes.remove(lease.registration)
+            self.annotated.remove(lease.registration)
         self.results.drop(service_id)
         self.bodies.pop(service_id, None)
         self.maintenance.pop(service_id, None)
@@ -605,7 +612,7 @@ class State:
                     entries.popitem()
         indexes = (
             self.addresses, self.breakers, self.history, self.names, self.events,
-            self.results, self.substitutes, self.machines,
+            self.results, self.substitutes, self.annotated, self.machines,
         )  # fmt: skip
         for index in indexes:
             index.discard(count)

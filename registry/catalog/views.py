@@ -14,7 +14,7 @@ Nothing here has a clock, and where renewals are rare the lag would last until t
 one.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import islice
 
 from registry.addresses import canonical_host
@@ -204,8 +204,15 @@ class Catalog:
         return self._state.bodies.get(ServiceId(service_id), ())
 
     def check_owners(self, check_id: str) -> Iterable[ServiceId]:
-        """Return the registrations that have a check with this id; no copy."""
+        """Return the registrations with a check of this id, newest first; no copy."""
         return self._state.results.owners(check_id)
+
+    def annotated(self, key: str, value: str) -> Collection[ServiceId]:
+        """Return the registrations with one of the annotations ``INDEXED``; no copy.
+
+        Records of machines count, too. The letter case of the value is ignored.
+        """
+        return self._state.annotated.of(key, value)
 
     def replaced_with(self, check_id: str) -> list[Registration]:
         """Return the registrations with this reported check that lost their address.

@@ -126,7 +126,7 @@ class RandomCommands:
             port=pick((1, 1, 1, 2)),
             check=Check(path="/health") if self._chance(0.2) else None,
             checks=self._checks(),
-            annotations=pick(((), (), (("given.by", "a client"),))),
+            annotations=pick(((), (), (("consul.node", "Node"),))),
             exclusive=self._chance(0.2),
             is_separate=self._chance(0.4),
             shares_address=self._chance(0.2),

@@ -38,7 +38,7 @@ from tests.programs.simulation.lease_clients import LeaseWorkload
 from tests.programs.simulation.probe_judge import CheckProber
 from tests.support.simulation.node import SimNode
 
-BY_ID = (("given.by", "a client that goes by ids"),)
+BY_ID = (("consul.origin", "10.1.0.9"),)
 INTERVALS_S = (0.5, 1.0, 1.5, 2.0)
 TTL_S = 4.0
 # The mean time between two acts of a member. A slow one fails for longer than a lease.

@@ -13,7 +13,7 @@ from registry.addresses import canonical_host
 from registry.catalog.cause_texts import in_maintenance, of_machine
 from registry.catalog.commands import InstanceKey, Key
 from registry.catalog.event_log import NEVER_SHIPPED
-from registry.catalog.indexes import stands_for
+from registry.catalog.indexes import INDEXED, stands_for
 from registry.catalog.named_checks import shown_status
 from registry.catalog.records import POSITION_BITS, SeparateSlot, Service, Slot
 from registry.catalog.state import State
@@ -45,6 +45,7 @@ def check(state: State) -> None:
     _check_breakers(state)
     _check_gone(state)
     _check_substitutes(state)
+    _check_annotated(state)
     _check_history(state)
     _check_addresses(state)
     _check_events(state)
@@ -76,7 +77,8 @@ def _check_results(state: State) -> None:
         checks = [check.id for check in lease.registration.checks]
         _demand(ids == checks, "results of other checks", service_id, ids)
     for check_id, ids in owners.items():
-        _demand(list(state.results.owners(check_id)) == ids, "other owners", check_id)
+        newest_first = list(state.results.owners(check_id))
+        _demand(newest_first == ids[::-1], "other owners", check_id)
     for service_id in state.maintenance:
         _demand(service_id in state.leases, "maintenance of no registration")
     _demand(len(state.bodies) <= state.limits.bodies, "too many bodies")
@@ -343,6 +345,17 @@ def _check_gone(state: State) -> None:
     for key, drain in state.drains.items():
         is_there = key in state.slots
         _demand(not (is_there and drain.left_at), "left, and is there", key, drain)
+
+
+def _check_annotated(state: State) -> None:
+    expected: dict[tuple[str, str], set[ServiceId]] = {}
+    for service_id, lease in state.leases.items():
+        for key, value in lease.registration.annotations:
+            if key in INDEXED:
+                expected.setdefault((key, value.lower()), set()).add(service_id)
+    _demand(len(state.annotated) == len(expected), "annotations miscounted")
+    for pair, ids in expected.items():
+        _demand(set(state.annotated.of(*pair)) == ids, "other annotated", pair)
 
 
 def _check_substitutes(state: State) -> None:
