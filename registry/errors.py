@@ -6,6 +6,7 @@
     |  +- InvalidField        400  one field is out of its bounds; ``field`` names it
     |  +- InvalidPolicy       400  the policy breaks rules; ``mistakes`` lists them
     |  +- AddressDenied       400  health checks may not go to this address
+    |  +- NotOffered          400  a write to a feature of Consul that we lack
     |  +- MalformedRequest    400  not valid HTTP, or the body broke off
     |  +- ClientGone          400  the client disconnected while waiting for a leader
     |  +- BodyTimeout         408  the body arrived too slowly
@@ -119,6 +120,13 @@ class AddressDenied(BadRequest):
 
     code = "address_denied"
     title = "Health checks to this address are not allowed"
+
+
+class NotOffered(BadRequest):
+    """A write to a feature of another protocol that the registry lacks."""
+
+    code = "not_offered"
+    title = "The registry lacks this feature"
 
 
 class MalformedRequest(BadRequest):

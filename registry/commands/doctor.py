@@ -16,15 +16,22 @@ from msgspec.structs import asdict
 
 from registry.commands import failures
 from registry.commands.all_replicas import ClusterState, cluster_state
-from registry.commands.findings import clusters, condition, reachability, security
+from registry.commands.findings import (
+    clients,
+    clusters,
+    condition,
+    reachability,
+    security,
+)
 from registry.commands.findings.services import ServiceNote, Services, services_of
 from registry.commands.output import plain, print_json, say
 from registry.commands.replicas import parse_urls, target_options
 from registry.services.advice import Finding
+from registry.services.client_troubles import CODES
 from registry.texts.enumerations import in_words
 
 WELL = "all is well"
-# The verdict instead of WELL if there are notes about services.
+# The verdict instead of WELL if there are notes about services or clients.
 CLUSTER_WELL = "the cluster is well"
 FOUND = failures.CommandFailed.exit_code
 ALL_SILENT = (
@@ -34,6 +41,7 @@ ALL_SILENT = (
 # These findings are worth knowing, but the cluster is still well.
 NOTES = frozenset(
     {
+        *CODES,
         "even_voters",
         "open_http",
         "outdated_name",
@@ -63,8 +71,9 @@ def doctor(context: click.Context, url: str, output: str) -> None:
     """Say what is wrong with the cluster, and what to do.
 
     It asks every replica for its own state and for how it sees the others. It also
-    names services without a healthy instance; `registry why` says more about them. It
-    does not look at your backups (`registry snapshot inspect`).
+    names services without a healthy instance; `registry why` says more about them. And
+    it names Consul clients that keep doing something wrong. It does not look at your
+    backups (`registry snapshot inspect`).
 
     Exit codes: 0 if the cluster is well, 1 if something is wrong or could not be
     checked, 3 if no replica answers. Unhealthy services do not change the exit code.
@@ -77,6 +86,7 @@ def doctor(context: click.Context, url: str, output: str) -> None:
             raise
         raise error.with_hint(ALL_SILENT) from None
     findings = [*findings_of(state), *security.exposed_secrets(state, urls)]
+    findings += clients.client_troubles(state, urls)
     services = services_of(state, urls)
     is_well = _verdict(state, findings) == WELL
     if output == "json":
@@ -104,7 +114,7 @@ def _lines(
     no_leader = "no leader is known" if is_unknown else "there is no leader"
     leader = f"{state.leader} leads" if state.leader else no_leader
     verdict = plain(_verdict(state, findings))
-    if verdict == WELL and services.notes:
+    if verdict == WELL and (services.notes or any(f.code in CODES for f in findings)):
         verdict = CLUSTER_WELL
     lines = [f"{verdict}: {answered} of {total} replicas answer, {leader}"]
     for finding in (*findings, *services.notes):

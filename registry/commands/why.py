@@ -7,10 +7,12 @@ import click
 from registry.commands.all_replicas import ask_each, member_places
 from registry.commands.answer import objects_in
 from registry.commands.failures import Silence, WrongSetting, all_silent, silence_of
+from registry.commands.findings.clients import findings_in
 from registry.commands.known_names import anything_known
 from registry.commands.output import address_of, plain, print_result
 from registry.commands.replicas import parse_urls, path_of, target_options
 from registry.model import CUT_OFF, REPORTED_KIND
+from registry.services.client_troubles import CODES
 
 MAX_LINES = 60
 MAX_QUERY_CHARS = 512
@@ -59,6 +61,8 @@ def merged_lines(
     lines = [*agreed[:MAX_LINES], *differing[:MAX_LINES]]
     if len(sources) > len(lines):
         lines.append(f"and {len(sources) - len(lines)} more lines: --output json")
+    troubles = findings_in(answers.values())
+    lines += (f"- {plain(one.text)}\n    try: {one.advice}" for one in troubles)
     for node_id, reason in silent.items():
         verb = (
             "refused" if silence_of([reason]) is Silence.REFUSED else "did not answer"
@@ -99,6 +103,8 @@ def answer_lines(answer: dict[str, object]) -> list[str]:
     for finding in findings:
         if lines and finding.get("code") == "none_healthy":
             continue  # The first line has the same counts.
+        if finding.get("code") in CODES:
+            continue  # ``merged_lines`` judges the counts of all replicas together.
         # One string, so that merging keeps the advice with its finding.
         advice = finding.get("advice")
         suffix = f"\n    try: {plain(advice)}" if advice else ""

@@ -6,7 +6,7 @@ import structlog
 from aiohttp import web
 
 from registry.addresses import canonical_host
-from registry.errors import Overloaded, RegistryError, Unauthenticated
+from registry.errors import NotOffered, Overloaded, RegistryError, Unauthenticated
 from registry.http.answers import UNMATCHED, route_template
 from registry.http.reading import parse
 from registry.ports import Clock
@@ -56,6 +56,8 @@ class RefusalLog:
         ``subject`` has the name, service_id and host, as far as the request had them.
         """
         self._observer.observe_refusal(error.code)
+        if isinstance(error, NotOffered):
+            return  # Such clients never give up. ``ClientTroubles`` counts them.
         sent = _sent(route, peer, subject)
         if isinstance(error, FREQUENT) and self._refusals.has_just(
             sent["peer"], error.code

@@ -349,6 +349,10 @@ ADVICE = {
     "failed_too_long": "the registration asked to be removed if this check fails for"
     " that long: repair the service, and let it register again",
     # A refused request, by the code of the error. Others: `CORRECT_THE_REQUEST`.
+    "not_offered": "give these programs Consul or etcd: this registry only discovers"
+    " services, so they cannot store data or elect a leader here",
+    "ended_by_other": "if each machine expects a Consul agent of its own, as Nomad"
+    " does, set SERVICE_REGISTRY_CONSUL_AGENT_PER_MACHINE=true on all replicas",
     "not_replicated": "send it again",
     "overloaded": "send it again a little later",
     "outcome_unknown": "send it again, with the same service_id",

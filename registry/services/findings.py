@@ -33,6 +33,7 @@ from registry.services.advice import (
     Finding,
     finding,
 )
+from registry.services.client_troubles import ClientTrouble, findings_about
 from registry.services.machines import Machine
 from registry.services.refusals import Refusal, Warned
 from registry.texts.enumerations import listed
@@ -118,6 +119,8 @@ class Explanation(msgspec.Struct, frozen=True):
     shared_by_choice: frozenset[str] = frozenset()
     # The service of each registration, if the answer is about several services.
     service_names: Mapping[ServiceId, str] = {}
+    # What the clients of these services, or the client at this host, have done lately.
+    client_troubles: tuple[ClientTrouble, ...] = ()
 
 
 def findings_of(known: Explanation, settings: CheckSettings) -> Iterator[Finding]:
@@ -131,6 +134,7 @@ def findings_of(known: Explanation, settings: CheckSettings) -> Iterator[Finding
         yield finding("none_left", f"{known.query}: no instance is registered now")
     elif known.total and not known.healthy:
         yield Finding("none_healthy", f"{known.healthy} of {known.total} healthy")
+    yield from findings_about(known.client_troubles)
     for name in known.panicking:
         text = f"{name}: all healthy instances are cut off, so they are listed anyway"
         yield finding("panic", text)

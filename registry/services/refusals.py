@@ -13,6 +13,7 @@ from typing import TypeVar
 import msgspec
 
 from registry.addresses import canonical_host
+from registry.services.client_troubles import ClientTroubles
 from registry.texts.redaction import redact
 
 KEPT = 1_000
@@ -59,6 +60,7 @@ class Refusals:
         self._kept: deque[Refusal] = deque(maxlen=KEPT)
         # Each with the time when it was last seen, which puts it at the end.
         self._warned: dict[Warned, int] = {}
+        self.troubles = ClientTroubles()
 
     def __len__(self) -> int:
         return len(self._kept)

@@ -29,6 +29,7 @@ from registry.model import (
     Transition,
 )
 from registry.replication.context import ReplicaContext
+from registry.services.client_troubles import ENDED_BY_OTHER, ClientTrouble
 from registry.services.findings import Explanation, findings_of, is_well
 from registry.services.machines import Machine, Sees, machine_named, machines_known_as
 from registry.services.nearest import nearest_names
@@ -97,6 +98,7 @@ class Why:
         self._lane = context.pacer.lane("why")
         self._refusals = refusals
         self._view = context.view
+        self._clock = context.clock
         self._settings = settings
 
     async def explain(
@@ -171,6 +173,7 @@ class Why:
             unresolved=tuple(islice(self._unresolved(found), MAX_UNRESOLVED)),
             client_ids={i: own for i in named if (own := self.client_id(i))},
             machines=machines,
+            client_troubles=self._troubles(query, names, sees),
             with_body=frozenset(
                 (i, check_id) for i in checked for check_id, _ in self.catalog.bodies(i)
             ),
@@ -356,6 +359,24 @@ class Why:
         for claim in claims:
             subjects |= {claim.name, claim.service_id}
         return tuple(self._refusals.warnings(subjects, MAX_WARNINGS))
+
+    def _troubles(
+        self, query: str, names: Sequence[str], sees: Sees
+    ) -> tuple[ClientTrouble, ...]:
+        """Return the troubles of a client or of services, in both directions."""
+        seen = [
+            one
+            for one in self._refusals.troubles.recent(self._clock.now_s())
+            if sees(one.subject if one.code == ENDED_BY_OTHER else "")
+        ]
+        own = {
+            one
+            for one in seen
+            if query in (one.client, one.owner)
+            or (one.code == ENDED_BY_OTHER and one.subject in names)
+        }
+        pairs = {(one.owner, one.client) for one in own}
+        return tuple(t for t in seen if t in own or (t.client, t.owner) in pairs)
 
     def _gone(self, newest_first: list[Transition]) -> tuple[Transition, ...]:
         last: dict[tuple[str, str, int], Transition] = {}

@@ -4,6 +4,7 @@ Like other reads, these take ``min_index``, ``consistent`` and ``stale``.
 """
 
 import re
+from collections.abc import Sequence
 from functools import partial
 
 import orjson
@@ -30,6 +31,7 @@ from registry.protocols.native.messages.explained import (
 from registry.protocols.native.messages.render import timestamp
 from registry.protocols.registrations.checks import lenient_fields
 from registry.replication.readiness import degraded
+from registry.services.client_troubles import ClientTrouble
 from registry.services.findings import Explanation
 from registry.services.machines import Sees
 from registry.services.refusals import Refusal
@@ -154,7 +156,9 @@ class ExplainApi(Endpoints):
         name = options.REFUSED_NAME.read(request.query) or ""
         latest = self._context.refusals.latest(name, limit)
         shown = [{k: v for k, v in _refusal(r).items() if v} for r in latest]
-        return json_response(orjson.dumps({"refusals": shown}))
+        troubles = self._context.refusals.troubles.recent(self._context.clock.now_s())
+        named = [one for one in troubles if name in ("", one.subject, one.client)]
+        return json_response(orjson.dumps({"refusals": shown, **_troubles(named)}))
 
     async def _reach(self, request: web.Request) -> dict[str, str]:
         """Wait for the wanted consistency; return the index and the age as headers."""
@@ -211,7 +215,12 @@ def _document(of: Explanation, why: Why) -> dict[str, object]:
             "degraded": degraded(view),
         },
         "machines": [machine_fields(machine, why) for machine in of.machines],
+        **_troubles(of.client_troubles),
     }
+
+
+def _troubles(troubles: Sequence[ClientTrouble]) -> dict[str, object]:
+    return {"client_troubles": list(map(asdict, troubles))} if troubles else {}
 
 
 def _found(instance: Instance, of: Explanation, why: Why) -> dict[str, object]:

@@ -377,10 +377,22 @@ class Refusal(Struct, kw_only=True):
     detail: str
 
 
+class ClientTrouble(Struct):
+    """What a client of Consul's API has done lately at this replica, and how often."""
+
+    code: Literal["not_offered", "ended_by_other"]
+    client: str
+    subject: str
+    service_id: str
+    owner: str
+    count: int
+
+
 class Refusals(Struct):
     """Refused writes, newest first."""
 
     refusals: list[Refusal]
+    client_troubles: list[ClientTrouble] | UnsetType = UNSET
 
 
 class Replica(Struct):
@@ -410,6 +422,7 @@ class Why(Struct):
     refusals: list[Refusal]
     nearest: list[str]
     replica: Replica
+    client_troubles: list[ClientTrouble] | UnsetType = UNSET
 
 
 class Breaker(Struct):

@@ -1,0 +1,105 @@
+"""Requests that are harmless once, but show a wrong set-up when they recur.
+
+Each replica counts those that it answers. Clients may reach another replica each time,
+so the command line applies ``findings_about`` to the counts of all replicas.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Iterator
+
+import msgspec
+from msgspec.structs import replace
+
+from registry.errors import NotOffered
+from registry.services.advice import Finding, finding
+from registry.texts.enumerations import listed
+
+# A write to a feature that the registry lacks.
+NOT_OFFERED = NotOffered.code
+# A machine has ended a living registration that another machine had made.
+ENDED_BY_OTHER = "ended_by_other"
+CODES = (NOT_OFFERED, ENDED_BY_OTHER)
+
+# For each code.
+KEPT = 500
+FORGOTTEN_AFTER_S = {NOT_OFFERED: 600.0, ENDED_BY_OTHER: 3_600.0}
+# A person may try the same twice.
+OFTEN = 3
+MAX_NAMED = 5
+
+
+class ClientTrouble(msgspec.Struct, frozen=True, gc=False):
+    """What one client has done lately, and how often."""
+
+    code: str
+    # The client's address.
+    client: str
+    # The feature that is not offered, or the service of the ended registration.
+    subject: str
+    # Of the ended registration: its id, and the address of the client that made it.
+    service_id: str = ""
+    owner: str = ""
+    count: int = 0
+
+
+class ClientTroubles:
+    """Counts the troubles at one replica. The one that is oldest makes room."""
+
+    def __init__(self) -> None:
+        # By code: each trouble with its count and its last time, the newest last.
+        self._seen: dict[str, dict[ClientTrouble, tuple[int, float]]] = {
+            code: {} for code in CODES
+        }
+
+    def note(self, trouble: ClientTrouble, now_s: float) -> None:
+        """Count one request."""
+        seen = self._seen[trouble.code]
+        count, last_s = seen.pop(trouble, (0, now_s))
+        is_recent = now_s - last_s < FORGOTTEN_AFTER_S[trouble.code]
+        seen[trouble] = (count + 1 if is_recent else 1, now_s)
+        if len(seen) > KEPT:
+            del seen[next(iter(seen))]
+
+    def recent(self, now_s: float) -> list[ClientTrouble]:
+        """Return the troubles that are not forgotten yet, with their counts."""
+        return [
+            replace(trouble, count=count)
+            for code, seen in self._seen.items()
+            for trouble, (count, last_s) in seen.items()
+            if now_s - last_s < FORGOTTEN_AFTER_S[code]
+        ]
+
+
+def findings_about(troubles: Iterable[ClientTrouble]) -> Iterator[Finding]:
+    """Yield what the troubles of one or more replicas show."""
+    counts: dict[str, Counter[ClientTrouble]] = {code: Counter() for code in CODES}
+    for trouble in troubles:
+        if trouble.code in counts:
+            counts[trouble.code][replace(trouble, count=0)] += trouble.count
+    yield from _of_endings(counts[ENDED_BY_OTHER])
+    if often := [one for one, count in counts[NOT_OFFERED].items() if count >= OFTEN]:
+        clients = _named(f"{one.client} ({one.subject})" for one in often)
+        text = f"clients keep writing to what this registry lacks: {clients}"
+        yield finding(NOT_OFFERED, text)
+
+
+def _of_endings(counts: Counter[ClientTrouble]) -> Iterator[Finding]:
+    """An operator ends registrations, too, but each only once, and loses none."""
+    both = {one.client for one in counts} & {one.owner for one in counts}
+    found = [
+        one
+        for one, count in counts.items()
+        if count >= OFTEN or one.client in both or one.owner in both
+    ]
+    if found:
+        machines = _named(at for one in found for at in (one.client, one.owner))
+        services = _named(one.subject for one in found)
+        yield finding(
+            ENDED_BY_OTHER,
+            f"the machines {machines} keep ending each other's living registrations of"
+            f" {services} through Consul's API",
+        )
+
+
+def _named(texts: Iterable[str]) -> str:
+    return listed(sorted(set(texts)), MAX_NAMED)
