@@ -72,7 +72,7 @@ class DnsBed:
             catalog=catalog,
             hosts=self.hosts,
             pacer=pacer,
-            view=lambda: SimpleNamespace(caught_up=self.is_caught_up),
+            view=lambda: SimpleNamespace(caught_up=self.is_caught_up, members=()),
         )
         self.server = DnsServer(context)
         self.machine.listeners += (self.server, self.hosts)

@@ -5,9 +5,10 @@ that their host is a node, so these are merely counted.
 """
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from enum import IntEnum
 from typing import NamedTuple, TypeVar
+from urllib.parse import urlsplit
 
 import orjson
 
@@ -18,6 +19,7 @@ from registry.catalog.views import Catalog
 from registry.http.access.grants import EVERY
 from registry.model import Registration
 from registry.pacer import Pacer
+from registry.ports import MemberView
 from registry.protocols.catalog_scan import CatalogScan
 from registry.protocols.dns.dotted_names import DottedNames
 from registry.protocols.host_addresses import HostAddresses, packed_address
@@ -43,6 +45,7 @@ class Rank(IntEnum):
     INSTANCE = 2
     # It holds only checks or a maintenance, or has no address.
     OTHER_RECORD = 3
+    REPLICA = 4
 
 
 class Node(NamedTuple):
@@ -68,6 +71,7 @@ class NodeNames:
         self._by_key: dict[InstanceKey, Node | str] = {}
         self._plain: Counter[str] = Counter()
         self._described: dict[str, Counter[Node]] = {}
+        self._replicas: set[Node] = set()
         self.dotted = DottedNames()
         self.scan = CatalogScan(self._visit, pacer.lane("DNS names"))
         # Each callback gets the name of a node that may have come, moved or gone.
@@ -103,6 +107,18 @@ class NodeNames:
             self.count(node, 1)
         if former is not None:
             self.count(former, -1)
+
+    def follow_replicas(self, members: Iterable[MemberView]) -> bool:
+        """Each replica is a node, too. Return True if these have changed."""
+        former = self._replicas
+        self._replicas = {
+            Node(Rank.REPLICA, dns_name(member.node_id), (host,))
+            for member in members
+            if (host := urlsplit(member.advertise).hostname)
+        }
+        for node in former ^ self._replicas:
+            self.count(node, -1 if node in former else 1)
+        return former != self._replicas
 
     def count(self, node: Node | str, change: int) -> None:
         """Add a description of a node (1), or take it back (-1)."""

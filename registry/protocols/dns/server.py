@@ -20,6 +20,7 @@ from registry.protocols.dns.zone import Zone
 from registry.protocols.frontend import Context
 
 _BACKLOG = 512
+MEMBERS_EACH_S = 1.0
 
 
 class DnsServer(Listener):
@@ -42,7 +43,7 @@ class DnsServer(Listener):
 
         def version() -> tuple[int, int, int] | None:
             if context.view().caught_up and services.scan.is_done:
-                return self._restores, catalog.index, hosts.version
+                return self._epoch, catalog.index, hosts.version
             return None
 
         def knows_all_names() -> bool:
@@ -52,7 +53,9 @@ class DnsServer(Listener):
         nodes.on_change.append(self._own_hosts.changed)
         hosts.own_zone = self._own_hosts
         hosts.use()
-        self._restores = 0
+        self._view = context.view
+        # Rises with each restore, and each change of the replicas.
+        self._epoch = 0
         self.responder = Responder(zone, renderer.soa, version)
         self._udp: UdpServer | None = None
         self._tcp: TcpServer | None = None
@@ -71,6 +74,9 @@ class DnsServer(Listener):
             group.create_task(self._services.scan.run())
             group.create_task(self._nodes.scan.run())
             group.create_task(self._own_hosts.run())
+            while True:
+                self._epoch += self._nodes.follow_replicas(self._view().members)
+                await asyncio.sleep(MEMBERS_EACH_S)
 
     def changed(self, keys: list[Key]) -> None:
         for key in keys:
@@ -82,7 +88,7 @@ class DnsServer(Listener):
             self._nodes.follow(key)
 
     def restored(self) -> None:
-        self._restores += 1
+        self._epoch += 1
         self._services.restored()
         self._nodes.restored()
         self._listings.restored()
