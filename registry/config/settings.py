@@ -126,6 +126,7 @@ class ConsulConfig(msgspec.Struct, frozen=True):
     """How the registry appears to Consul's clients."""
 
     datacenter: str = "dc1"
+    agent_per_machine: bool = False
 
 
 class DnsConfig(msgspec.Struct, frozen=True):

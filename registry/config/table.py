@@ -165,6 +165,13 @@ SETTINGS: tuple[Setting, ...] = (
         "name of the datacenter for Consul's clients and in DNS",
     ),
     Setting(
+        "consul.agent_per_machine",
+        "SERVICE_REGISTRY_CONSUL_AGENT_PER_MACHINE",
+        parse_flag,
+        "let Consul's paths under agent/ show and change only what the calling machine"
+        " has registered, as Nomad needs it",
+    ),
+    Setting(
         "load_balancing.strategy",
         "",
         one_of(*STRATEGIES),

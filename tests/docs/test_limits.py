@@ -14,17 +14,22 @@ from registry.commands.importing import eureka, kind
 from registry.errors import CatalogFull, RegistryError, TooManyRequests, TooManyWatchers
 from registry.health import scheduler
 from registry.health.leases import heartbeats
-from registry.health.probes import http
+from registry.health.probes import http, resolver
 from registry.http import server, watchers
 from registry.http.access import audit
 from registry.http.connections import connection, open_files
 from registry.http.connections.request_queue import SHARES, Priority
 from registry.http.problems import MAX_BODY_BYTES
 from registry.protocols import host_addresses, writes
+from registry.protocols.consul.missing_features import STRANGERS_WAIT_S
 from registry.protocols.consul.reading import live_query, query_cache
 from registry.protocols.consul.reading.filtering import expressions
 from registry.protocols.consul.writing.checks import MAX_NOTES_LENGTH
-from registry.protocols.consul.writing.services import MAX_ID_LENGTH, MAX_NODE_ADDRESSES
+from registry.protocols.consul.writing.services import (
+    MAX_ID_LENGTH,
+    MAX_NODE_ADDRESSES,
+    MAX_PORTS,
+)
 from registry.protocols.consul.writing.writer import MAX_DESCRIBED_NODES, MAX_OF_A_NODE
 from registry.protocols.dns import listings, questions, responder, tcp, udp
 from registry.protocols.eureka.reading import answers, mirror, paths
@@ -46,7 +51,7 @@ from registry.protocols.xds.grpc import stream
 from registry.routing.outcomes import pending
 from registry.routing.picks import leases
 from registry.routing.policies import rules
-from registry.services import refusals, registration_queue
+from registry.services import client_troubles, refusals, registration_queue
 from registry.services.watch import MAX_REMEMBERED
 from registry.telemetry import log_writer
 from registry.telemetry.metric_table import METRICS
@@ -75,6 +80,11 @@ QUERIES = query_cache.Bounds()
 STREAMS = stream.Bounds()
 # By how a row begins: the bound, as the code has it.
 BOUNDS = {
+    "Consul's `Ports`": f"{MAX_PORTS}",
+    "spellings of a name": f"{query_cache.MAX_SPELLINGS}",
+    "wait for a key": f"{STRANGERS_WAIT_S:g} s",
+    "troubles of Consul's": f"{client_troubles.KEPT} of each kind",
+    "a host in the zone": f"{listings.MAX_FOLLOWED}; {resolver.MAX_ADDRESSES}",
     "request body": _size(MAX_BODY_BYTES),
     "request line": f"{_size(connection.MAX_LINE_BYTES)}; {connection.MAX_HEADERS}",
     "time for a body": f"{_default('body_within_s'):g} s",

@@ -202,7 +202,9 @@ class OtherProtocols(Background):
             service | {"Port": port, "Check": check},
         )
         instance = instance_body(
-            instanceId=f"shop-{port}", port=port, leaseInfo={"durationInSecs": TTL_S}
+            instanceId=f"shop-{port}",
+            port=port,
+            leaseInfo={"durationInSecs": TTL_S, "renewalIntervalInSecs": 1},
         )
         send(url, "POST /eureka/apps/SHOP", instance)
         self._ports.append(port)

@@ -62,7 +62,8 @@ NO_SERVERS = (
 _SHARES_ADDRESS = {"registry-exclusive": "false"}
 _OUR_OUTPUTS = (SAID, NOT_REPORTED, no_report_for(TTL_S))
 _MAINTENANCE = "_service_maintenance:"
-# Our own `/v1/` shows a drain or a breaker as a check with this prefix.
+# Our own `/v1/` shows a drain or a breaker as a check with this prefix, and as a
+# maintenance with the same output.
 _OUR_STATUS = "_registry_status:"
 # Consul's servers. They are not copied, as the replicas take their place.
 _SERVERS = "consul"
@@ -79,18 +80,29 @@ class _Node(msgspec.Struct, rename="pascal"):
     id: str = msgspec.field(default="", name="ID")
 
 
+class _Port(msgspec.Struct, rename="pascal"):
+    name: str
+    port: int
+    default: bool = False
+
+
 class _Service(msgspec.Struct, rename="pascal"):
     service: str
     id: str = msgspec.field(name="ID")
     kind: str = ""
     address: str = ""
     port: int = 0
+    ports: list[_Port] | None = None
     tags: list[str] | None = None
     meta: dict[str, str] | None = None
     weights: dict[str, int] | None = None
     tagged_addresses: dict[str, Any] | None = None
     enable_tag_override: bool = False
     create_index: int = 0
+
+    def __post_init__(self) -> None:
+        defaults = (one.port for one in self.ports or () if one.default)
+        self.port = self.port or next(defaults, 0)
 
 
 class _Check(msgspec.Struct, rename="pascal"):
@@ -320,6 +332,7 @@ class Consul(ApiKind[Details]):
         (node,), details = self.export_key(record), record.details
         service = dict(details.service)
         service["Service"] = service.pop("Name")
+        service.pop("Ports", None)  # Consul knows it only since version 1.22.
         service["Meta"] = _allowed(service["Meta"]) | {EXPORT_MARK: mark}
         # Consul refuses a weight of 0.
         passing = max(1, service["Weights"].get("Passing", 1))
@@ -361,6 +374,8 @@ async def _read(side: Side, *, is_source: bool) -> Listing[Details]:
     async def read_service(name: str) -> None:
         found = await get(f"/v1/health/service/{_quoted(name)}", list[_Health] | None)
         records = [_record(health, is_source=is_source) for health in found or ()]
+        # The answer has all spellings of the name, and each of them is read by itself.
+        records = [one for one in records if one.name == name or one.name not in names]
         if is_source and name == _SERVERS:
             listing.witnesses += [record.stamp for record in records]
         elif is_source:
@@ -406,6 +421,9 @@ def _record(health: _Health, *, is_source: bool) -> Registrant[Details]:
     if copy_mark and not is_source:  # The checks of a machine here are not the copy's.
         checks = [check for check in checks if check.service_id]
     maintenance = [c for c in checks if c.check_id.startswith(_MAINTENANCE)]
+    checks = [check for check in checks if check not in maintenance]
+    causes = [c.output for c in checks if c.check_id.startswith(_OUR_STATUS)]
+    maintenance = [check for check in maintenance if check.output not in causes]
     details = Details(
         service={
             "ID": service.id,
@@ -413,13 +431,14 @@ def _record(health: _Health, *, is_source: bool) -> Registrant[Details]:
             "Kind": service.kind,
             "Address": host,
             "Port": service.port,
+            **({"Ports": msgspec.to_builtins(service.ports)} if service.ports else {}),
             "Tags": service.tags or [],
             "Meta": meta,
             "Weights": service.weights or {},
             "TaggedAddresses": service.tagged_addresses or {},
             "EnableTagOverride": service.enable_tag_override,
         },
-        checks=_checks(service.id, [c for c in checks if c not in maintenance]),
+        checks=_checks(service.id, checks),
         maintenance=maintenance[0].notes[:MAX_OUTPUT_LENGTH] if maintenance else None,
         origin=next(filter(_is_ip_address, origins), "") or _made_up_address(key),
     )

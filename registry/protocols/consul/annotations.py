@@ -12,7 +12,8 @@ from registry.model import InstanceDescription, Registration
 
 # The id as the client knows it, if it differs from ours.
 ID = "consul.id"
-# The node, as `catalog/register` gave it. Its metadata is a JSON object.
+# The node, as `catalog/register` gave it, or the machine of a client with an agent of
+# its own. Its metadata is a JSON object.
 NODE = "consul.node"
 NODE_ADDRESS = "consul.node_address"
 NODE_META = "consul.node_meta"
@@ -24,6 +25,8 @@ NODE_TAGGED_ADDRESSES = "consul.node_tagged_addresses"
 # The service's tagged addresses, as a JSON object:
 # {"lan": {"Address": "10.0.0.1", "Port": 80}}.
 TAGGED_ADDRESSES = "consul.tagged_addresses"
+# Ports, as a JSON list: [{"Name": "http", "Port": 80, "Default": true}].
+PORTS = "consul.ports"
 # Weights.Warning, as a decimal number.
 WARNING_WEIGHT = "consul.warning_weight"
 # "true" if the client has set EnableTagOverride.
@@ -67,6 +70,11 @@ def node_name(described: InstanceDescription) -> str:
     return text(described, NODE) or described.host
 
 
+def is_of_catalog(described: InstanceDescription) -> bool:
+    """True if ``catalog/register`` has made a registration, and not an agent's path."""
+    return bool(text(described, NODE)) and not text(described, ORIGIN)
+
+
 def machine_at(origin: str) -> str:
     """Return the name of a client's machine, however it has connected to localhost."""
     return "127.0.0.1" if origin in ("::1", SOCKET) else origin
@@ -75,8 +83,8 @@ def machine_at(origin: str) -> str:
 def machine_of(described: InstanceDescription) -> tuple[str, ...]:
     """Return the field ``machine`` for a registration with these annotations.
 
-    A service of the catalog's paths is on its node. A service of the agent's paths is
-    on the machine of its client, and on that of its host, which is shown as its node.
+    A service with a node is on that node. Any other is on the machine of its client,
+    and on that of its host, which is shown as its node.
     """
     if node := text(described, NODE):
         return (node,)

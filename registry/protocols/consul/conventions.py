@@ -9,12 +9,14 @@ from registry.errors import (
     InvalidField,
     MethodNotAllowed,
     NotFound,
+    NotOffered,
     NotPermitted,
     RegistryError,
     Unauthenticated,
     UnknownToken,
 )
 from registry.http import answers
+from registry.http.access.pages import READS
 from registry.http.mounts import Route
 from registry.ports import ClusterView
 from registry.protocols.plain_errors import plain_error, shown
@@ -103,18 +105,29 @@ def error_response(
     elif isinstance(error, MethodNotAllowed):
         text = f"method {request.method} not allowed: {text}"
     elif isinstance(error, NotFound) and not error.detail:
-        response = plain_error(error, status, _not_offered(request.path))
+        text = not_offered(request.path)
+        if request.method not in READS and missing_feature(request.path):
+            return plain_error(NotOffered(), NotOffered.status, text)
+        response = plain_error(error, status, text)
         # With these headers, clients of the key-value store read "no such key".
         response.headers.update(query_headers(1, view))
         return response
     return plain_error(error, status, text)
 
 
-def _not_offered(path: str) -> str:
-    missing = _NOT_OFFERED.get(path.removeprefix(PREFIX).partition("/")[0])
-    if missing is None and path.endswith("/") and path != PREFIX:
+def missing_feature(path: str) -> str:
+    """Return the feature of Consul that a path needs, if this registry lacks it."""
+    return _NOT_OFFERED.get(path.removeprefix(PREFIX).partition("/")[0], "")
+
+
+def not_offered(path: str) -> str:
+    """Say why there is no such path."""
+    missing = missing_feature(path)
+    if not missing and path.endswith("/") and path != PREFIX:
         return "This path ends with a slash: leave it out, or add the name or id."
+    if missing:  # The npm client shows a text only if it has less than 80 characters.
+        return f"This registry has no {missing}. It is for service discovery."
     return (
-        f"This registry has no {missing or 'such path'}. It offers only Consul's paths"
+        "This registry has no such path. It offers only Consul's paths"
         " for the registration, health checks and discovery of services."
     )

@@ -2,6 +2,7 @@
 
 from registry.http.mounts import Mount
 from registry.protocols.consul import conventions
+from registry.protocols.consul.missing_features import MissingFeatures
 from registry.protocols.consul.reading.agent_paths import AgentPaths
 from registry.protocols.consul.reading.catalog_paths import CatalogPaths
 from registry.protocols.consul.reading.cluster_paths import ClusterPaths
@@ -24,13 +25,19 @@ class ConsulFrontend(Frontend):
 
     def mount(self) -> Mount:
         context = self._context
-        catalog = CatalogPaths(context, self._queries)
-        parts = (catalog, AgentPaths(context), ClusterPaths(context), Writes(context))
-        routes = [route for part in parts for route in part.routes()]
+        cluster = ClusterPaths(context)
+        catalog = CatalogPaths(context, self._queries, cluster.replicas)
+        parts = (catalog, AgentPaths(context), cluster, Writes(context))
         datacenter = context.config.consul.datacenter
+        missing = MissingFeatures(context)
+        routes = [
+            missing.without_peers(conventions.in_datacenter(route, datacenter))
+            for part in parts
+            for route in part.routes()
+        ]
         return Mount(
             prefix=conventions.PREFIX,
-            routes=[conventions.in_datacenter(route, datacenter) for route in routes],
+            routes=routes + missing.routes(),
             authorization=conventions.authorization,
             error_response=lambda request, error: conventions.error_response(
                 request, error, context.view()

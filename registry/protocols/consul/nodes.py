@@ -4,10 +4,13 @@
 machine, and its name is the client's address.
 """
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from typing import Any
 
+from registry.catalog.commands import Key
 from registry.catalog.indexes import host_value
 from registry.catalog.machines import matches
+from registry.catalog.views import Catalog
 from registry.model import Registration
 from registry.protocols.consul import annotations
 from registry.services.discovery import as_text
@@ -15,6 +18,49 @@ from registry.services.machines import is_maintenance
 
 # The id of the check that shows the maintenance of a node.
 MAINTENANCE = "_node_maintenance"
+# With the id of a service, the same for that service.
+SERVICE_MAINTENANCE = "_service_maintenance:"
+
+
+def registrations_at(catalog: Catalog, key: Key) -> Iterator[Registration]:
+    """Yield all registrations of a service at an address."""
+    ids = (service_id for slot in catalog.slots_at(key) for service_id in slot.ids)
+    return filter(None, map(catalog.registration, ids))
+
+
+def at_host(catalog: Catalog, host: str) -> Iterator[Registration]:
+    """Yield the registrations of all services at a host."""
+    for key in catalog.keys_of_host(host):
+        yield from registrations_at(catalog, key)
+
+
+def annotated(catalog: Catalog, key: str, value: str) -> Iterator[Registration]:
+    """Yield the registrations of services that have an annotation."""
+    found = map(catalog.registration, catalog.annotated(key, value))
+    return (each for each in found if each is not None and each.name)
+
+
+def services_on(catalog: Catalog, node: str) -> Iterator[Registration]:
+    """Yield the registrations that are shown on a node. The caller must not pause."""
+    yield from annotated(catalog, annotations.NODE, node)
+    for each in at_host(catalog, node):
+        has_node = annotations.text(each, annotations.NODE)
+        if not has_node and each.host.lower() == node.lower():
+            yield each
+
+
+def name_for(catalog: Catalog, word: str) -> str:
+    """Return the name of the node that has this ID, or else the word itself."""
+    ids = catalog.annotated(annotations.NODE_ID, word)
+    record = catalog.registration(min(ids, default=""))
+    if record is None or is_known(catalog, word):
+        return word
+    return annotations.node_name(record)
+
+
+def is_known(catalog: Catalog, node: str) -> bool:
+    """True if a node has a record or a service."""
+    return bool(catalog.machine_records(node)) or any(services_on(catalog, node))
 
 
 def overlaps(record: Registration, services: Collection[str]) -> bool:
@@ -40,8 +86,9 @@ def is_registered(record: Registration) -> bool:
     return bool(annotations.text(record, annotations.NODE))
 
 
-def meta_of(source: Registration) -> dict[str, object]:
+def meta_of(source: Registration) -> dict[str, str]:
     """Return the metadata of a record, or what a service has stored of its node's."""
+    meta: Mapping[str, Any] = source.metadata
     if source.name:
-        return annotations.json_object(source, annotations.NODE_META)
-    return {key: as_text(value) for key, value in sorted(source.metadata.items())}
+        meta = annotations.json_object(source, annotations.NODE_META)
+    return {key: as_text(value) for key, value in sorted(meta.items())}

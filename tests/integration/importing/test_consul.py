@@ -42,6 +42,7 @@ def statuses(health: dict[str, Any]) -> dict[str, str]:
 async def test_copy_mirrors_the_source() -> None:
     async with rig_of("consul") as rig:
         details: dict[str, Any] = {
+            "Ports": [{"Name": "http", "Port": 80, "Default": True}],
             "Tags": ["a"],
             "Meta": {"k": "v"},
             "Weights": {"Passing": 5, "Warning": 2},
@@ -73,6 +74,27 @@ async def test_copy_mirrors_the_source() -> None:
         await rig.look()
         assert await web(rig.here) == []
         assert rig.told() == [("web", "copied"), ("web", "left")]
+
+
+async def test_a_drain_is_not_copied_as_a_maintenance() -> None:
+    async with rig_of("consul") as rig:
+        await register(rig.there)
+        await rig.there.request("POST", "/instances/web/drain")
+        await rig.start()
+
+        assert await listed(rig.here, "web") == []
+        assert "_service_maintenance:web" not in statuses((await web(rig.here))[0])
+
+
+async def test_each_spelling_of_a_name_is_copied_and_ended() -> None:
+    async with rig_of("consul") as rig:
+        await register(rig.there)
+        await register(rig.there, B, Name="Web")
+        await rig.start()
+        await put(rig.there, "service/deregister/web")
+        await rig.look()
+
+        assert [one["Service"]["Service"] for one in await web(rig.here)] == ["Web"]
 
 
 async def test_each_node_with_one_id_meets_its_own_copy() -> None:

@@ -14,6 +14,7 @@ from registry.protocols.registrations.checks import INTERVAL_S, TIMEOUT_S
 
 AGENT = (
     b'{"ID":"eu/web@1","Name":"web","Tags":["a",""],"Address":"fd00::a","Port":80,'
+    b'"Ports":[{"Name":"a","Port":80,"Default":true},{"Name":"b","Port":81}],'
     b'"Meta":{"zone":"z"},"Weights":{"Passing":3,"Warning":0},"Check":null,'
     b'"TaggedAddresses":{"wan":{"Address":"a","Port":1}},"Checks":[{"TTL":"1m30s"}]}',
     b'{"name":"web","check":{"http":"https://u:p@localhost:8443/a b?c","method":"POST",'

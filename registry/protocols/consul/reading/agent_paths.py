@@ -2,7 +2,7 @@
 
 In Consul an id is unique only on its machine. Where two registrations have the same
 id, a client sees its own registration: first by the services that its token may
-register, then by its machine.
+register, then by its machine. A machine with an agent of its own sees nothing else.
 """
 
 import asyncio
@@ -41,7 +41,7 @@ from registry.protocols.consul.writing.ids import (
     has_ended,
     own_registrations,
 )
-from registry.protocols.consul.writing.origin import origin_of
+from registry.protocols.consul.writing.origin import client_of
 from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
 from registry.protocols.scope import Scope
@@ -52,6 +52,8 @@ from registry.services.machines import is_within
 MAX_AT_ONCE = 2
 # For load balancers, which go by the status code.
 _CODES = {PASSING: 200, WARNING: 429, CRITICAL: 503}
+# Ids may have slashes. The paths of writes must go on telling a GET to use PUT.
+_ID = "{id:(?!register/$|deregister/|maintenance/).+}"
 
 
 class AgentPaths:
@@ -70,8 +72,8 @@ class AgentPaths:
         return [
             Route("GET", "/v1/agent/services", self._services, KNOWN, costly),
             Route("GET", "/v1/agent/checks", self._checks, KNOWN, costly),
-            Route("GET", "/v1/agent/service/{id}", self._service, KNOWN),
-            Route("GET", health + "/id/{id}", self._health_by_id, KNOWN),
+            Route("GET", f"/v1/agent/service/{_ID}", self._service, KNOWN),
+            Route("GET", health + "/id/{id:.+}", self._health_by_id, KNOWN),
             Route("GET", health + "/name/{service_name}", self._health_by_name, NAMED),
         ]
 
@@ -115,7 +117,7 @@ class AgentPaths:
         of_node: Callable[[web.Request, Client], list[Document]] = lambda *_: [],
     ) -> web.Response:
         wanted = options.filter_of(request, fields)
-        client = Client(origin_of(request, self._context.config))
+        client = client_of(request, self._context.config)
         seen = self._scope(request, Right.DISCOVER)
         texts: dict[str, bytes] = {}
         ranks: dict[str, tuple[bool, bool]] = {}
@@ -124,8 +126,7 @@ class AgentPaths:
             return may(request, Right.REGISTER, one.name), client.owns(one)
 
         async with self._place():
-            names = self._catalog.names()
-            async for registration in self._registrations(request, names):
+            async for registration in self._registrations(request):
                 rank = rank_of(registration)
                 is_own = rank[1]
                 consul_id = annotations.consul_id(registration)
@@ -191,7 +192,7 @@ class AgentPaths:
     async def _health_by_name(self, request: web.Request) -> web.Response:
         name, status, texts = request.match_info["service_name"], PASSING, []
         async with self._place():
-            async for registration in self._registrations(request, (name,)):
+            async for registration in self._registrations(request, name):
                 document = self._health(registration)
                 status = worst((status, document["AggregatedStatus"]))
                 texts.append(_text(request, document))
@@ -216,7 +217,7 @@ class AgentPaths:
         """Return the registration with the id in the path. Hidden ids are unknown."""
         await self._context.reach()
         consul_id = request.match_info["id"]
-        client = Client(origin_of(request, self._context.config))
+        client = client_of(request, self._context.config)
         own = self._scope(request, Right.DISCOVER, Right.REGISTER)
         found = find_service(own, consul_id, client)
         if found == Found() and not has_ended(own, consul_id, client):
@@ -234,21 +235,32 @@ class AgentPaths:
         )
 
     async def _registrations(
-        self, request: web.Request, names: Iterable[str]
+        self, request: web.Request, only: str = ""
     ) -> AsyncIterator[Registration]:
-        """Yield the registrations that the client may see, each while it exists."""
-        ids = (
-            (name, service_id)
-            for name in names
-            # A hidden service is a step, too: there may be very many.
-            for service_id in (
-                self._ids(name) if may(request, Right.DISCOVER, name) else ("",)
+        """Yield the registrations that the client may see, each while it exists.
+
+        ``only``: those of this service.
+        """
+        catalog, client = self._catalog, client_of(request, self._context.config)
+        ids: Iterable[str]
+        if client.has_own_agent:
+            ids = sorted(catalog.annotated(annotations.ORIGIN, client.origin))
+        else:
+            ids = (
+                service_id
+                for name in ((only,) if only else catalog.names())
+                # A hidden service is a step, too: there may be very many.
+                for service_id in (
+                    self._ids(name) if may(request, Right.DISCOVER, name) else ("",)
+                )
             )
-        )
-        async for name, service_id in self._lane.paced(ids):
-            registration = self._catalog.registration(service_id)
-            if registration is not None and registration.name == name:
-                yield registration
+        seen = self._scope(request, Right.DISCOVER)
+        async for service_id in self._lane.paced(ids):
+            found = seen.exact(service_id)
+            if found is None or only not in ("", found.name):
+                continue
+            if not client.has_own_agent or client.owns(found):
+                yield found
 
     def _ids(self, name: str) -> Iterator[str]:
         view = self._catalog.service(name)

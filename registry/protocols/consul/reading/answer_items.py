@@ -11,9 +11,10 @@ import orjson
 
 from registry.catalog.commands import InstanceKey
 from registry.catalog.records import POSITION_BITS, is_forced_open
-from registry.model import Status
+from registry.model import Registration, Status
+from registry.protocols.consul import annotations
 from registry.protocols.consul.reading.checks import PASSING
-from registry.protocols.consul.reading.documents import Document, stamped
+from registry.protocols.consul.reading.documents import Document, node_service, stamped
 from registry.protocols.consul.reading.entries import ServiceEntry
 from registry.protocols.consul.reading.queries import Place, Query
 
@@ -48,6 +49,8 @@ class AnswerItems:
         # cut off, and the wanted instances that a breaker has ejected.
         self._callable: set[InstanceKey] = set()
         self._ejected: dict[InstanceKey, ServiceEntry] = {}
+        # If the listing follows instances: the registration of each that it shows.
+        self._followed: dict[InstanceKey, Registration] = {}
         self._item_bytes = 0
         # During ``put_all``: the digest that each changed place has shown before.
         self._before: dict[Place, bytes | None] | None = None
@@ -81,10 +84,19 @@ class AnswerItems:
         """
         before: dict[Place, bytes | None] = {}
         self._before = before
+        has_changed = False
         for key, entry in changes:
+            former = self._followed.get(key)
             yield from self.put(key, entry)
+            has_changed = has_changed or _differ(former, self._followed.get(key))
         self._before = None
-        return any(self._shown_at(place) != digest for place, digest in before.items())
+        return has_changed or any(
+            self._shown_at(at) != was for at, was in before.items()
+        )
+
+    def shows(self, place: Place) -> bool:
+        """Return True if there is an item at this place."""
+        return self._shown_at(place) is not None
 
     def texts(self) -> Iterator[tuple[Place, bytes]]:
         """Yield the items in order. Nothing may be put until the end."""
@@ -109,6 +121,7 @@ class AnswerItems:
     def _show(self, key: InstanceKey, entry: ServiceEntry | None) -> None:
         former = self._of_instance.pop(key, ())
         self.outputs.pop(key, None)
+        self._followed.pop(key, None)
         if entry is not None:
             if key in self._ejected and not self._callable:
                 entry = msgspec.structs.replace(entry, is_listed=True)
@@ -116,6 +129,8 @@ class AnswerItems:
             items = self._query.items(entry)
             if added := tuple([self._add(*item, entry) for item in items]):
                 self._of_instance[key] = added
+                if self._query.listing.follows_instances:
+                    self._followed[key] = entry.instance.registration
                 if outputs := entry.outputs:
                     self.outputs[key] = outputs
         for identity in former:
@@ -164,6 +179,13 @@ class AnswerItems:
         at = bisect_left(self._order, (place,))
         is_there = at < len(self._order) and self._order[at][0] == place
         return self._order[at][2] if is_there else None
+
+
+def _differ(one: Registration | None, other: Registration | None) -> bool:
+    if one is None or other is None or one is other:
+        return one is not other
+    has_moved = annotations.node_name(one) != annotations.node_name(other)
+    return has_moved or node_service(one) != node_service(other)
 
 
 def _digest(document: Document) -> bytes:

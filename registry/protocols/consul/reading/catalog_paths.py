@@ -1,21 +1,26 @@
 """`GET /v1/catalog/…` and `GET /v1/health/…`: the reads that can wait for a change."""
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 from functools import partial
 
+import orjson
 from aiohttp import web
+from msgspec import structs
 
+from registry.catalog.indexes import host_value
 from registry.errors import IndexUnknownHistory, InvalidField
 from registry.http.access.grants import Right
 from registry.http.access.rules import KNOWN, Rule
 from registry.http.answers import pieces_response
 from registry.http.connections.request_queue import Priority
 from registry.http.mounts import Route
+from registry.protocols.consul import nodes
 from registry.protocols.consul.conventions import query_headers
 from registry.protocols.consul.reading import options, queries
 from registry.protocols.consul.reading.checks import CRITICAL, PASSING, WARNING
+from registry.protocols.consul.reading.entries import agent_entry
 from registry.protocols.consul.reading.live_query import (
     FIRST_INDEX,
     LiveQuery,
@@ -23,6 +28,7 @@ from registry.protocols.consul.reading.live_query import (
 )
 from registry.protocols.consul.reading.queries import Listing, Query
 from registry.protocols.consul.reading.query_cache import QueryCache
+from registry.protocols.consul.writing.origin import client_of
 from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
 from registry.services.discovery import Consistency
@@ -43,11 +49,12 @@ _PATHS: dict[str, Listing] = {
     "/v1/health/service/{service_name}": queries.HEALTH_SERVICE,
     "/v1/health/checks/{service_name}": queries.CHECKS,
     "/v1/health/state/{state}": queries.ALL_CHECKS,
-    "/v1/health/node/{node}": queries.ALL_CHECKS,
+    "/v1/health/node/{node:.+}": queries.ALL_CHECKS,
     "/v1/catalog/service/{service_name}": queries.CATALOG_SERVICE,
     "/v1/catalog/services": queries.SERVICES,
     "/v1/catalog/nodes": queries.NODES,
-    "/v1/catalog/node/{node}": queries.NODE,
+    "/v1/catalog/node/{node:.+}": queries.NODE,
+    "/v1/catalog/node-services/{node:.+}": queries.NODE_SERVICES,
 }
 _STATES = {"any": "", PASSING: PASSING, WARNING: WARNING, CRITICAL: CRITICAL}
 
@@ -55,7 +62,13 @@ _STATES = {"any": "", PASSING: PASSING, WARNING: WARNING, CRITICAL: CRITICAL}
 class CatalogPaths:
     """In lists of several services, a token sees only those that it may discover."""
 
-    def __init__(self, context: Context, cache: QueryCache) -> None:
+    def __init__(
+        self,
+        context: Context,
+        cache: QueryCache,
+        replicas: Callable[[], tuple[tuple[str, str], ...]],
+    ) -> None:
+        self._replicas = replicas
         self._context = context
         self._cache = cache
         self._is_stopping = False
@@ -88,7 +101,44 @@ class CatalogPaths:
                 await self._reach(request)
                 answer = await self._cache.answer(live)
                 answer = replace(answer, index=max(answer.index, known))
+            if listing is queries.NODES:
+                answer = self._with_own_node(request, live, answer)
         return self._response(answer, is_consistent=is_consistent)
+
+    def _own_node(self, request: web.Request) -> str:
+        """Return the node of the client's own agent; empty if it has none."""
+        client = client_of(request, self._context.config)
+        return client.machine if client.has_own_agent else ""
+
+    def _of_node(self, query: Query, request: web.Request) -> Query:
+        """Aim a query at the node in the path, which `agent/self` may have named.
+
+        A replica's name stands for its host, unless a client has used that name.
+        """
+        catalog = self._context.catalog
+        node = nodes.name_for(catalog, request.match_info["node"]).lower()
+        for name, host in self._replicas():
+            if name.lower() != node:
+                continue
+            if nodes.is_known(catalog, node):
+                return structs.replace(query, node=node, agents=((name, host),))
+            at = host_value(host)
+            return structs.replace(query, node=at, agents=((at, at),), replica=name)
+        agents = ((node, node),) if node == self._own_node(request) else ()
+        return structs.replace(query, node=node, agents=agents)
+
+    def _with_own_node(
+        self, request: web.Request, live: LiveQuery, answer: QueryResult
+    ) -> QueryResult:
+        """Add the client's node here, so that all clients still share one query."""
+        own = self._own_node(request)
+        is_missing = own and not live.shows((own,))
+        for _, node in live.query.items(agent_entry(own, own)) if is_missing else ():
+            first, *rest = answer.pieces
+            comma = b"" if first == b"[]" else b","
+            first = b"[" + orjson.dumps(node) + comma + first[1:]
+            return replace(answer, pieces=[first, *rest])
+        return answer
 
     def _query(self, listing: Listing, request: web.Request) -> Query:
         path = request.match_info
@@ -100,11 +150,10 @@ class CatalogPaths:
             )
         is_health = listing is queries.HEALTH_SERVICE
         has_tags = is_health or listing is queries.CATALOG_SERVICE
-        return Query(
+        query = Query(
             listing,
             self._context.config.consul.datacenter,
             service=path.get("service_name", ""),
-            node=path.get("node", "").lower(),
             tags=options.tags(request) if has_tags else frozenset(),
             node_meta=options.node_meta(request),
             status=_STATES[state],
@@ -112,7 +161,9 @@ class CatalogPaths:
             filter=options.filter_of(request, listing.fields),
             is_pretty="pretty" in request.query,
             readable=options.readable(request),
+            agents=self._replicas() if listing is queries.NODES else (),
         )
+        return self._of_node(query, request) if "node" in path else query
 
     async def _reach(self, request: web.Request) -> bool:
         """Wait until this replica may answer (I10); True if the read is consistent."""

@@ -8,6 +8,9 @@ such as Traefik go by nothing else.
     its machine           the machine's checks, and `_node_maintenance`
     no named checks       `service:ID`, which follows our status
     any other cause       `_registry_status:ID`, while it lasts
+
+For Fabio one passing check is enough, unless it sees a maintenance. So
+`_registry_status:ID` always comes with `_service_maintenance:ID`.
 """
 
 from collections.abc import Iterable
@@ -65,18 +68,17 @@ def checks_of(entry: ServiceEntry) -> list[ShownCheck]:
     elif not entry.is_listed and not _is_explained(entry, checks):
         name = "Status in the registry"
         checks.append(ShownCheck(f"_registry_status:{own_id}", name, status, cause))
+        if entry.maintenance is None:
+            checks.append(_maintenance(own_id, cause, cause))
     if (maintenance := entry.maintenance) is not None:
-        checks.append(
-            ShownCheck(
-                f"_service_maintenance:{own_id}",
-                "Service Maintenance Mode",
-                CRITICAL,
-                cause_texts.in_maintenance(maintenance),
-                kind="maintenance",
-                notes=maintenance.reason,
-            )
-        )
+        output = cause_texts.in_maintenance(maintenance)
+        checks.append(_maintenance(own_id, output, maintenance.reason))
     return checks
+
+
+def _maintenance(consul_id: str, output: str, reason: str) -> ShownCheck:
+    check_id, name = nodes.SERVICE_MAINTENANCE + consul_id, "Service Maintenance Mode"
+    return ShownCheck(check_id, name, CRITICAL, output, "maintenance", reason)
 
 
 def machine_checks(machine: ServiceEntry) -> list[ShownCheck]:

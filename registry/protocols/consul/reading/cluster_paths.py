@@ -12,6 +12,7 @@ from registry.http.mounts import Route
 from registry.ports import ClusterView, MemberView
 from registry.protocols.consul.conventions import json_response
 from registry.protocols.consul.reading.documents import Document, node_id
+from registry.protocols.consul.writing.origin import client_of
 from registry.protocols.frontend import Context
 from registry.replication.readiness import is_leader_silent
 from registry.version import VERSION
@@ -27,6 +28,7 @@ class ClusterPaths:
 
     def __init__(self, context: Context) -> None:
         self._view = context.view
+        self._config = context.config
         self._datacenter = context.config.consul.datacenter
         self._usual_port = context.config.bind_address.port
 
@@ -37,13 +39,19 @@ class ClusterPaths:
             ("/v1/status/leader", self._leader, OPEN),
             ("/v1/status/peers", self._peers, KNOWN),
             ("/v1/catalog/datacenters", lambda _: [self._datacenter], KNOWN),
-            ("/v1/agent/members", self._members, KNOWN),
-            ("/v1/agent/self", self._self, KNOWN),
         )
         return [
             Route("GET", path, partial(self._read, document), rule)
             for path, document, rule in paths
+        ] + [
+            Route("GET", "/v1/agent/members", self._members, KNOWN),
+            Route("GET", "/v1/agent/self", self._self, KNOWN),
         ]
+
+    def replicas(self) -> tuple[tuple[str, str], ...]:
+        """Return the name and the host of each replica."""
+        members = self._view().members
+        return tuple(sorted((m.node_id, self._address(m)[0]) for m in members))
 
     async def _read(
         self, document: Callable[[ClusterView], object], request: web.Request
@@ -58,24 +66,46 @@ class ClusterPaths:
     def _peers(self, view: ClusterView) -> list[str]:
         return [host_port(*self._address(m)) for m in view.members if m.votes]
 
-    def _members(self, view: ClusterView) -> list[Document]:
-        return [self._member(member) for member in view.members]
+    async def _members(self, request: web.Request) -> web.Response:
+        members = [self._member(member) for member in self._view().members]
+        if request.query.get("wan"):
+            for member in members:
+                member["Name"] += f".{self._datacenter}"
+        return json_response(request, members)
 
-    def _self(self, view: ClusterView) -> Document:
+    async def _self(self, request: web.Request) -> web.Response:
+        """Describe this replica; under the client's name if that has its own agent."""
+        view, client = self._view(), client_of(request, self._config)
         own = (self._member(m) for m in view.members if m.node_id == view.node_id)
+        name, member = view.node_id, next(own, {})
+        if client.has_own_agent:
+            name = client.machine
+            member |= {"Name": name, "Addr": name}
+        return json_response(request, self._agent(view, name, member))
+
+    def _agent(self, view: ClusterView, name: str, member: Document) -> Document:
         return {
             "Config": {
                 "Datacenter": self._datacenter,
                 "PrimaryDatacenter": self._datacenter,
-                "NodeName": view.node_id,
-                "NodeID": node_id(view.node_id),
+                "NodeName": name,
+                "NodeID": node_id(name),
                 "Revision": "",
                 "Server": True,
                 "Version": CONSUL_VERSION,
             },
-            "DebugConfig": {},
-            "Member": next(own, {}),
-            "Stats": {},
+            # Nomad warns if it cannot tell that there is no mesh.
+            "DebugConfig": {"ConnectEnabled": False, "GRPCPort": -1, "GRPCTLSPort": -1},
+            "Member": member,
+            "Coord": {},
+            "xDS": {},
+            "Stats": {
+                "consul": {
+                    "leader": "true" if view.leader == view.node_id else "false",
+                    "leader_addr": self._leader(view),
+                    "server": "true",
+                }
+            },
             "Meta": {"service-registry-version": VERSION},
         }
 
@@ -85,7 +115,13 @@ class ClusterPaths:
             "Name": member.node_id,
             "Addr": host,
             "Port": port,
-            "Tags": {"role": "consul", "dc": self._datacenter, "build": CONSUL_VERSION},
+            "Tags": {
+                "role": "consul",
+                "dc": self._datacenter,
+                "segment": "",
+                # The revision follows the colon. Without it Nomad finds no version.
+                "build": f"{CONSUL_VERSION}:",
+            },
             "Status": _ALIVE if member.connected else _FAILED,
             "ProtocolMin": 1,
             "ProtocolMax": 5,

@@ -8,6 +8,8 @@ from functools import lru_cache
 from typing import Any
 from uuid import NAMESPACE_DNS, uuid5
 
+import orjson
+
 from registry.labels import labels_of
 from registry.model import Registration
 from registry.protocols.consul import annotations, nodes
@@ -88,6 +90,7 @@ def catalog_service(entry: ServiceEntry, datacenter: str) -> Document:
         "ServiceWeights": service["Weights"],
         "ServiceMeta": service["Meta"],
         "ServicePort": service["Port"],
+        **({"ServicePorts": service["Ports"]} if "Ports" in service else {}),
         "ServiceEnableTagOverride": service["EnableTagOverride"],
         "ServiceProxy": {},
         "ServiceConnect": {},
@@ -157,6 +160,7 @@ def _service(registration: Registration) -> Document:
     warning = annotations.text(registration, annotations.WARNING_WEIGHT)
     tagged = annotations.json_object(registration, annotations.TAGGED_ADDRESSES)
     overrides = annotations.text(registration, annotations.TAG_OVERRIDE) == "true"
+    ports = annotations.text(registration, annotations.PORTS)
     return {
         "ID": annotations.consul_id(registration),
         "Service": registration.name,
@@ -166,6 +170,7 @@ def _service(registration: Registration) -> Document:
         # Sorted, or the same registration in another order would be a change.
         "Meta": dict(sorted(meta.items())),
         "Port": registration.port,
+        **({"Ports": orjson.loads(ports)} if ports else {}),
         "Weights": {"Passing": registration.weight, "Warning": int(warning or 1)},
         "EnableTagOverride": overrides,
     }

@@ -6,7 +6,7 @@ from registry.catalog import cause_texts, named_checks
 from registry.catalog.commands import InstanceKey
 from registry.catalog.records import POSITION_BITS, instance_key
 from registry.catalog.views import Catalog, is_listed
-from registry.model import Drain, Instance, Registration, Status
+from registry.model import NO_SERVICE, Drain, Instance, Registration, ServiceId, Status
 from registry.protocols.consul import annotations, nodes
 
 
@@ -85,6 +85,30 @@ def machine_entry(catalog: Catalog, record: Instance) -> ServiceEntry:
         record.status is Status.HEALTHY,
         position >> POSITION_BITS,
     )
+
+
+def agent_entry(name: str, address: str) -> ServiceEntry:
+    """Return the node of an agent as a record, which applies to no service."""
+    record = Registration(
+        NO_SERVICE,
+        address,
+        0,
+        is_separate=True,
+        machine=(name,),
+        service_id=ServiceId(f"agent/{name}"),
+        generation=1 << POSITION_BITS,
+        registered_at_ms=0,
+        ttl_seconds=0.0,
+    )
+    instance = Instance(record, Status.HEALTHY, cause_texts.REGISTERED, 0, 1)
+    return ServiceEntry(instance, None, is_listed=True, index=1)
+
+
+def keys_on(catalog: Catalog, node: str) -> list[InstanceKey]:
+    """Return the instances and records that may be shown on a node."""
+    records = (record.registration for record in catalog.machine_records(node))
+    found = (*nodes.services_on(catalog, node), *records)
+    return list(dict.fromkeys(map(instance_key, found)))
 
 
 def _entry(catalog: Catalog, instance: Instance) -> ServiceEntry:

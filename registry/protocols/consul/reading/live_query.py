@@ -8,7 +8,8 @@ The index is a Raft index, so it means the same on every replica.
 3. About the time before it was loaded, a query knows only the last change of any
    service that it covers: its ``ceiling``. It begins with that index, which may be too
    high. A client then gets one needless answer, but never misses a change.
-   Machines have no index, so the ceiling of a query that shows them is the catalog's.
+   The last removal of any service counts, too: it may have been another spelling of the
+   name. Nodes have no index, so a query that shows them has the catalog's ceiling.
 4. The ceiling at a Raft index is the same on every replica, and no answer has a higher
    index. So a client that brings a higher index has it from another cluster.
 
@@ -21,7 +22,7 @@ change, and hold a client that got B from another one.
 
 import asyncio
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import islice
 
@@ -30,8 +31,13 @@ from registry.catalog.records import instance_key
 from registry.catalog.views import Catalog
 from registry.ports import Clock
 from registry.protocols.consul.reading.answer_items import AnswerItems
-from registry.protocols.consul.reading.entries import ServiceEntry, entry_at
-from registry.protocols.consul.reading.queries import Query
+from registry.protocols.consul.reading.entries import (
+    ServiceEntry,
+    agent_entry,
+    entry_at,
+    keys_on,
+)
+from registry.protocols.consul.reading.queries import Place, Query
 
 # Consul's clients take 0 for an error. The log's first entry is never a command.
 FIRST_INDEX = 1
@@ -107,6 +113,10 @@ class LiveQuery:
         """Return True if the answer is known to have changed after this index."""
         return self._index > index
 
+    def shows(self, place: Place) -> bool:
+        """Return True if the answer has an item at this place."""
+        return self._items.shows(place)
+
     def note(self, index: int, changes: Sequence[Change]) -> None:
         """Take the changes of one entry of the log, to apply them later."""
         self._ceiling = max(self._ceiling, index)
@@ -159,30 +169,37 @@ class LiveQuery:
         catalog = self._catalog
         self._items, self._pieces_of = AnswerItems(self.query), -1
         self._outputs_at = (catalog.index, self._clock.now_s())
-        for name in catalog.names() if self.names is None else self.names:
-            self._ceiling = max(self._ceiling, catalog.service_index(name))
-            view = catalog.service(name) if self.query.may_see(name) else None
-            for instance in () if view is None else view.every():
-                key = instance_key(instance.registration)
-                yield from self._items.put(key, entry_at(catalog, key))
-            yield None
-        for record in catalog.machine_records() if self._has_machines else ():
-            key = instance_key(record.registration)
-            yield from self._items.put(key, entry_at(catalog, key))
+        for name, address in self.query.agents:
+            agent = agent_entry(name, address)
+            yield from self._items.put(instance_key(agent.instance.registration), agent)
+        if self.query.node:
+            yield from self._load_keys(keys_on(catalog, self.query.node))
+        else:
+            yield from self._load_services()
         self._index = self._raise_ceiling()
         self._woken_at = 0
         self.is_loaded = True
 
-    @property
-    def _has_machines(self) -> bool:
-        return self.query.listing.has_machines and self._catalog.separates
+    def _load_services(self) -> Steps:
+        catalog = self._catalog
+        for name in catalog.names() if self.names is None else self.names:
+            self._ceiling = max(self._ceiling, catalog.service_index(name))
+            view = catalog.service(name) if self.query.may_see(name) else None
+            instances = () if view is None else view.every()
+            yield from self._load_keys(instance_key(i.registration) for i in instances)
+            yield None
+        records = catalog.machine_records() if self.query.listing.has_machines else ()
+        yield from self._load_keys(instance_key(r.registration) for r in records)
+
+    def _load_keys(self, keys: Iterable[InstanceKey]) -> Steps:
+        for key in keys:
+            yield from self._items.put(key, entry_at(self._catalog, key))
 
     def _raise_ceiling(self) -> int:
-        # For a name without instances, such as the empty one, this is the index of the
-        # last removal of any service.
-        own = self._catalog.service_index(self.query.service)
-        if self._has_machines:
-            own = self._catalog.index
+        catalog, name = self._catalog, self.query.service
+        own = max(catalog.service_index(name), catalog.removal_index(name))
+        if self.query.listing.has_machines:
+            own = catalog.index
         self._ceiling = max(self._ceiling, own)
         return self._ceiling
 

@@ -5,7 +5,7 @@ instance can be applied to an answer without a look at the others. Pure.
 """
 
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 
 import msgspec
@@ -42,6 +42,9 @@ class Listing:
     has_machines: bool = False
     # Where items have the same place, the entry with the lowest rank shows its own.
     rank: Callable[[ServiceEntry], int] = lambda _: 0
+    # True if the index rises whenever an instance comes, changes or goes, even though
+    # the body stays the same. Clients take that as the signal to read the services.
+    follows_instances: bool = False
 
 
 class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
@@ -65,6 +68,10 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
     is_pretty: bool = False
     # The names and prefixes of the services that the client may see; None: all.
     readable: tuple[str, ...] | None = None
+    # The names and addresses of nodes that are there even without a record or service.
+    agents: tuple[tuple[str, str], ...] = ()
+    # The name of a replica, if the client has asked for ``node`` by that name.
+    replica: str = ""
 
     def may_see(self, name: str) -> bool:
         """Return True if the client may discover a service."""
@@ -117,7 +124,13 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
 
     def items(self, entry: ServiceEntry) -> list[Item]:
         """Return what an instance adds to the answer."""
-        return self.listing.items(self, entry) if self.selects(entry) else []
+        items = self.listing.items(self, entry) if self.selects(entry) else []
+        for place, document in items if self.replica else ():
+            if document is not None and "Node" in document:
+                document["Node"] = self.replica
+                if not place:  # The node itself.
+                    document["ID"] = documents.node_id(self.replica)
+        return items
 
 
 def _place(registration: Registration) -> Place:
@@ -234,11 +247,24 @@ def _node_with_services(texts: Texts) -> Iterator[bytes]:
     yield b"}}"
 
 
+def _node_with_list(texts: Texts) -> Iterator[bytes]:
+    rest = iter(texts)
+    first = next(rest, None)
+    if first is None:
+        yield b'{"Node":null,"Services":null}'
+        return
+    yield b'{"Node":' + first[1] + b',"Services":'
+    yield from _array(rest)
+    yield b"}"
+
+
 HEALTH_SERVICE = Listing(_health, _array, selectors.SERVICE_HEALTH)
 CHECKS = Listing(_checks, _array, selectors.CHECK)
 ALL_CHECKS = Listing(_all_checks, _array, selectors.CHECK, has_machines=True)
 CATALOG_SERVICE = Listing(_instances, _array, selectors.CATALOG_SERVICE)
-SERVICES = Listing(_names, _tags_by_name, selectors.CATALOG_SERVICE)
+SERVICES = Listing(
+    _names, _tags_by_name, selectors.CATALOG_SERVICE, follows_instances=True
+)
 NODES = Listing(_nodes, _array, selectors.NODE, has_machines=True, rank=_node_rank)
 NODE = Listing(
     _node_services,
@@ -247,3 +273,4 @@ NODE = Listing(
     has_machines=True,
     rank=_node_rank,
 )
+NODE_SERVICES = replace(NODE, layout=_node_with_list)

@@ -17,7 +17,8 @@ from registry.errors import Overloaded
 from registry.pacer import Pacer
 from registry.ports import Clock
 from registry.protocols.cache import Cache
-from registry.protocols.consul.reading.entries import entry_at
+from registry.protocols.consul import annotations
+from registry.protocols.consul.reading.entries import entry_at, keys_on
 from registry.protocols.consul.reading.live_query import (
     MAX_PENDING,
     Change,
@@ -36,8 +37,10 @@ UNUSED_S = 660.0
 SWEEP_EACH_S = 30.0
 # A query up to this size is answered even if the memory for queries is used up.
 SMALL_BYTES = 16 * 1024
-# The scope of queries about all services.
-_ALL = ""
+
+# What queries are about: a service or a node, in lower case.
+_Scope = tuple[str, str]
+_ALL: _Scope = ("", "")
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +48,7 @@ class Bounds:
     """Unused queries make room. If that is not enough, new queries fail."""
 
     queries: int = 20_000
-    # The queries for one name, or for all services. They all get the same changes.
+    # The queries for one name, one node or all services. They get the same changes.
     of_scope: int = 1_000
     size_bytes: int = 256 * 1024**2
 
@@ -53,7 +56,7 @@ class Bounds:
 class CoveredServices:
     """Finds the services that a query covers: Consul ignores the case of a name.
 
-    The names are followed only after a query has asked for a name that no service has.
+    The names are followed only after a query has asked for one.
     """
 
     def __init__(self, catalog: Catalog) -> None:
@@ -63,19 +66,16 @@ class CoveredServices:
     def of(self, query: Query) -> tuple[str, ...] | None:
         """Return the services that a query covers; None: all.
 
-        A query covers the service with exactly its name. If there is none, it covers
-        the visible services whose names differ only in case.
+        These are the visible services with its name, in any letter case.
         """
         name = query.service
         if not name:
             return None
-        if self._catalog.counts(name)[0]:
-            return (name,)
         if self._spellings is None:
             self._spellings = Spellings(self._catalog)
             self.changed(self._catalog.names())
-        found = sorted(filter(query.may_see, self._spellings.of(name.lower())))
-        return tuple(found[:MAX_SPELLINGS]) or (name,)
+        others = (one for one in self._spellings.of(name.lower()) if one != name)
+        return (name, *filter(query.may_see, others))[:MAX_SPELLINGS]
 
     def changed(self, names: Iterable[str]) -> None:
         """These services may have come or gone."""
@@ -91,8 +91,8 @@ class CoveredServices:
 class QueryCache(Listener):
     """Keeps the answers of the live queries up to date with the catalog.
 
-    Invariant: each query of ``_queries`` is in ``_scopes``, under its service's name in
-    lower case.
+    Invariant: each query of ``_queries`` is in ``_scopes``, under its scope. Each
+    instance or record on a node of ``_nodes`` is in ``_node_of``.
     """
 
     def __init__(
@@ -103,7 +103,11 @@ class QueryCache(Listener):
         self._lane = pacer.lane("Consul queries")
         self._bounds = bounds or Bounds()
         self._covered = CoveredServices(catalog)
-        self._scopes: dict[str, dict[Query, LiveQuery]] = {}
+        self._scopes: dict[_Scope, dict[Query, LiveQuery]] = {}
+        # The nodes that have a scope.
+        self._nodes: set[str] = set()
+        # The catalog does not tell on which node an instance was before its change.
+        self._node_of: dict[InstanceKey, str] = {}
         self._queries = Cache(self._bounds.size_bytes, on_drop=self._dropped)
         # The queries with work to do. They take turns.
         self._busy: OrderedDict[LiveQuery, None] = OrderedDict()
@@ -147,9 +151,10 @@ class QueryCache(Listener):
             self.restored()
             return
         index = catalog.index
-        by_scope: dict[str, list[Change]] = {}
+        by_scope: dict[_Scope, list[Change]] = {}
         for key in keys:
-            heard = [scope for scope in {key[0].lower(), _ALL} if scope in scopes]
+            concerned = {(key[0].lower(), ""), _ALL, *self._nodes_of(key)}
+            heard = [scope for scope in concerned if scope in scopes]
             # The service's index stays if only the drain of an absent instance changed.
             if heard and (not key[0] or catalog.service_index(key[0]) == index):
                 change = (key, entry_at(catalog, key))
@@ -159,11 +164,32 @@ class QueryCache(Listener):
             for live in scopes[scope].values():
                 self._tell(live, index, changes)
 
+    def _nodes_of(self, key: InstanceKey) -> list[_Scope]:
+        """Return the scopes of a changed instance's former node and present node."""
+        if not self._nodes:
+            return []
+        names = [self._node_of.pop(key, "")]
+        catalog = self._catalog
+        instance = catalog.instance_at(key) if key[0] else catalog.machine_record(key)
+        if instance is not None:
+            names.append(annotations.node_name(instance.registration).lower())
+            if names[-1] in self._nodes:
+                self._node_of[key] = names[-1]
+        return [("", name) for name in names if name]
+
+    def _follow_node(self, node: str) -> None:
+        self._nodes.add(node)
+        for key in keys_on(self._catalog, node):
+            self._nodes_of(key)
+
     def restored(self) -> None:
         """Load all queries again that are in use, and drop the others."""
         self._covered.forget()
         for query in list(self._queries.unused()):
             self._queries.drop(query)
+        self._node_of.clear()
+        for node in list(self._nodes):
+            self._follow_node(node)
         for live in self._queries.values():
             live.reload(self._covered.of(live.query))
             self._schedule(live)
@@ -205,7 +231,7 @@ class QueryCache(Listener):
         self._schedule(live)
 
     def _add(self, query: Query) -> LiveQuery:
-        bounds, scope = self._bounds, query.service.lower()
+        bounds, scope = self._bounds, (query.service.lower(), query.node)
         if len(others := self._scopes.get(scope, {})) >= bounds.of_scope:
             unused = (other for other in others if not self._queries.is_in_use(other))
             self._make_room(unused, f"{bounds.of_scope} different queries like this")
@@ -215,6 +241,8 @@ class QueryCache(Listener):
             )
         live = LiveQuery(query, self._covered.of(query), self._catalog, self._clock)
         self._scopes.setdefault(scope, {})[query] = live
+        if query.node and query.node not in self._nodes:
+            self._follow_node(query.node)
         self._queries.put(query, live, 0)
         return live
 
@@ -227,10 +255,13 @@ class QueryCache(Listener):
     def _dropped(self, query: Query, live: LiveQuery) -> None:
         live.is_dropped = True
         self._busy.pop(live, None)
-        scope = query.service.lower()
+        scope = (query.service.lower(), query.node)
         del self._scopes[scope][query]
         if not self._scopes[scope]:
             del self._scopes[scope]
+            self._nodes.discard(query.node)
+            if not self._nodes:
+                self._node_of.clear()
 
     def _fail(self, live: LiveQuery, error: Exception) -> None:
         self._queries.drop(live.query)

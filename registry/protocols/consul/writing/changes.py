@@ -71,6 +71,8 @@ def registered(
         pairs[annotations.ORIGIN] = client.origin
         if last_holder is not None and (others := _other_origins(last_holder, client)):
             pairs[annotations.FORMER_ORIGINS] = others
+    if client.has_own_agent and canonical_host(request.host) != client.machine:
+        pairs[annotations.NODE] = pairs[annotations.NODE_ADDRESS] = client.machine
     request = replace(
         request, service_id=service_id, annotations=tuple(pairs.items()), expected=0
     )
@@ -82,7 +84,7 @@ def registered(
         else:
             checks = merged(_not_renamed(kept, service), request.checks)
         request = replace(request, checks=checks)
-        if client.node and not annotations.text(before, annotations.NODE):
+        if client.node and not annotations.is_of_catalog(before):
             request = _written_back(request, before)
         request = replace(request, expected=before.generation)
     request = _as_stored(request, separates)
@@ -192,7 +194,7 @@ def _written_back(
 ) -> RegistrationRequest:
     """Keep a service's origins, lease and probe when a catalog write changes it."""
     pairs = [pair for pair in request.annotations if pair[0] not in _OF_NODE]
-    pairs += [pair for pair in before.annotations if pair[0] in _OF_CLIENTS]
+    pairs += [pair for pair in before.annotations if pair[0] in _OF_CLIENTS + _OF_NODE]
     is_same_host = canonical_host(before.host) == canonical_host(request.host)
     keeps_machine = is_same_host and not annotations.text(before, annotations.ORIGIN)
     request = replace(
@@ -272,5 +274,6 @@ def bounded(request: RegistrationRequest) -> RegistrationRequest:
         raise invalid("Checks", rule)
     if len(msgspec.msgpack.encode(request.annotations)) > limits.MAX_ANNOTATIONS_BYTES:
         rule = f"and NodeMeta may have at most {limits.MAX_ANNOTATIONS_BYTES} bytes"
+        rule += ", with Ports" if annotations.text(request, annotations.PORTS) else ""
         raise invalid("TaggedAddresses", rule)
     return request

@@ -20,7 +20,7 @@ from registry.protocols.consul.conventions import PREFIX
 from registry.protocols.consul.writing import changes, checks, services, spelling
 from registry.protocols.consul.writing.document import Document, kept_text
 from registry.protocols.consul.writing.ids import Client
-from registry.protocols.consul.writing.origin import default_host, origin_of
+from registry.protocols.consul.writing.origin import client_of, default_host
 from registry.protocols.consul.writing.writer import Writer
 from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
@@ -205,7 +205,7 @@ class Writes:
         body.warn_of_unread()
 
     def _client(self, request: web.Request) -> Client:
-        return Client(origin_of(request, self._context.config))
+        return client_of(request, self._context.config)
 
     def _writer(self, request: web.Request, node: str = "") -> Writer:
         """Call this after the body has arrived, because the deadline begins now."""

@@ -11,24 +11,26 @@ be an operator, or may come through another proxy. It gets another client's regi
 if there is only one candidate. That does not apply to a client whose registration was
 replaced: when that client stops, it must not deregister its successor.
 
+A client that is *alone* on its agent or node never gets, or replaces, a registration of
+another client.
+
 All of this happens within the `Scope` of the client's token.
 """
 
 import hashlib
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from itertools import islice
 
 from registry.addresses import canonical_host
 from registry.catalog.cause_texts import DEREGISTERED, REPLACED
-from registry.catalog.commands import Key
 from registry.catalog.limits import MAX_REGISTRATIONS_PER_INSTANCE
 from registry.catalog.records import key_of
 from registry.catalog.views import Catalog
 from registry.fields import SERVICE_ID
 from registry.model import Registration, ServiceId
-from registry.protocols.consul import annotations
+from registry.protocols.consul import annotations, nodes
 from registry.protocols.consul.writing.checks import ID_PREFIX
 from registry.protocols.consul.writing.services import Service
 from registry.protocols.scope import Scope, wanted_id
@@ -45,6 +47,13 @@ class Client:
 
     origin: str = ""
     node: str = ""
+    # The setting `consul.agent_per_machine`, for a client of the agent's paths.
+    has_own_agent: bool = False
+
+    @property
+    def is_alone(self) -> bool:
+        """True if it shares no ids with other clients."""
+        return self.has_own_agent or bool(self.node)
 
     @property
     def scope(self) -> str:
@@ -61,6 +70,12 @@ class Client:
         if self.node:
             return annotations.node_name(registration).lower() == self.node.lower()
         return annotations.text(registration, annotations.ORIGIN) == self.origin
+
+    def registrations(self, catalog: Catalog) -> Iterator[Registration]:
+        """Yield all registrations that it owns. The caller must not pause."""
+        if self.node:
+            return nodes.services_on(catalog, self.node)
+        return nodes.annotated(catalog, annotations.ORIGIN, self.origin)
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,7 +146,7 @@ def _at_its_address(
     for key in catalog.keys_of(request.name, request.host, request.port):
         # A new id must not cost a look at each of thousands of monitoring targets.
         limit = None if is_taken else MAX_REGISTRATIONS_PER_INSTANCE
-        for found in islice(registrations_at(catalog, key), limit):
+        for found in islice(nodes.registrations_at(catalog, key), limit):
             if annotations.consul_id(found) == service.consul_id and client.owns(found):
                 return found
     return None
@@ -140,9 +155,9 @@ def _at_its_address(
 def _gives_way(holder: Registration, service: Service, client: Client) -> bool:
     """True if another client's registration counts as an earlier run of the service."""
     request = service.request
-    if holder.name != request.name or client.node:
+    if holder.name != request.name or client.is_alone:
         return False
-    if annotations.text(holder, annotations.NODE):
+    if annotations.is_of_catalog(holder):
         return False
     is_same_host = canonical_host(holder.host) == canonical_host(request.host)
     is_of_our_api = not annotations.text(holder, annotations.ORIGIN)
@@ -169,32 +184,69 @@ def find_service(scope: Scope, consul_id: str, client: Client) -> Found:
         return Found(own[0], is_certain=True)
     plain = scope.exact(plain_id(consul_id))
     if client.node:
-        return _only([r for r in _namesakes(scope, consul_id) if client.owns(r)])
-    if has_ended(scope, consul_id, client):
+        return _only(
+            each
+            for each in client.registrations(scope.catalog)
+            if annotations.consul_id(each) == consul_id and scope.covers(each.name)
+        )
+    if client.has_own_agent or has_ended(scope, consul_id, client):
         return Found()
     if plain is not None and annotations.consul_id(plain) != consul_id:
         return Found(plain, is_certain=True)  # The client sent a derived id.
-    return _of_others(list(_namesakes(scope, consul_id)), client)
+    here = nodes.at_host(scope.catalog, client.origin)
+    return _only(_namesakes(scope, consul_id, here), _namesakes(scope, consul_id))
 
 
 def find_check(scope: Scope, check_id: str, client: Client) -> Found:
     """Return the registration that has the check which a client means."""
     for consul_id in _services_named_in(check_id):
         for own in own_registrations(scope, consul_id, client):
-            if any(check.id == check_id for check in own.checks):
+            if has_check(own, check_id):
                 return Found(own, is_certain=True)
-    found_owners = map(scope.exact, scope.catalog.check_owners(check_id))
-    owners = [owner for owner in found_owners if owner is not None and owner.name]
-    if owned := [owner for owner in owners if client.owns(owner)]:
-        # As on an agent, the id belongs to the check that was registered last.
-        return Found(max(owned, key=lambda owner: owner.generation), is_certain=True)
-    found = Found() if client.node else _of_others(owners, client)
+    if (newest := own_with_check(scope, check_id, client)) is not None:
+        return Found(newest, is_certain=True)
+    if client.is_alone:
+        return Found()
+    found = _only(filter(None, _owners(scope, check_id)))
+    if found.is_ambiguous:
+        here = nodes.at_host(scope.catalog, client.origin)
+        near = _only(r for r in here if scope.covers(r.name) and has_check(r, check_id))
+        found = near if near.registration else found
     if found.registration is not None:
         consul_id = annotations.consul_id(found.registration)
         has_own = own_registrations(scope, consul_id, client)
         if has_own or has_ended(scope, consul_id, client):
             return Found()
     return found
+
+
+def own_with_check(scope: Scope, check_id: str, client: Client) -> Registration | None:
+    """Return the client's last registration with a check, which has the id at Consul.
+
+    A whole fleet may share the id, and one client may own the whole fleet. So the
+    check's owners and the client's registrations are searched in step.
+    """
+    registrations = client.registrations(scope.catalog)
+    found: list[Registration] = []
+    for owner in _owners(scope, check_id):
+        if owner is not None and client.owns(owner):
+            return owner
+        if (own := next(registrations, None)) is None:
+            break
+        if scope.covers(own.name) and has_check(own, check_id):
+            found.append(own)
+    return max(found, key=lambda each: each.generation, default=None)
+
+
+def _owners(scope: Scope, check_id: str) -> Iterator[Registration | None]:
+    """Yield a check's owners, newest first; None for machines and hidden services."""
+    for owner in map(scope.exact, scope.catalog.check_owners(check_id)):
+        yield owner if owner is not None and owner.name else None
+
+
+def has_check(owner: Registration, check_id: str) -> bool:
+    """True if a registration, or the record of a machine, has a check with this id."""
+    return any(check.id == check_id for check in owner.checks)
 
 
 def find_displaced(scope: Scope, check_id: str, client: Client) -> Found:
@@ -205,7 +257,9 @@ def find_displaced(scope: Scope, check_id: str, client: Client) -> Found:
     owners = [r for r in scope.catalog.replaced_with(check_id) if scope.covers(r.name)]
     if owned := [owner for owner in owners if client.owns(owner)]:
         return Found(max(owned, key=lambda owner: owner.generation), is_certain=True)
-    return _of_others(owners, client)
+    if client.is_alone:
+        return Found()
+    return _only((r for r in owners if canonical_host(r.host) == client.origin), owners)
 
 
 def own_displaced(scope: Scope, consul_id: str, client: Client) -> list[Registration]:
@@ -251,29 +305,27 @@ def has_ended(scope: Scope, consul_id: str, client: Client) -> bool:
     return any(client.owns(gone.registration) for gone in ended)
 
 
-def _namesakes(scope: Scope, consul_id: str) -> Iterator[Registration]:
-    """Yield all registrations with this id in the service that holds the plain id."""
-    catalog, first = scope.catalog, scope.last_holder(plain_id(consul_id))
-    view = None if first is None else catalog.service(first.name)
+def _namesakes(
+    scope: Scope, consul_id: str, among: Iterable[Registration] | None = None
+) -> Iterator[Registration]:
+    """Yield the registrations with this id in the service that holds the plain id."""
+    first = scope.last_holder(plain_id(consul_id))
+    if first is None:
+        return
+    for found in _of_service(scope.catalog, first.name) if among is None else among:
+        if found.name == first.name and annotations.consul_id(found) == consul_id:
+            yield found
+
+
+def _of_service(catalog: Catalog, name: str) -> Iterator[Registration]:
+    view = catalog.service(name)
     for instance in () if view is None else view.instances:
-        for found in registrations_at(catalog, key_of(instance.registration)):
-            if annotations.consul_id(found) == consul_id:
-                yield found
+        yield from nodes.registrations_at(catalog, key_of(instance.registration))
 
 
-def registrations_at(catalog: Catalog, key: Key) -> Iterator[Registration]:
-    """Yield all registrations of a service at an address."""
-    ids = (service_id for slot in catalog.slots_at(key) for service_id in slot.ids)
-    return filter(None, map(catalog.registration, ids))
-
-
-def _of_others(candidates: Sequence[Registration], client: Client) -> Found:
-    """Choose the only candidate, or the only candidate at the client's host."""
-    here = [c for c in candidates if canonical_host(c.host) == client.origin]
-    return _only(here or candidates)
-
-
-def _only(candidates: Sequence[Registration]) -> Found:
-    if len(candidates) == 1:
-        return Found(candidates[0])
-    return Found(is_ambiguous=bool(candidates))
+def _only(*groups: Iterable[Registration]) -> Found:
+    """Choose the only candidate of the first group that has any."""
+    for group in groups:
+        if some := list(islice(group, 2)):
+            return Found(some[0]) if len(some) == 1 else Found(is_ambiguous=True)
+    return Found()

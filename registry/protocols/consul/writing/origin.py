@@ -15,9 +15,18 @@ from registry.addresses import canonical_host, is_loopback, is_wildcard, split_h
 from registry.catalog.limits import MAX_HOST_LENGTH
 from registry.config.settings import Config
 from registry.http.reading.hosts import is_host
-from registry.protocols.consul.annotations import SOCKET
+from registry.protocols.consul.annotations import SOCKET, machine_at
+from registry.protocols.consul.writing.ids import Client
 
 _FOR = re.compile(r'\bfor="?([^",;]+)', re.IGNORECASE)
+
+
+def client_of(request: web.Request, config: Config) -> Client:
+    """Return the client of a request to the agent's paths."""
+    origin = origin_of(request, config)
+    if config.consul.agent_per_machine:
+        return Client(machine_at(origin), has_own_agent=True)
+    return Client(origin)
 
 
 def origin_of(request: web.Request, config: Config) -> str:

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from registry.addresses import is_wildcard
 from registry.catalog import limits
+from registry.errors import InvalidField
 from registry.http.reading.hosts import HOST_RULE, is_host
 from registry.model import Finding, MetadataValue, NamedCheck, RegistrationRequest
 from registry.protocols.consul import annotations
@@ -26,6 +27,7 @@ MAX_ID_LENGTH = limits.MAX_CHECK_ID_LENGTH - len(
 )
 MAX_NODE_LENGTH = 255
 MAX_NODE_ADDRESSES = 12
+MAX_PORTS = 32
 DEFAULT_WEIGHT = 1
 # With "false" under this key of Meta, a service shares its address with others.
 EXCLUSIVE_KEY = "registry-exclusive"
@@ -193,15 +195,16 @@ def _service(sent: Document, name_key: str, host: str) -> Service:
     weight = weights.integer("Passing", limits.MAX_WEIGHT)
     if not weight and not weights.is_empty():
         weights.changed("Passing", f"was raised to {DEFAULT_WEIGHT}")
+    port, ports = _ports(sent)
     request = RegistrationRequest(
         name=name,
         host=host,
-        port=sent.integer("Port", limits.MAX_PORT),
+        port=port,
         metadata=metadata,
         tags=_tags(sent),
         **labels_in(metadata),
         weight=weight or DEFAULT_WEIGHT,
-        annotations=_annotations(sent, weights),
+        annotations=_annotations(sent, weights, ports),
         shares_address=_shares_address(sent, metadata),
         ttl_seconds=0.0,
     )
@@ -211,6 +214,37 @@ def _service(sent: Document, name_key: str, host: str) -> Service:
 
 def _by_our_rule(field: str, sent: Document, key: str) -> Any:
     return by_our_rule(field, sent.get(key), sent.name(key), sent.warn)
+
+
+def _ports(sent: Document) -> tuple[int, str]:
+    """Return the port of a service, and its named ports as JSON."""
+    port = sent.integer("Port", limits.MAX_PORT)
+    try:
+        named = _named_ports(sent)
+        default = next((one["Port"] for one in named if one["Default"]), port)
+        if port not in (0, default):
+            raise sent.invalid("Ports", "must have Port as its Default")
+    except InvalidField as error:
+        if not port:
+            raise
+        # Version 0.2.0 accepted anything beside a Port.
+        sent.warn(f"{error.detail}, so only Port is stored")
+        return port, ""
+    return default, _json(named)
+
+
+def _named_ports(sent: Document) -> list[dict[str, Any]]:
+    named: dict[str, dict[str, Any]] = {}
+    for one in sent.children("Ports", MAX_PORTS):
+        name = one.text("Name", limits.MAX_TAG_LENGTH, is_required=True)
+        if name in named:
+            raise one.invalid("Name", "is already used by another port")
+        if not (port := one.integer("Port", limits.MAX_PORT)):
+            raise one.invalid("Port", "is missing")
+        named[name] = {"Name": name, "Port": port, "Default": one.flag("Default")}
+    if named and sum(one["Default"] for one in named.values()) != 1:
+        raise sent.invalid("Ports", 'must have exactly one port with "Default": true')
+    return list(named.values())
 
 
 def _tags(sent: Document) -> tuple[str, ...]:
@@ -251,12 +285,15 @@ def _host(sent: Document) -> str:
     return host
 
 
-def _annotations(sent: Document, weights: Document) -> tuple[tuple[str, str], ...]:
+def _annotations(
+    sent: Document, weights: Document, ports: str
+) -> tuple[tuple[str, str], ...]:
     warning = DEFAULT_WEIGHT
     if not weights.is_empty():
         warning = weights.integer("Warning", limits.MAX_WEIGHT)
     pairs = (
         (annotations.TAGGED_ADDRESSES, _json(_tagged_addresses(sent))),
+        (annotations.PORTS, ports),
         (annotations.WARNING_WEIGHT, "" if warning == DEFAULT_WEIGHT else str(warning)),
         (annotations.TAG_OVERRIDE, "true" if sent.flag("EnableTagOverride") else ""),
     )

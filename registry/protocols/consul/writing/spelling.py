@@ -41,12 +41,11 @@ class _Fields:
 
 _SERVICE = _Fields(
     read="""
-        Address Check Checks Connect EnableTagOverride ID Kind Meta Name Port Service
-        TaggedAddresses Tags Weights
+        Address Check Checks Connect EnableTagOverride ID Kind Meta Name Port Ports
+        Service TaggedAddresses Tags Weights
     """,
     ignored="""
-        AI ContentHash LocallyRegisteredAsSidecar Ports Proxy ProxyDestination
-        SocketPath
+        AI ContentHash LocallyRegisteredAsSidecar Proxy ProxyDestination SocketPath
     """,
 )
 _WEIGHTS = _Fields(read="Passing Warning")

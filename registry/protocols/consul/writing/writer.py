@@ -9,6 +9,7 @@ A look-up finds only what the client's token may register.
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from itertools import islice
 
 from msgspec.structs import replace
 
@@ -25,17 +26,19 @@ from registry.errors import (
 from registry.fields import invalid
 from registry.http.warnings import Warn
 from registry.model import (
+    COPY_MARK,
     CheckState,
     Finding,
     NamedCheck,
     Registration,
     RegistrationRequest,
+    Status,
 )
 from registry.protocols.consul import annotations, nodes
 from registry.protocols.consul.writing import changes, ids
 from registry.protocols.consul.writing import nodes as records
 from registry.protocols.consul.writing.changes import Former
-from registry.protocols.consul.writing.ids import Client, Found
+from registry.protocols.consul.writing.ids import Client, Found, has_check
 from registry.protocols.consul.writing.services import (
     EXCLUSIVE_KEY,
     CatalogEntry,
@@ -44,6 +47,7 @@ from registry.protocols.consul.writing.services import (
 from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
 from registry.protocols.writes import BaseWriter, Rights, repeated
+from registry.services.client_troubles import ENDED_BY_OTHER, ClientTrouble
 from registry.services.machines import (
     MachineWriter,
     is_maintenance,
@@ -57,6 +61,8 @@ MAX_OF_A_NODE = 1_000
 # Beyond so many records, a service's node gets none. Some registrators name a new node
 # for each pod and never deregister it, which must not fill the catalog.
 MAX_DESCRIBED_NODES = 100_000
+# How many owners of a check are looked at, only to explain a refusal.
+MAX_EXPLAINED = 100
 
 _AMBIGUOUS = (
     " Several machines have registered it: send the request from the right machine."
@@ -66,6 +72,11 @@ _ELSEWHERE = (
     " Another machine has a check with this ID: send the request from that machine, or"
     " name its Node in catalog/deregister."
 )
+_OWN_AGENT = (
+    " Only what {machine} has registered was searched, as each machine has an agent of"
+    " its own. For another machine, use catalog/deregister or the command `registry`."
+)
+_OR_AGENTS = ", or a check, or set SERVICE_REGISTRY_CONSUL_AGENT_PER_MACHINE=true"
 _NARROW = " Only services that the token may register were searched."
 _FINALIZE = "`registry upgrade finalize`"
 
@@ -116,7 +127,16 @@ class Writer(BaseWriter):
         elif before and self._client.node and changes.is_same(request, before):
             return  # Registrators repeat everything at intervals.
         neighbours = self._neighbours(request)
+        ending = None
+        # A service that moves replaces its former registration, too, but only once.
+        if (
+            before is not None
+            and before.host != canonical_host(request.host)
+            and ids.was_replaced(self._scope, service.consul_id, self._client)
+        ):
+            ending = self._ending(before)
         await self._register(request)
+        self._note(ending)
         if neighbours:
             self._warn_of_ended(neighbours - self._neighbours(request))
         if before is not None and not self._client.owns(before):
@@ -150,7 +170,7 @@ class Writer(BaseWriter):
         if canonical_host(replaced.host) != canonical_host(new.host):
             # A registration of our own API gives way even if it has a check.
             is_consuls = annotations.text(replaced, annotations.ORIGIN)
-            remedy = "an ID of its own" + (", or a check" if is_consuls else "")
+            remedy = "an ID of its own" + (_OR_AGENTS if is_consuls else "")
             self._warn(
                 "this replaced another client's registration with the same ID, at"
                 f" {replaced.host}: if both still run, give each {remedy}"
@@ -166,10 +186,29 @@ class Writer(BaseWriter):
             if not displaced:
                 raise
             found = displaced[0]
+        ending = self._ending(found)
         try:
             await self._end(found)
         except UnknownServiceId as error:
             raise _unknown_service(consul_id) from error
+        self._note(ending)
+
+    def _ending(self, ended: Registration) -> ClientTrouble | None:
+        """Describe the end of a registration, if it lives and is another machine's."""
+        client, instance = self._client, self._catalog.instance(ended.service_id)
+        owner = annotations.machine_at(annotations.text(ended, annotations.ORIGIN))
+        if client.node or owner in ("", client.machine) or COPY_MARK in ended.metadata:
+            return None
+        if instance is None or instance.status in (Status.UNHEALTHY, Status.DRAINING):
+            return None
+        consul_id = annotations.consul_id(ended)
+        return ClientTrouble(
+            ENDED_BY_OTHER, client.machine, ended.name, consul_id, owner
+        )
+
+    def _note(self, trouble: ClientTrouble | None) -> None:
+        if trouble is not None:
+            self._context.refusals.troubles.note(trouble, self._context.clock.now_s())
 
     async def set_maintenance(self, consul_id: str, is_on: bool, reason: str) -> None:
         """Begin or end the maintenance of a registration."""
@@ -234,10 +273,10 @@ class Writer(BaseWriter):
 
         async def attempt() -> None:
             for check in checks:
-                for service_id in list(self._catalog.check_owners(check.id)):
-                    owner = self._scope.exact(service_id)
-                    if owner is not None and owner.name and self._client.owns(owner):
-                        await self._remove_from(owner, check.id)
+                if ids.own_with_check(self._scope, check.id, self._client):
+                    for owner in self._guests():
+                        if has_check(owner, check.id):
+                            await self._remove_from(owner, check.id)
 
         await repeated(attempt)
 
@@ -343,7 +382,7 @@ class Writer(BaseWriter):
         found = [
             record
             for record in self._records()
-            if _has_check(record, check_id)
+            if has_check(record, check_id)
             and nodes.describing(self._client.machine, (record,))
             and is_within(record, self._rights.services())
         ]
@@ -457,9 +496,8 @@ class Writer(BaseWriter):
 
     def _guests(self) -> list[Registration]:
         """Return the registrations on the client's node that it may change."""
-        instances = self._catalog.instances_on(self._client.node)
-        found = (instance.registration for instance in instances)
-        return [r for r in found if self._scope.covers(r.name) and self._client.owns(r)]
+        found = self._client.registrations(self._catalog)
+        return [guest for guest in found if self._scope.covers(guest.name)]
 
     def _warn_of_lost_node(self, entry: CatalogEntry) -> None:
         node = entry.node
@@ -484,30 +522,10 @@ class Writer(BaseWriter):
         """End the client's node and its registrations, as far as the client may."""
         self._rights.permit_any()
         await self._catch_up()
-        await _for_each(await self._on_node(), self._end_if_there, "deregistered")
+        await _for_each(self._guests(), self._end_if_there, "deregistered")
         await self._machines().remove(self._client.node, deadline_s=self._deadline_s)
         if nodes.describing(self._client.node, self._records_of_others()):
             self._warn("the Node stays, as a token with more rights has registered it")
-
-    async def _on_node(self) -> list[Registration]:
-        """Search the whole catalog, which has no index of nodes."""
-        catalog = self._catalog
-        found: list[Registration] = []
-        lane = self._context.pacer.lane("Consul nodes")
-        async for keys in lane.slices(catalog.keys()):
-            for key in keys:
-                if self._scope.covers(key[0]):
-                    found += filter(
-                        self._client.owns, ids.registrations_at(catalog, key)
-                    )
-            if len(found) > MAX_OF_A_NODE:
-                break
-            if self._context.clock.now_s() > self._deadline_s:
-                raise Overloaded(
-                    "the node's services were not found in time: name each by its"
-                    " ServiceID"
-                )
-        return found
 
     # Look-ups
 
@@ -550,7 +568,8 @@ class Writer(BaseWriter):
 
     def _is_elsewhere(self, check_id: str) -> bool:
         """True if the client could change this check, but only from another machine."""
-        owners = map(self._catalog.registration, self._catalog.check_owners(check_id))
+        some = islice(self._catalog.check_owners(check_id), MAX_EXPLAINED)
+        owners = map(self._catalog.registration, some)
         return any(
             not owner.name
             and is_within(owner, self._rights.services())
@@ -560,15 +579,10 @@ class Writer(BaseWriter):
 
     def _find_check(self, check_id: str) -> Found:
         """As on an agent, the id belongs to the check that was registered last."""
-        record = self._record_with(check_id)
-        if record is not None and not any(
-            _has_check(guest.registration, check_id)
-            and guest.registration.generation > record.generation
-            and self._scope.covers(guest.registration.name)
-            and self._client.owns(guest.registration)
-            for guest in self._catalog.instances_on(self._client.machine)
-        ):
-            return Found(record, is_certain=True)
+        if (record := self._record_with(check_id)) is not None:
+            guest = ids.own_with_check(self._scope, check_id, self._client)
+            if guest is None or guest.generation < record.generation:
+                return Found(record, is_certain=True)
         return ids.find_check(self._scope, check_id, self._client)
 
     async def _revived(self, check_id: str, present: Found) -> Found:
@@ -601,7 +615,10 @@ class Writer(BaseWriter):
     def _why_not(self, found: Found) -> str:
         if found.is_ambiguous:
             return _AMBIGUOUS
-        return "" if self._rights.covers_all() else _NARROW
+        narrow = "" if self._rights.covers_all() else _NARROW
+        if self._client.has_own_agent:
+            return _OWN_AGENT.format(machine=self._client.machine) + narrow
+        return narrow
 
     def _former(self, registration: Registration) -> Former:
         return Former(registration, self._catalog.slot_of(registration))
@@ -666,10 +683,6 @@ def _was_at_node(guest: Registration) -> bool:
 
 def _adding(checks: Sequence[NamedCheck]) -> ChangeChecks:
     return lambda before: changes.with_statuses(before.checks, checks)
-
-
-def _has_check(owner: Registration, check_id: str) -> bool:
-    return any(check.id == check_id for check in owner.checks)
 
 
 def _is_probed(owner: Registration, check_id: str) -> bool:

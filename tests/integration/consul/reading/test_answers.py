@@ -104,14 +104,14 @@ async def test_options_select_instances() -> None:
         assert await consul.json("health/service/no such name") == []
 
 
-async def test_the_exact_name_wins_over_another_letter_case() -> None:
+async def test_a_name_stands_for_all_its_spellings() -> None:
     async with reader() as consul:
         await consul.register("Web-1")
         assert await consul.ids("health/service/WEB") == ["Web-1"]
         assert await consul.ids("health/service/web") == ["Web-1"]
 
         await consul.register("web-2")
-        assert await consul.ids("health/service/web") == ["web-2"]
+        assert await consul.ids("health/service/web") == ["Web-1", "web-2"]
         assert await consul.ids("health/service/WEB") == ["Web-1", "web-2"]
 
 

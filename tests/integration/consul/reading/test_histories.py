@@ -17,7 +17,7 @@ from registry.catalog.commands import (
     SetMaintenance,
     needing,
 )
-from registry.catalog.records import key_of
+from registry.catalog.records import instance_key, key_of
 from registry.model import (
     BreakerState,
     CheckState,
@@ -74,6 +74,7 @@ class History:
 
     def __init__(self, seed: int, *, separates: bool = False) -> None:
         self.random = Random(seed)
+        self.other_names = ["db"]
         self.driver = CatalogDriver()
         self.driver.index = 1
         self.catalog, self.clock = self.driver.catalog, FakeClock()
@@ -89,12 +90,20 @@ class History:
             self.driver.machine.listen(cache)
         return cache
 
+    def described(self) -> set[object]:
+        found = map(self.catalog.instance_at, self.catalog.instance_keys())
+        registrations = [instance.registration for instance in filter(None, found)]
+        return {
+            (instance_key(r), r.service_id, r.tags, r.annotations)
+            for r in registrations
+        }
+
     def step(self) -> None:
         choice, driver = self.random.choice, self.driver
         if self.catalog.separates and self.random.random() < 0.25:
             self._change_machine()
             return
-        name = choice(("web", "web", "web", "db"))
+        name = choice(("web", "web", "web", *self.other_names))
         number = choice((1, 2, 3, 4)) if name == "web" else 1
         own = ServiceId(f"{name}-{number}")
         registration = self.catalog.registration(own)
@@ -154,6 +163,7 @@ class History:
             at_ms=0,
             ttl_seconds=300.0,
             is_separate=self.catalog.separates and choice((True, False)),
+            annotations=choice(((), (), (("consul.node", "H1"),))),
             tags=choice(((), ("a",), ("b",), ("a", "b"))),
             checks=choice(((), (), (REPORTED,), (REPORTED, PROBED))),
             initial_status=choice((Status.HEALTHY,) * 4 + (Status.STARTING,)),
@@ -176,9 +186,11 @@ def content(answer: QueryResult) -> bytes:
 @pytest.mark.slow
 async def test_the_index_misses_no_change_and_invents_none(seed: int) -> None:
     history = History(seed, separates=seed % 2 == 1)
+    history.other_names.append("DB")
     always, rarely, restored = history.cache(), history.cache(), history.cache()
     known = {query: await ask(always, query) for query in QUERIES}
     for _ in range(STEPS):
+        before = history.described()
         history.step()
         if history.random.random() < 0.1:
             restored.restored()
@@ -187,6 +199,8 @@ async def test_the_index_misses_no_change_and_invents_none(seed: int) -> None:
         for query, former in known.items():
             now = known[query] = await ask(always, query)
             has_changed = content(now) != content(former)
+            if query.listing is queries.SERVICES:
+                has_changed = history.described() != before
             assert now.index == (history.catalog.index if has_changed else former.index)
             for cache in others:
                 other = await ask(cache, query)

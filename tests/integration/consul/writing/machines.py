@@ -17,6 +17,7 @@ from tests.support.api.consul import finalize, running_consul
 from tests.support.api.harness import Answer, Harness
 
 A, B, C = "127.0.0.1", "127.0.0.2", "127.0.0.3"
+REPLICAS = ("a", "b", "c")
 TTL = {"TTL": "10s"}
 needs_addresses = pytest.mark.skipif(
     sys.platform != "linux", reason="elsewhere loopback has only one address"
@@ -70,6 +71,10 @@ class Consul:
         """Register ``web`` at port 80."""
         body = {"Name": "web", "Port": 80, **fields}
         await self.ok("agent/service/register", body, at=at, headers=headers)
+
+    async def get_at(self, at: str, path: str) -> Any:
+        """Read in the name of another machine."""
+        return await self.get(path, {"X-Forwarded-For": at})
 
     async def get(self, path: str, headers: Mapping[str, str] | None = None) -> Any:
         """Return the document of a read that must succeed."""

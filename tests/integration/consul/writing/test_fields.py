@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from registry.protocols.consul.writing import spelling
-from tests.integration.consul.writing.machines import TTL, Consul, consul_api
+from tests.integration.consul.writing.machines import REPLICAS, TTL, Consul, consul_api
 from tests.support.api.tokens import by, gate_of
 from tests.support.api.use_cases import KINDS
 
@@ -37,7 +37,9 @@ OF_SERVICE: list[Row] = [
     ("Connect", {"Native": True}, WARNED),
     ("Connect", {"SidecarService": {}}, REFUSED),
     ("Proxy", {"DestinationServiceName": "db"}, WARNED),
-    ("Ports", [{"Name": "a", "Port": 1}], WARNED),
+    ("Ports", [{"Name": "a", "Port": 80, "Default": True}], GIVEN_BACK),
+    ("Ports", [{"Name": "a", "Port": 1}], WARNED, {"Port": "80"}),
+    ("Ports", [{"Name": "a", "Port": 1}], REFUSED, {"Port": ""}),
     ("Locality", {"Zone": "z"}, WARNED),
     ("AI", {"Role": "agent"}, WARNED),
     ("LocallyRegisteredAsSidecar", True, WARNED),
@@ -168,7 +170,7 @@ async def write_check(consul: Consul, fields: Any) -> Any:
 
 async def write_node(consul: Consul, fields: Any) -> Any:
     answer = await consul.put("catalog/register", NODE | fields)
-    found = await consul.get("catalog/nodes")
+    found = [n for n in await consul.get("catalog/nodes") if n["Node"] not in REPLICAS]
     return answer, found and found[0] | {"NodeMeta": found[0]["Meta"]}
 
 

@@ -285,6 +285,6 @@ async def test_why_tells_that_a_registration_at_another_host_was_replaced() -> N
         warning = answer.headers["X-Registry-Warning"]
         assert answer.body == b""
         assert "at 10.0.0.2" in warning
-        assert warning.endswith("an ID of its own, or a check")
+        assert warning.endswith("SERVICE_REGISTRY_CONSUL_AGENT_PER_MACHINE=true")
         (shown,) = await consul.warnings()
         assert shown.endswith(warning)

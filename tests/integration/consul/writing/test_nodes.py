@@ -8,6 +8,7 @@ from registry.http.access.gate import Gate
 from registry.http.access.grants import Right
 from tests.integration.consul.reading.reader import reader
 from tests.integration.consul.writing.machines import (
+    REPLICAS,
     TTL,
     A,
     B,
@@ -32,7 +33,8 @@ def states(checks: Any) -> dict[str, str]:
 
 
 async def node_names(consul: Consul, headers: Any = None) -> list[str]:
-    return [node["Node"] for node in await consul.get("catalog/nodes", headers)]
+    nodes = await consul.get("catalog/nodes", headers)
+    return [node["Node"] for node in nodes if node["Node"] not in REPLICAS]
 
 
 async def test_a_node_outlives_its_services_until_it_is_deregistered() -> None:
@@ -209,7 +211,7 @@ async def test_a_token_reaches_only_its_services_and_its_records() -> None:
 
         assert consul.statuses("shop") == {"10.6.6.6": "unhealthy"}
         assert consul.statuses("billing") == {"10.0.0.5": "healthy"}
-        (node,) = await consul.get("catalog/nodes", OPS)
+        *_, node = await consul.get("catalog/nodes", OPS)
         assert node["Address"] == "10.0.0.5"
 
         answer = await consul.ok(DEREGISTER, {"Node": "db1"}, headers=SHOP)

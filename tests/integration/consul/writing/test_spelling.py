@@ -44,11 +44,11 @@ async def test_another_unknown_key_is_ignored_with_a_warning() -> None:
 
 async def test_fields_of_consul_that_have_no_effect_here_are_no_typos() -> None:
     check = {**TTL, "failures_before_warning": 2, "H2PingUseTLS": True, "Shell": "sh"}
-    service = {**WEB, "Ports": [{"Port": 1}], "Namespace": "default", "token": "t"}
+    service = {**WEB, "SocketPath": "/s", "Namespace": "default", "token": "t"}
     async with consul_api() as consul:
         answer = await consul.ok(REGISTER, {**service, "Check": check})
         assert answer.headers["X-Registry-Warning"] == (
-            "not stored, and without effect here: Ports, token,"
+            "not stored, and without effect here: SocketPath, token,"
             " Check.failures_before_warning, Check.H2PingUseTLS, Check.Shell"
         )
 

@@ -1,0 +1,111 @@
+"""What the registry lacks: key-value store, sessions, events, mesh, peers.
+
+Reads find nothing, and a watch waits as it would for a key that never comes. Writes are
+refused with 400: clients take a 404 for "false", and go on without a word. After
+a 501, load balancers would take the replica for broken.
+"""
+
+import asyncio
+import sys
+from dataclasses import replace
+
+from aiohttp import web
+
+from registry.errors import NotFound, NotOffered, Unauthenticated
+from registry.http.access.rules import OPEN
+from registry.http.connections.request_queue import Priority
+from registry.http.guard import grant_of
+from registry.http.mounts import Route
+from registry.http.warnings import warn
+from registry.protocols.consul import conventions
+from registry.protocols.consul.reading import options
+from registry.protocols.consul.reading.live_query import FIRST_INDEX
+from registry.protocols.consul.writing.origin import origin_of
+from registry.protocols.frontend import Context
+from registry.services.client_troubles import NOT_OFFERED, ClientTrouble
+
+# A client without a valid token must not take the place of a watcher, so it waits only
+# long enough to slow it down.
+STRANGERS_WAIT_S = 5.0
+
+_KEY, _SESSION = "/v1/kv/{key:.*}", "/v1/session/{path:.*}"
+_EMPTY_LISTS = (
+    "/v1/event/list",
+    "/v1/catalog/connect/{name}",
+    "/v1/catalog/gateway-services/{name}",
+    "/v1/health/connect/{name}",
+    "/v1/health/ingress/{name}",
+)
+_OF_PEERS = ("/v1/catalog/service/", "/v1/health/service/")
+
+
+class MissingFeatures:
+    """These paths need no token, as they show nothing and change nothing."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+
+    def routes(self) -> list[Route]:
+        """Return the paths of these handlers."""
+        writes = (
+            ("PUT", _KEY),
+            ("DELETE", _KEY),
+            ("PUT", _SESSION),
+            ("PUT", "/v1/event/fire/{name:.*}"),
+            ("PUT", "/v1/txn"),
+        )
+        return [
+            Route("GET", _KEY, self._find_nothing, OPEN, Priority.COSTLY),
+            Route("GET", _SESSION, self._find_nothing, OPEN, Priority.COSTLY),
+            *[
+                Route("GET", path, self._list_nothing, OPEN, Priority.COSTLY)
+                for path in _EMPTY_LISTS
+            ],
+            *[Route(*write, self._refuse, OPEN, Priority.COSTLY) for write in writes],
+        ]
+
+    def without_peers(self, route: Route) -> Route:
+        """Return a route that finds no instance in a peered cluster, as Consul does."""
+
+        async def handle(request: web.Request) -> web.StreamResponse:
+            if not request.query.get("peer"):
+                return await route.handler(request)
+            warn(request, "the list is empty, as this registry has no peered clusters")
+            return await self._list_nothing(request)
+
+        is_list = route.path.startswith(_OF_PEERS)
+        return replace(route, handler=handle) if is_list else route
+
+    async def _find_nothing(self, request: web.Request) -> web.Response:
+        await self._wait(request)
+        raise NotFound
+
+    async def _list_nothing(self, request: web.Request) -> web.Response:
+        await self._wait(request)
+        headers = conventions.query_headers(FIRST_INDEX, self._context.view())
+        return web.json_response([], headers=headers)
+
+    async def _wait(self, request: web.Request) -> None:
+        context, blocking = self._context, options.blocking(request)
+        if not blocking.index:
+            return
+        try:
+            grant_of(request, context.gate, conventions.authorization(request))
+        except Unauthenticated:
+            await self._sleep(min(blocking.wait_s, STRANGERS_WAIT_S))
+        else:
+            waiting = asyncio.ensure_future(self._sleep(blocking.wait_s))
+            await context.watchers.hold(request, waiting)
+
+    async def _sleep(self, wait_s: float) -> None:
+        """Watch for a change that never comes: that ends when the replica stops."""
+        deadline_s = self._context.clock.now_s() + wait_s
+        await self._context.watch.wait("/", sys.maxsize, deadline_s=deadline_s)
+
+    async def _refuse(self, request: web.Request) -> web.Response:
+        context, feature = self._context, conventions.missing_feature(request.path)
+        trouble = ClientTrouble(
+            NOT_OFFERED, origin_of(request, context.config), feature
+        )
+        context.refusals.troubles.note(trouble, context.clock.now_s())
+        raise NotOffered(conventions.not_offered(request.path))
