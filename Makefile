@@ -79,7 +79,7 @@ test-tools: $(VENV)/.installed-dev
 
 # All kinds of tests in one run, so that one kind computes while another waits. `make check` has the architecture.
 test-rest: $(VENV)/.installed-dev install-clients install-hana
-	$(PYTEST) -m "not (quick or tools or kubernetes or soak)" --ignore tests/test_architecture.py $(ARGS)
+	$(PYTEST) -m "not (quick or tools or kubernetes or soak or before_release)" --ignore tests/test_architecture.py $(ARGS)
 
 # The client needs less than a replica, so each has an environment of its own.
 install-lowest: $(VENV)/lowest-client/.installed $(VENV)/lowest-server/.installed
@@ -112,7 +112,7 @@ $(VENV)/cap/.installed: tests/support/sinks/cap/package.json | $(VENV)/.created
 	@touch $@
 
 # A test whose program is missing is skipped; with CI=true it fails.
-test-clients: $(VENV)/.installed-dev install-clients
+test-clients: $(VENV)/.installed-dev install-clients $(VENV)/clients/nomad/.installed
 	$(PYTEST) tests/clients -m clients $(ARGS)
 
 # Other registries' clients, side by side. The files in tests/clients/programs pin the versions.
@@ -130,6 +130,11 @@ INSTALL_WITH = rm -rf $(@D); command -v $(1) >/dev/null || { echo "make: $(1) is
 $(CLIENTS)/conda/.installed: $(PROGRAMS)/conda.txt
 	$(call INSTALL_WITH,micromamba); \
 	  micromamba create --quiet --yes --prefix $(CURDIR)/$(@D) --channel conda-forge --file $< && touch $@
+
+# Only slow tests need it. Later versions than 1.6 are not open source.
+$(CLIENTS)/nomad/.installed:
+	@$(call INSTALL_WITH,micromamba); \
+	  micromamba create --quiet --yes --prefix $(CURDIR)/$(@D) --channel conda-forge nomad=1.6.3 && touch $@
 
 # py-consul needs only requests, which the tests have.
 $(CLIENTS)/python/.installed: $(PROGRAMS)/python/requirements.txt

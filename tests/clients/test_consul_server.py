@@ -17,6 +17,7 @@ from typing import Any
 
 import dns.message
 import dns.query
+import httpx
 import orjson
 import pytest
 
@@ -91,17 +92,26 @@ class Server:
             if not check["ServiceID"] and check["CheckID"] != "serfHealth"
         }
 
-    def addresses(self, name: str) -> list[str]:
-        query = dns.message.make_query(f"{name}.service.consul", "A")
+    def addresses(self, name: str, kind: str = "service") -> list[str]:
+        query = dns.message.make_query(f"{name}.{kind}.consul", "A")
         answer = dns.query.udp(query, LOOPBACK, PATIENCE_S, self.dns_port)
         return [str(record) for records in answer.answer for record in records]
 
+    def command(self, *words: str) -> str:
+        settings = {"CONSUL_HTTP_ADDR": self.url}
+        return subprocess.check_output(
+            [self.program, *words], env=settings, text=True, timeout=END_S
+        )
+
     def maint(self, *options: str) -> str:
-        command = [str(self.program), "maint", f"-http-addr={self.url}", *options]
-        return subprocess.check_output(command, env={}, text=True, timeout=END_S)
+        return self.command("maint", *options)
+
+    def index(self, path: str) -> int:
+        reply = httpx.get(f"{self.url}/v1/{path}", trust_env=False, timeout=END_S)
+        return int(reply.headers["X-Consul-Index"])
 
 
-@pytest.fixture(scope="module", params=["registry", "consul"])
+@pytest.fixture(scope="module", params=["registry", "agent_per_machine", "consul"])
 def server(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Server]:
@@ -117,6 +127,8 @@ def server(
             url = start_consul(program, folder, ports, dns_port, stack)
         else:
             settings = {"SERVICE_REGISTRY_DNS_BIND": f"{LOOPBACK}:{dns_port}"}
+            if request.param == "agent_per_machine":
+                settings["SERVICE_REGISTRY_CONSUL_AGENT_PER_MACHINE"] = "true"
             cluster = process_cluster(folder, size=1, settings=lambda _: settings)
             url = stack.enter_context(cluster).leader().url
         yield Server(url, dns_port, program, pages)
@@ -268,3 +280,79 @@ def test_consul_maint_takes_the_machine_off_the_lists(server: Server) -> None:
     server.maint("-disable")
     expect(lambda: server.passing("shop"), ["early", "late"])
     assert server.maint() == ""
+
+
+def test_the_command_line_registers_lists_and_deregisters(
+    server: Server, tmp_path: Path
+) -> None:
+    file = tmp_path / "cli.hcl"
+    file.write_text('service { name = "cli", id = "filed", port = 81, tags = ["a"] }')
+    server.command("services", "register", str(file))
+    server.command("services", "register", "-name=cli", "-port=82", "-tag=b")
+    expect(lambda: server.passing("cli"), ["cli", "filed"])
+
+    names = server.command("catalog", "services", "-tags").splitlines()
+    assert ["cli", "a,b"] in map(str.split, names)
+    _, line, *_ = server.command("catalog", "nodes", "-service=cli").splitlines()
+    assert "cli" in server.command("catalog", "services", f"-node={line.split()[0]}")
+    assert server.command("catalog", "datacenters") == "dc1\n"
+    assert "alive" in server.command("members")
+    assert "leader = true" in server.command("info")
+    watched = server.command("watch", "-type=service", "-service=cli", "-tag=a")
+    assert [one["Service"]["ID"] for one in orjson.loads(watched)] == ["filed"]
+    assert orjson.loads(server.command("watch", "-type=event")) == []
+    assert orjson.loads(server.command("watch", "-type=key", "-key=a")) is None
+
+    server.maint("-enable", "-service=cli")
+    expect(lambda: server.passing("cli"), ["filed"])
+    server.command("services", "deregister", str(file))
+    server.command("services", "deregister", "-id=cli")
+    expect(lambda: server.get("health/service/cli"), [])
+
+
+def test_the_agents_node_is_in_the_catalog(server: Server) -> None:
+    server.register("local", Port=80)
+    own = server.get("agent/self")
+    name = own["Config"]["NodeName"]
+
+    for path in ("node", "node-services"):
+        node = server.get(f"catalog/{path}/{name}")["Node"]
+        assert (node["ID"], node["Address"]) == (own["Config"]["NodeID"], LOOPBACK)
+    expect(lambda: "local" in server.get(f"catalog/node/{name}")["Services"], True)
+    assert {check["Node"] for check in server.get(f"health/node/{name}")} == {name}
+    assert [one["Node"] for one in server.get("catalog/nodes")].count(name) == 1
+    assert own["Stats"]["consul"]["leader_addr"] == server.get("status/leader")
+    expect(lambda: server.addresses(name, "node"), [LOOPBACK])
+
+
+def test_a_name_stands_for_all_its_spellings(server: Server) -> None:
+    server.register("orders", ID="lower", Port=80)
+    server.register("Orders", ID="upper", Port=81)
+
+    expect(lambda: server.passing("Orders"), ["lower", "upper"])
+    assert server.passing("orders") == ["lower", "upper"]
+
+
+def test_the_index_of_all_services_follows_their_instances(server: Server) -> None:
+    def ports() -> list[int]:
+        return sorted(one["ServicePort"] for one in server.get("catalog/service/admin"))
+
+    indexes = []
+    for path, body, wanted in (
+        ("register", {"Name": "admin", "Port": 1}, [1]),
+        ("register", {"Name": "admin", "ID": "second", "Port": 2}, [1, 2]),
+        ("register", {"Name": "admin", "ID": "second", "Port": 3}, [1, 3]),
+        ("deregister/second", None, [1]),
+    ):
+        server.put(f"agent/service/{path}", body)
+        expect(ports, wanted)
+        indexes.append(server.index("catalog/services"))
+
+    assert indexes == sorted(set(indexes))
+
+
+def test_a_service_is_read_by_an_id_with_slashes(server: Server) -> None:
+    server.register("slashed", ID="team/a/1", Port=80)
+
+    assert server.get("agent/service/team/a/1")["Port"] == 80
+    assert server.get("agent/health/service/id/team/a/1")["Service"]["Port"] == 80

@@ -8,9 +8,10 @@ It needs Linux, root and iproute2. Nothing is visible outside of the namespaces.
 
 import os
 import shutil
+import signal
 import subprocess
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -38,6 +39,13 @@ class Host:
             self.command(*command), capture_output=True, text=True, timeout=60.0
         )
         return "" if done.returncode else done.stdout
+
+    def kill_all(self) -> None:
+        """End the processes that the test has started there, and their children."""
+        command = ("ip", "netns", "pids", self.namespace)
+        for pid in subprocess.check_output(command, timeout=60.0).split():
+            with suppress(ProcessLookupError):
+                os.kill(int(pid), signal.SIGKILL)
 
     def replace_address(self, old: str, new: str) -> None:
         """Give it another address, as after a new lease of DHCP."""
