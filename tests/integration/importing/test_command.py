@@ -214,7 +214,7 @@ async def test_source_that_cannot_be_read_ends_the_command_with_the_cause(
 
 
 async def test_what_is_not_copied_makes_the_exit_code() -> None:
-    answers = netflix({"status": "TIRED"})
+    answers = netflix({"hostName": "no host", "ipAddr": "no host"})
     async with source_of(answers) as there, running_eureka() as here:
         result = await run(here.url, f"{there.url}/eureka/")
 

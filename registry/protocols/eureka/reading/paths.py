@@ -67,20 +67,25 @@ class Reads:
             self._answers.close()
 
     async def id_behind(self, request: web.Request, app: str, alias: str) -> str | None:
-        """Return the id of the only instance that a write with this alias can mean."""
+        """Return the id of the only instance that a write with this alias can mean.
+
+        Of several at one address it is the newest, as the others are its earlier runs.
+        """
         try:
             async with asyncio.timeout(self._context.config.request_deadline_seconds):
                 await self._mirror.settle()
         except TimeoutError:
             return None  # After a 404 the client registers again.
         found = [
-            entry.names
+            entry
             for entry in self._mirror.find(term_of(By.ID, alias))
             if entry.names.identity[0] == app.upper()
             and may(request, Right.REGISTER, entry.names.service)
         ]
-        is_clear = len(found) == 1 and found[0].alias == alias
-        return found[0].identity[1] if is_clear else None
+        if len({entry.names.address for entry in found}) != 1:
+            return None
+        newest = max(found, key=lambda e: e.sighting.instance.registration.generation)
+        return newest.names.identity[1] if newest.names.alias == alias else None
 
     async def _read(self, handler: Handler, request: web.Request) -> web.Response:
         context = self._context

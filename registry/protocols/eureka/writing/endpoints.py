@@ -55,6 +55,8 @@ class Writes:
         _warn_of_options(request)
         document = bodies.document_of(await self._body(request), noted)
         sent = instances.sent_instance(document, app, noted)
+        if not self._context.catalog.separates:
+            sent = instances.under_released_id(sent)
         subject["name"] = stored.names_of(sent.original)[0]
         wanted = request_of(sent, noted)
         subject["host"] = wanted.host

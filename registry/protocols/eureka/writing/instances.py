@@ -6,9 +6,10 @@ always sets itself: clients send back everything that they have read.
 """
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import orjson
+from msgspec import structs
 
 from registry.catalog import limits
 from registry.errors import InvalidField
@@ -319,6 +320,22 @@ def springs_id(host_name: str, metadata: Mapping[str, object]) -> str:
     text = _as_text(value).rstrip()
     found = text if text.startswith(host_name) else f"{host_name}:{text}"
     return found if len(found) <= MAX_TEXT_LENGTH and found.isprintable() else ""
+
+
+def has_springs_id(sent: SentInstance) -> bool:
+    """True if an instance has its id from the metadata. 0.2.0 knows it by its alias."""
+    said = sent.original
+    springs = springs_id(said.host_name, sent.metadata)
+    return bool(said.alias) and said.instance_id == springs
+
+
+def under_released_id(sent: SentInstance) -> SentInstance:
+    """Return an instance with the id by which replicas of 0.2.0 look it up."""
+    if not has_springs_id(sent):
+        return sent
+    said = sent.original
+    swapped = structs.replace(said, instance_id=said.alias, alias=said.instance_id)
+    return replace(sent, original=swapped)
 
 
 def _data_center(center: _Object) -> tuple[str, dict[str, str]]:

@@ -32,7 +32,11 @@ from registry.model import (
 )
 from registry.protocols.eureka import stored
 from registry.protocols.eureka.stored import EurekaStatus, Original
-from registry.protocols.eureka.writing.instances import SentInstance, springs_id
+from registry.protocols.eureka.writing.instances import (
+    SentInstance,
+    has_springs_id,
+    springs_id,
+)
 from registry.protocols.eureka.writing.translation import (
     EXCLUSIVE_KEY,
     request_of,
@@ -66,19 +70,30 @@ class Writer(BaseWriter):
         """Make or replace the registration. ``request`` was made from ``sent``."""
         # Callers also find the instance by its application and other virtual addresses.
         self._rights.permit(*stored.names_of(sent.original))
+        former = self._predecessor(sent, request)
+        if former is not None and (override := self._override(former.service_id)):
+            sent = replace(sent, override=override)
         await repeated(lambda: self._try_to_register(sent, request))
-        await self._end_predecessor(sent)
+        # This replica has caught up by now.
+        if (former := self._predecessor(sent, request)) is not None:
+            await self._end_if_there(former)
 
-    async def _end_predecessor(self, sent: SentInstance) -> None:
-        """End the registration that 0.2.0 has stored under what is now the alias.
+    def _predecessor(
+        self, sent: SentInstance, request: RegistrationRequest
+    ) -> Registration | None:
+        """Return the registration that 0.2.0 has stored under what is now the alias.
 
-        Otherwise heartbeats to the alias would keep that one alive, not the new one.
+        It must end, or heartbeats to the alias would keep it alive, not the new one.
         """
+        if not has_springs_id(sent):
+            return None
         said = sent.original
-        if said.alias and said.instance_id == springs_id(said.host_name, sent.metadata):
-            former = self._scope.exact(stored.service_id_of(said.app, said.alias))
-            if former is not None and springs_id(said.host_name, former.metadata):
-                await self._end_if_there(former)
+        former = self._scope.exact(stored.service_id_of(said.app, said.alias))
+        if former is None or not (its := springs_id(said.host_name, former.metadata)):
+            return None
+        return (
+            former if its == said.instance_id or former.port == request.port else None
+        )
 
     async def _try_to_register(
         self, sent: SentInstance, request: RegistrationRequest

@@ -1,14 +1,25 @@
 """A client finds its instance under the id that Eureka's servers would give it."""
 
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from typing import Any
 
 import pytest
 
 from tests.integration.eureka.reading.asking import read
-from tests.integration.eureka.writing.client import APP, Eureka, eureka_api
+from tests.integration.eureka.writing import client
+from tests.integration.eureka.writing.client import APP, Eureka
 from tests.integration.eureka.writing.fields import AMAZON, IDS, NO_ID
+from tests.support.api.consul import finalize
 
 IN_METADATA: dict[str, Any] = {"metadata": {"instanceId": "1"}}
+
+
+@asynccontextmanager
+async def eureka_api() -> AsyncIterator[Eureka]:
+    async with client.eureka_api() as eureka:
+        finalize(eureka.api)
+        yield eureka
 
 
 async def heartbeats(eureka: Eureka, *ids: str) -> list[int]:
@@ -49,13 +60,35 @@ async def test_host_name_finds_no_other_application_or_named_instance() -> None:
         assert await heartbeats(eureka, "web") == [404]
 
 
-async def test_registration_replaces_the_one_that_a_release_named_by_its_host() -> None:
-    async with eureka_api() as eureka:
-        await eureka.register(instanceId="web", hostName="web", **IN_METADATA)
+async def test_the_id_changes_after_the_finalize_and_keeps_its_override() -> None:
+    async with client.eureka_api() as eureka:
         await eureka.register(**NO_ID, **IN_METADATA)
+        await eureka.api.request("PUT", f"{APP}/web/status?value=OUT_OF_SERVICE")
+        for its_id in ("web", "web:1"):
+            await eureka.register(**NO_ID, **IN_METADATA)
 
-        assert eureka.catalog.registrations == 1
-        assert await heartbeats(eureka, "web", "web:1") == [200, 200]
+            shown = await read(eureka.api, "instances/web")
+            assert (shown["instanceId"], shown["status"]) == (its_id, "OUT_OF_SERVICE")
+            assert eureka.catalog.registrations == 1
+            assert await heartbeats(eureka, "web", "web:1") == [200, 200]
+            finalize(eureka.api)
+
+
+async def test_the_host_name_means_the_newest_run_at_one_port() -> None:
+    async with eureka_api() as eureka:
+        for run in (1, 2):
+            await eureka.register(**NO_ID, metadata={"instanceId": run})
+
+        assert (await eureka.api.request("DELETE", f"{APP}/web")).status == 200
+        assert await heartbeats(eureka, "web:1", "web:2") == [200, 404]
+
+
+async def test_a_neighbour_with_the_host_name_as_its_id_stays() -> None:
+    async with eureka_api() as eureka:
+        for port, its_id in enumerate(("web", "web-2"), 1):
+            await eureka.register(**NO_ID, port=port, metadata={"instanceId": its_id})
+
+        assert eureka.catalog.registrations == 2
 
 
 async def test_callers_always_get_an_id_of_an_amazon_machine() -> None:
