@@ -105,7 +105,11 @@ class OwnHosts:
 
     def _depend(self, host: str, names: list[str]) -> None:
         self.forget(host)
-        labels = {label for name in names for label in _labels_of(name)}
+        labels: set[str] = set()
+        for name in names:
+            # Not the labels that all hosts share: a service may be called `node`.
+            own = self._zone.own_labels(name)
+            labels.update(_labels_of(name if own is None else ".".join(own[:-1])))
         self._labels[host] = tuple(labels)
         for label in labels:
             self._dependents.setdefault(label, set()).add(host)
