@@ -27,7 +27,7 @@ from registry.model import (
 STANDS_FOR = "stands_for"
 # The annotations that registrations can be found by. The field ``machine`` cannot serve
 # for that, as registrations from before schema 9 lack it.
-INDEXED = ("consul.origin", "consul.node", "consul.node_id")
+INDEXED = ("consul.origin", "consul.node", "consul.id")
 
 
 class SortedNames:

@@ -92,13 +92,9 @@ def _of_endings(counts: Counter[ClientTrouble]) -> Iterator[Finding]:
         if count >= OFTEN or one.client in both or one.owner in both
     ]
     if found:
-        machines = _named(at for one in found for at in (one.client, one.owner))
-        services = _named(one.subject for one in found)
-        yield finding(
-            ENDED_BY_OTHER,
-            f"the machines {machines} keep ending each other's living registrations of"
-            f" {services} through Consul's API",
-        )
+        endings = _named(f"{t.client} ended {t.subject} of {t.owner}" for t in found)
+        text = "machines keep ending living Consul registrations of other machines"
+        yield finding(ENDED_BY_OTHER, f"{text}: {endings}")
 
 
 def _named(texts: Iterable[str]) -> str:

@@ -49,15 +49,6 @@ def services_on(catalog: Catalog, node: str) -> Iterator[Registration]:
             yield each
 
 
-def name_for(catalog: Catalog, word: str) -> str:
-    """Return the name of the node that has this ID, or else the word itself."""
-    ids = catalog.annotated(annotations.NODE_ID, word)
-    record = catalog.registration(min(ids, default=""))
-    if record is None or is_known(catalog, word):
-        return word
-    return annotations.node_name(record)
-
-
 def is_known(catalog: Catalog, node: str) -> bool:
     """True if a node has a record or a service."""
     return bool(catalog.machine_records(node)) or any(services_on(catalog, node))

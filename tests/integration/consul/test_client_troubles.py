@@ -54,7 +54,7 @@ async def test_machines_that_end_each_others_services_are_named(fight: Any) -> N
 
         for words in (("doctor",), ("why", "web"), ("why", B)):
             result = await run(api, *words)
-            assert result.output.count(f"the machines {A}, {B}") == 1, result.output
+            assert result.output.count(f"{B} ended web of {A}") == 1, result.output
             assert (SETTING in result.output, result.exit_code) == (True, 0)
 
 

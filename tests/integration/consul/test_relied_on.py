@@ -3,7 +3,6 @@
 import asyncio
 import cProfile
 from collections.abc import Awaitable
-from typing import Any
 from urllib.parse import quote
 
 import pytest
@@ -11,6 +10,7 @@ import pytest
 from registry.protocols.consul.reading.query_cache import Bounds
 from tests.integration.consul.reading.reader import TTL, Reader, index_of, reader
 from tests.integration.consul.writing.machines import consul_api
+from tests.support.api.consul import finalize
 from tests.support.api.tokens import by, gate_of
 
 
@@ -29,10 +29,13 @@ async def routed_by_fabio(consul: Reader) -> set[str]:
         ("/breakers/web/web-1/force-open", "/breakers/web/web-1/reset"),
     ],
 )
-async def test_fabio_obeys_drains_and_breakers(begin: Any, end: Any) -> None:
+@pytest.mark.parametrize("second", ["passing", "critical"])
+async def test_fabio_obeys_drains_and_breakers(
+    begin: str, end: str, second: str
+) -> None:
     async with reader() as consul:
         for one in ("web-1", "web-2"):
-            await consul.register(one, Check=TTL)
+            await consul.register(one, Checks=[TTL, TTL | {"Status": second}])
         for path, more in ((begin, ()), (end, ("web-1",))):
             sent = await consul.api.request("POST", path, body={"reason": "test"})
             assert sent.status == 200, sent.body
@@ -112,14 +115,34 @@ async def test_what_a_write_accepts_is_read_in_consuls_types(
         assert await consul.get(f"health/node/{quote(name)}")
 
 
-async def test_a_node_is_found_by_the_id_that_it_was_given() -> None:
-    node = {"Node": "db1", "ID": "40e4a748-2192-161a-0510-9bf59fe950b5"}
+@pytest.mark.parametrize("word", ["40e4a748-2192-161a-0510-9bf59fe950b5", "a"])
+async def test_a_node_is_watched_by_its_id_or_a_replicas_name(word: str) -> None:
+    node = {"Node": "a", "ID": word, "Service": {"Service": "db"}}
     async with reader() as consul:
+        held = await consul.watching(f"catalog/node/{word}")
         await consul.put("catalog/register", node)
 
-        assert (await consul.json(f"catalog/node/{node['ID']}"))["Node"][
-            "Node"
-        ] == "db1"
+        assert (await held).json["Node"]["ID"] == word
+        assert list((await consul.json(f"catalog/node/{word}"))["Services"]) == ["db"]
+
+
+async def test_indexes_are_those_of_the_last_release_until_the_finalize() -> None:
+    """Otherwise a client that alternates between the versions would never be held."""
+    async with consul_api(is_finalized=False) as old:
+        consul = Reader(old.api)
+        for one in ("Web-1", "web-2", "db-3"):
+            await consul.register(one, Check=TTL)
+        await consul.put("agent/service/deregister/db-3")
+        removed = old.catalog.index
+        await consul.put("agent/check/pass/service:web-2?note=new")
+
+        assert await consul.index("health/service/web") == old.catalog.service_index(
+            "web"
+        )
+        for path in ("health/state/any", "catalog/nodes", "health/node/10.0.0.1"):
+            assert await consul.index(path) == removed < old.catalog.index
+        finalize(old.api)
+        assert await consul.ids("health/service/web") == ["Web-1", "web-2"]
 
 
 async def test_a_get_of_a_write_is_still_told_to_use_put() -> None:
@@ -174,6 +197,7 @@ async def test_the_work_for_one_machine_does_not_grow_with_the_fleet(
             consul.headers = {"X-Forwarded-For": f"10.0.0.{size}"}
             return [
                 await calls_of(consul.put("agent/check/pass/alive")),
+                await calls_of(consul.put("agent/service/deregister/web-4")),
                 await calls_of(consul.json("health/node/10.0.0.1")),
                 await calls_of(consul.json("catalog/node/10.0.0.2")),
                 await calls_of(consul.put("catalog/deregister", {"Node": "10.0.0.3"})),

@@ -1,6 +1,7 @@
 """`GET /v1/catalog/…` and `GET /v1/health/…`: the reads that can wait for a change."""
 
 import asyncio
+import re
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from functools import partial
@@ -20,6 +21,7 @@ from registry.protocols.consul import nodes
 from registry.protocols.consul.conventions import query_headers
 from registry.protocols.consul.reading import options, queries
 from registry.protocols.consul.reading.checks import CRITICAL, PASSING, WARNING
+from registry.protocols.consul.reading.documents import node_id
 from registry.protocols.consul.reading.entries import agent_entry
 from registry.protocols.consul.reading.live_query import (
     FIRST_INDEX,
@@ -56,6 +58,7 @@ _PATHS: dict[str, Listing] = {
     "/v1/catalog/node/{node:.+}": queries.NODE,
     "/v1/catalog/node-services/{node:.+}": queries.NODE_SERVICES,
 }
+_NODE_ID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _STATES = {"any": "", PASSING: PASSING, WARNING: WARNING, CRITICAL: CRITICAL}
 
 
@@ -70,6 +73,7 @@ class CatalogPaths:
     ) -> None:
         self._replicas = replicas
         self._context = context
+        self._catalog = context.catalog
         self._cache = cache
         self._is_stopping = False
 
@@ -111,21 +115,20 @@ class CatalogPaths:
         return client.machine if client.has_own_agent else ""
 
     def _of_node(self, query: Query, request: web.Request) -> Query:
-        """Aim a query at the node in the path, which `agent/self` may have named.
-
-        A replica's name stands for its host, unless a client has used that name.
-        """
-        catalog = self._context.catalog
-        node = nodes.name_for(catalog, request.match_info["node"]).lower()
-        for name, host in self._replicas():
-            if name.lower() != node:
-                continue
-            if nodes.is_known(catalog, node):
-                return structs.replace(query, node=node, agents=((name, host),))
-            at = host_value(host)
-            return structs.replace(query, node=at, agents=((at, at),), replica=name)
-        agents = ((node, node),) if node == self._own_node(request) else ()
-        return structs.replace(query, node=node, agents=agents)
+        """Aim a query at the node in the path, which `agent/self` may have named."""
+        node, own = request.match_info["node"].lower(), self._own_node(request)
+        agents = tuple(
+            (name, host)
+            for name, host in (*self._replicas(), (own, own))
+            if name and node in (name.lower(), node_id(name))
+        )
+        query = structs.replace(query, node=node, agents=agents)
+        for name, host in agents:
+            replica = None if name == own else (name, host_value(host))
+            return structs.replace(query, node=name.lower(), replica=replica)
+        # Only a search finds an ID. A node with such a name needs none.
+        is_id = _NODE_ID.fullmatch(node) and not nodes.is_known(self._catalog, node)
+        return structs.replace(query, is_by_id=bool(is_id))
 
     def _with_own_node(
         self, request: web.Request, live: LiveQuery, answer: QueryResult

@@ -115,6 +115,8 @@ def worst(statuses: Iterable[str]) -> str:
 def _is_explained(entry: ServiceEntry, checks: list[ShownCheck]) -> bool:
     """True if the instance's checks, or its machine's, say why it is not listed."""
     instance = entry.instance
+    if instance.is_cut_off and entry.maintenance is None:
+        return False
     for record in (machine.instance for machine in entry.machines):
         name = record.registration.machine[0]
         if instance.cause == cause_texts.of_machine(name, record.cause):

@@ -10,6 +10,7 @@ The index is a Raft index, so it means the same on every replica.
    high. A client then gets one needless answer, but never misses a change.
    The last removal of any service counts, too: it may have been another spelling of the
    name. Nodes have no index, so a query that shows them has the catalog's ceiling.
+   Both hold only from schema 9 on, as replicas of 0.2.0 must have the same ceilings.
 4. The ceiling at a Raft index is the same on every replica, and no answer has a higher
    index. So a client that brings a higher index has it from another cluster.
 
@@ -22,7 +23,7 @@ change, and hold a client that got B from another one.
 
 import asyncio
 from collections import deque
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import islice
 
@@ -71,9 +72,18 @@ class LiveQuery:
     """A query is passive: its owner calls ``step`` while ``has_work`` is true."""
 
     def __init__(
-        self, query: Query, names: Sequence[str] | None, catalog: Catalog, clock: Clock
+        self,
+        query: Query,
+        names: Sequence[str] | None,
+        catalog: Catalog,
+        clock: Clock,
+        last_change: Callable[[], int],
     ) -> None:
-        """``names``: the services that it covers; None: all."""
+        """``names``: the services that it covers; None: all.
+
+        ``last_change`` returns the index of the last change of any service.
+        """
+        self._last_change = last_change
         self.query = query
         self.names = names
         self._catalog = catalog
@@ -172,7 +182,7 @@ class LiveQuery:
         for name, address in self.query.agents:
             agent = agent_entry(name, address)
             yield from self._items.put(instance_key(agent.instance.registration), agent)
-        if self.query.node:
+        if self.query.only_node:
             yield from self._load_keys(keys_on(catalog, self.query.node))
         else:
             yield from self._load_services()
@@ -197,9 +207,11 @@ class LiveQuery:
 
     def _raise_ceiling(self) -> int:
         catalog, name = self._catalog, self.query.service
-        own = max(catalog.service_index(name), catalog.removal_index(name))
+        own = catalog.service_index(name)
         if self.query.listing.has_machines:
-            own = catalog.index
+            own = catalog.index if catalog.separates else self._last_change()
+        elif catalog.separates:
+            own = max(own, catalog.removal_index(name))
         self._ceiling = max(self._ceiling, own)
         return self._ceiling
 

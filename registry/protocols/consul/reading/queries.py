@@ -70,8 +70,15 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
     readable: tuple[str, ...] | None = None
     # The names and addresses of nodes that are there even without a record or service.
     agents: tuple[tuple[str, str], ...] = ()
-    # The name of a replica, if the client has asked for ``node`` by that name.
-    replica: str = ""
+    # If ``node`` names a replica: its name, and its host, whose services it shows, too.
+    replica: tuple[str, str] | None = None
+    # True if ``node`` may be the ID of a node.
+    is_by_id: bool = False
+
+    @property
+    def only_node(self) -> str:
+        """The node that all of its instances are on; empty if that is not known."""
+        return "" if self.replica or self.is_by_id else self.node
 
     def may_see(self, name: str) -> bool:
         """Return True if the client may discover a service."""
@@ -88,7 +95,7 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
         it applies to. Others see it with each of its instances that they may discover.
         """
         registration = entry.instance.registration
-        if self.node and annotations.node_name(registration).lower() != self.node:
+        if self.node and not self._is_on_node(entry):
             return False
         if self.tags and not self.tags <= {tag.lower() for tag in registration.tags}:
             return False
@@ -100,6 +107,12 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
             return self.may_see(registration.name)
         is_visible = self.readable is None or is_within(registration, self.readable)
         return self.listing.has_machines and is_visible
+
+    def _is_on_node(self, entry: ServiceEntry) -> bool:
+        names = [annotations.node_name(entry.instance.registration).lower()]
+        if self.is_by_id:
+            names.append(documents.node(entry, self.datacenter)["ID"].lower())
+        return self.node in names or bool(self.replica and self.replica[1] in names)
 
     def matches(self, document: Document) -> bool:
         """Return True if ``filter`` matches the document."""
@@ -125,11 +138,13 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
     def items(self, entry: ServiceEntry) -> list[Item]:
         """Return what an instance adds to the answer."""
         items = self.listing.items(self, entry) if self.selects(entry) else []
-        for place, document in items if self.replica else ():
-            if document is not None and "Node" in document:
-                document["Node"] = self.replica
-                if not place:  # The node itself.
-                    document["ID"] = documents.node_id(self.replica)
+        if self.replica is not None:
+            name = self.replica[0]
+            for place, document in items:
+                if document and document.get("Node", name).lower() != self.node:
+                    document["Node"] = name
+                    if not place:  # The node itself.
+                        document["ID"] = documents.node_id(name)
         return items
 
 

@@ -66,11 +66,14 @@ class CoveredServices:
     def of(self, query: Query) -> tuple[str, ...] | None:
         """Return the services that a query covers; None: all.
 
-        These are the visible services with its name, in any letter case.
+        These are the visible services with its name, in any letter case. Before schema
+        9 the exact name hides the others, as it does at replicas of 0.2.0.
         """
         name = query.service
         if not name:
             return None
+        if not self._catalog.separates and self._catalog.counts(name)[0]:
+            return (name,)
         if self._spellings is None:
             self._spellings = Spellings(self._catalog)
             self.changed(self._catalog.names())
@@ -108,6 +111,9 @@ class QueryCache(Listener):
         self._nodes: set[str] = set()
         # The catalog does not tell on which node an instance was before its change.
         self._node_of: dict[InstanceKey, str] = {}
+        # The index of the last change of any service; None until a query needs it.
+        self._changed_at: int | None = None
+        self._separates = catalog.separates
         self._queries = Cache(self._bounds.size_bytes, on_drop=self._dropped)
         # The queries with work to do. They take turns.
         self._busy: OrderedDict[LiveQuery, None] = OrderedDict()
@@ -125,6 +131,8 @@ class QueryCache(Listener):
         """Return an answer with all that is applied by now. Raises Overloaded."""
         if live.is_dropped:
             raise _too_large()
+        if self._separates != self._catalog.separates:
+            self.restored()
         reader: asyncio.Future[QueryResult] = asyncio.get_running_loop().create_future()
         live.readers[reader] = None
         if len(live.readers) == 1:
@@ -144,6 +152,9 @@ class QueryCache(Listener):
     def instances_changed(self, keys: list[InstanceKey]) -> None:
         self._covered.changed(key[0] for key in keys if key[0])
         scopes, catalog = self._scopes, self._catalog
+        if self._changed_at is not None and not catalog.separates:
+            indexes = [catalog.service_index(key[0]) for key in keys]
+            self._changed_at = max([self._changed_at, *indexes])
         if not scopes:
             return
         keys = list(dict.fromkeys(keys))
@@ -177,6 +188,13 @@ class QueryCache(Listener):
                 self._node_of[key] = names[-1]
         return [("", name) for name in names if name]
 
+    def _last_change(self) -> int:
+        if self._changed_at is None:
+            # The empty name has the index of the last removal.
+            names = ("", *self._catalog.names())
+            self._changed_at = max(map(self._catalog.service_index, names))
+        return self._changed_at
+
     def _follow_node(self, node: str) -> None:
         self._nodes.add(node)
         for key in keys_on(self._catalog, node):
@@ -185,6 +203,7 @@ class QueryCache(Listener):
     def restored(self) -> None:
         """Load all queries again that are in use, and drop the others."""
         self._covered.forget()
+        self._changed_at, self._separates = None, self._catalog.separates
         for query in list(self._queries.unused()):
             self._queries.drop(query)
         self._node_of.clear()
@@ -231,7 +250,7 @@ class QueryCache(Listener):
         self._schedule(live)
 
     def _add(self, query: Query) -> LiveQuery:
-        bounds, scope = self._bounds, (query.service.lower(), query.node)
+        bounds, scope = self._bounds, (query.service.lower(), query.only_node)
         if len(others := self._scopes.get(scope, {})) >= bounds.of_scope:
             unused = (other for other in others if not self._queries.is_in_use(other))
             self._make_room(unused, f"{bounds.of_scope} different queries like this")
@@ -239,10 +258,16 @@ class QueryCache(Listener):
             self._make_room(
                 self._queries.unused(), f"{bounds.queries} different queries"
             )
-        live = LiveQuery(query, self._covered.of(query), self._catalog, self._clock)
+        live = LiveQuery(
+            query,
+            self._covered.of(query),
+            self._catalog,
+            self._clock,
+            self._last_change,
+        )
         self._scopes.setdefault(scope, {})[query] = live
-        if query.node and query.node not in self._nodes:
-            self._follow_node(query.node)
+        if query.only_node and query.only_node not in self._nodes:
+            self._follow_node(query.only_node)
         self._queries.put(query, live, 0)
         return live
 
@@ -255,11 +280,11 @@ class QueryCache(Listener):
     def _dropped(self, query: Query, live: LiveQuery) -> None:
         live.is_dropped = True
         self._busy.pop(live, None)
-        scope = (query.service.lower(), query.node)
+        scope = (query.service.lower(), query.only_node)
         del self._scopes[scope][query]
         if not self._scopes[scope]:
             del self._scopes[scope]
-            self._nodes.discard(query.node)
+            self._nodes.discard(query.only_node)
             if not self._nodes:
                 self._node_of.clear()
 

@@ -31,6 +31,8 @@ from registry.protocols.scope import annotations_for
 
 # Enough for the machines of a rolling move that have not stopped yet.
 MAX_FORMER_ORIGINS = 8
+# `registry import` acts under such an address (RFC 6666) for a node that has none.
+_MADE_UP = "100::"
 
 _OF_NODE = (
     annotations.NODE,
@@ -71,7 +73,8 @@ def registered(
         pairs[annotations.ORIGIN] = client.origin
         if last_holder is not None and (others := _other_origins(last_holder, client)):
             pairs[annotations.FORMER_ORIGINS] = others
-    if client.has_own_agent and canonical_host(request.host) != client.machine:
+    is_machine = client.has_own_agent and not client.origin.startswith(_MADE_UP)
+    if is_machine and canonical_host(request.host) != client.machine:
         pairs[annotations.NODE] = pairs[annotations.NODE_ADDRESS] = client.machine
     request = replace(
         request, service_id=service_id, annotations=tuple(pairs.items()), expected=0

@@ -21,12 +21,11 @@ import hashlib
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from itertools import islice
+from itertools import chain, islice
 
 from registry.addresses import canonical_host
 from registry.catalog.cause_texts import DEREGISTERED, REPLACED
 from registry.catalog.limits import MAX_REGISTRATIONS_PER_INSTANCE
-from registry.catalog.records import key_of
 from registry.catalog.views import Catalog
 from registry.fields import SERVICE_ID
 from registry.model import Registration, ServiceId
@@ -184,17 +183,22 @@ def find_service(scope: Scope, consul_id: str, client: Client) -> Found:
         return Found(own[0], is_certain=True)
     plain = scope.exact(plain_id(consul_id))
     if client.node:
+        is_derived = scope.catalog.annotated(annotations.ID, consul_id)
         return _only(
             each
-            for each in client.registrations(scope.catalog)
+            for each in (client.registrations(scope.catalog) if is_derived else ())
             if annotations.consul_id(each) == consul_id and scope.covers(each.name)
         )
     if client.has_own_agent or has_ended(scope, consul_id, client):
         return Found()
     if plain is not None and annotations.consul_id(plain) != consul_id:
         return Found(plain, is_certain=True)  # The client sent a derived id.
-    here = nodes.at_host(scope.catalog, client.origin)
-    return _only(_namesakes(scope, consul_id, here), _namesakes(scope, consul_id))
+    named = nodes.annotated(scope.catalog, annotations.ID, consul_id)
+    derived = (each for each in named if each is not plain)
+    return _of_others(
+        _namesakes(scope, consul_id, chain(filter(None, (plain,)), derived)),
+        _namesakes(scope, consul_id, nodes.at_host(scope.catalog, client.origin)),
+    )
 
 
 def find_check(scope: Scope, check_id: str, client: Client) -> Found:
@@ -207,11 +211,11 @@ def find_check(scope: Scope, check_id: str, client: Client) -> Found:
         return Found(newest, is_certain=True)
     if client.is_alone:
         return Found()
-    found = _only(filter(None, _owners(scope, check_id)))
-    if found.is_ambiguous:
-        here = nodes.at_host(scope.catalog, client.origin)
-        near = _only(r for r in here if scope.covers(r.name) and has_check(r, check_id))
-        found = near if near.registration else found
+    here = nodes.at_host(scope.catalog, client.origin)
+    found = _of_others(
+        filter(None, _owners(scope, check_id)),
+        (r for r in here if scope.covers(r.name) and has_check(r, check_id)),
+    )
     if found.registration is not None:
         consul_id = annotations.consul_id(found.registration)
         has_own = own_registrations(scope, consul_id, client)
@@ -259,7 +263,8 @@ def find_displaced(scope: Scope, check_id: str, client: Client) -> Found:
         return Found(max(owned, key=lambda owner: owner.generation), is_certain=True)
     if client.is_alone:
         return Found()
-    return _only((r for r in owners if canonical_host(r.host) == client.origin), owners)
+    here = (r for r in owners if canonical_host(r.host) == client.origin)
+    return _of_others(owners, here)
 
 
 def own_displaced(scope: Scope, consul_id: str, client: Client) -> list[Registration]:
@@ -306,26 +311,27 @@ def has_ended(scope: Scope, consul_id: str, client: Client) -> bool:
 
 
 def _namesakes(
-    scope: Scope, consul_id: str, among: Iterable[Registration] | None = None
+    scope: Scope, consul_id: str, among: Iterable[Registration]
 ) -> Iterator[Registration]:
     """Yield the registrations with this id in the service that holds the plain id."""
     first = scope.last_holder(plain_id(consul_id))
     if first is None:
         return
-    for found in _of_service(scope.catalog, first.name) if among is None else among:
+    for found in among:
         if found.name == first.name and annotations.consul_id(found) == consul_id:
             yield found
 
 
-def _of_service(catalog: Catalog, name: str) -> Iterator[Registration]:
-    view = catalog.service(name)
-    for instance in () if view is None else view.instances:
-        yield from nodes.registrations_at(catalog, key_of(instance.registration))
+def _of_others(
+    candidates: Iterable[Registration], at_its_host: Iterable[Registration]
+) -> Found:
+    """Choose the only candidate, or the only candidate at the client's host."""
+    found = _only(candidates)
+    if found.is_ambiguous and (near := _only(at_its_host)).registration:
+        return near
+    return found
 
 
-def _only(*groups: Iterable[Registration]) -> Found:
-    """Choose the only candidate of the first group that has any."""
-    for group in groups:
-        if some := list(islice(group, 2)):
-            return Found(some[0]) if len(some) == 1 else Found(is_ambiguous=True)
-    return Found()
+def _only(candidates: Iterable[Registration]) -> Found:
+    some = list(islice(candidates, 2))
+    return Found(some[0]) if len(some) == 1 else Found(is_ambiguous=bool(some))

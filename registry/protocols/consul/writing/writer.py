@@ -522,7 +522,12 @@ class Writer(BaseWriter):
         """End the client's node and its registrations, as far as the client may."""
         self._rights.permit_any()
         await self._catch_up()
-        await _for_each(self._guests(), self._end_if_there, "deregistered")
+        found = {guest.service_id: guest for guest in self._guests()}
+        if self._context.config.consul.agent_per_machine:
+            # What the machine has registered without that setting is on other nodes.
+            older = Client(self._client.node).registrations(self._catalog)
+            found |= {r.service_id: r for r in older if self._scope.covers(r.name)}
+        await _for_each(list(found.values()), self._end_if_there, "deregistered")
         await self._machines().remove(self._client.node, deadline_s=self._deadline_s)
         if nodes.describing(self._client.node, self._records_of_others()):
             self._warn("the Node stays, as a token with more rights has registered it")

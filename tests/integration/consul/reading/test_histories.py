@@ -66,6 +66,7 @@ QUERIES = (
     Query(queries.SERVICES, "dc1"),
     Query(queries.NODES, "dc1"),
     Query(queries.NODE, "dc1", node="h1"),
+    Query(queries.NODE, "dc1", node="h2", replica=("h2", "h3")),
 )
 
 

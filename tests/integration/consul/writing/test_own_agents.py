@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 
 from registry.config.settings import Config, ConsulConfig
+from tests.integration.api.crowds import separate
 from tests.integration.consul.writing.machines import (
     TTL,
     A,
@@ -89,6 +90,21 @@ async def test_services_are_on_the_node_of_their_machine() -> None:
 
         await consul.ok("catalog/deregister", {"Node": A}, at=C)
         assert [one["Node"] for one in await consul.get("catalog/service/web")] == [B]
+
+
+async def test_a_lost_machine_takes_its_services_from_before_the_setting() -> None:
+    async with agents() as consul:
+        await separate(consul.api, "old", annotations=(("consul.origin", B),))
+        await consul.ok("catalog/deregister", {"Node": B})
+
+        assert consul.instances("pg") == ()
+
+
+async def test_an_address_that_an_import_has_made_up_is_no_node() -> None:
+    async with agents() as consul:
+        await consul.register(A, {"X-Forwarded-For": "100::1:2:3:4"}, Address="db")
+
+        assert (await consul.get("catalog/service/web"))[0]["Address"] == "db"
 
 
 async def test_a_machine_without_services_finds_its_node() -> None:
