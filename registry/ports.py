@@ -51,6 +51,8 @@ class Vitals:
     ip_addresses: Mapping[str, str] = field(default_factory=dict)
     # What exactly is wrong, for codes in ``degraded`` that have several causes.
     reasons: Mapping[str, str] = field(default_factory=dict)
+    # This setting must be the same at all replicas.
+    consul_agent_per_machine: bool = False
 
 
 class Consensus(Protocol):

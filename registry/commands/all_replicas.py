@@ -134,6 +134,7 @@ class ReplicaStatus(msgspec.Struct, frozen=True):
     raft_security: tuple[str, ...] | None = None
     # Details for some of the codes in ``degraded``.
     reasons: Mapping[str, str] = {}
+    consul_agent_per_machine: bool = False
 
     @property
     def hears_leader(self) -> bool:

@@ -30,7 +30,11 @@ PORT_STEP = 10
 STOP_S = 10.0
 POLL_TIMEOUT_S = 0.4
 # The only settings that the children inherit from our environment.
-INHERITED_SETTINGS = ("log_level", "request_deadline_seconds")
+INHERITED_SETTINGS = (
+    "log_level",
+    "request_deadline_seconds",
+    "consul.agent_per_machine",
+)
 MARKER = "registry-dev"
 PACKAGES = Path(__file__).parents[2]
 # A longer log is set aside (one generation) at the next start.

@@ -170,6 +170,7 @@ CHECKS: tuple[Callable[[ClusterState], Iterator[Finding]], ...] = (
     condition.disks,
     condition.clocks,
     condition.versions,
+    condition.consul_agents,
     security.raft_security,
     condition.partly_reachable,
     security.open_http,

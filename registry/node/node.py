@@ -443,6 +443,7 @@ class RegistryNode:
             secured_by=replication.links.secured_by(),
             ip_addresses=replication.ip_addresses(),
             reasons=self._reasons(),
+            consul_agent_per_machine=self._config.consul.agent_per_machine,
         )
 
     def _view_with_troubles(self) -> ClusterView:

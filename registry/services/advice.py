@@ -351,8 +351,11 @@ ADVICE = {
     # A refused request, by the code of the error. Others: `CORRECT_THE_REQUEST`.
     "not_offered": "give these programs Consul or etcd: this registry only discovers"
     " services, so they cannot store data or elect a leader here",
+    "mixed_consul_agents": "give SERVICE_REGISTRY_CONSUL_AGENT_PER_MACHINE the same"
+    " value on all replicas, and restart those that change",
     "ended_by_other": "if each machine expects a Consul agent of its own, as Nomad"
-    " does, set SERVICE_REGISTRY_CONSUL_AGENT_PER_MACHINE=true on all replicas",
+    " does, set SERVICE_REGISTRY_CONSUL_AGENT_PER_MACHINE=true on all replicas. Do not"
+    " set it if a deploy job ends these services on purpose",
     "not_replicated": "send it again",
     "overloaded": "send it again a little later",
     "outcome_unknown": "send it again, with the same service_id",

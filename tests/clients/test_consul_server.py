@@ -131,6 +131,8 @@ def server(
                 settings["SERVICE_REGISTRY_CONSUL_AGENT_PER_MACHINE"] = "true"
             cluster = process_cluster(folder, size=1, settings=lambda _: settings)
             url = stack.enter_context(cluster).leader().url
+            is_set = ask(url, "/cluster")["consul_agent_per_machine"]
+            assert is_set is (request.param == "agent_per_machine")
         yield Server(url, dns_port, program, pages)
 
 

@@ -128,6 +128,17 @@ def partly_reachable(state: ClusterState) -> Iterator[Finding]:
             yield finding("partly_reachable", text)
 
 
+def consul_agents(state: ClusterState) -> Iterator[Finding]:
+    """Replicas that share one Consul agent, while others have one for each machine."""
+    shared = [s.node_id for s in state.statuses if not s.consul_agent_per_machine]
+    if 0 < len(shared) < len(state.statuses):
+        yield finding(
+            "mixed_consul_agents",
+            f"only some replicas give each machine a Consul agent of its own: through"
+            f" {listed(shared)}, machines can still end each other's services",
+        )
+
+
 def versions(state: ClusterState) -> Iterator[Finding]:
     """Versions that differ, and upgrades that wait to be finalized."""
     ids: dict[str, list[str]] = {}

@@ -214,6 +214,7 @@ async def test_cluster_shows_the_members_as_this_replica_sees_them() -> None:
         "partly_reachable": [],
         "raft_security": ["certificate", "key"],
         "reasons": {},
+        "consul_agent_per_machine": False,
         "written_schema": 1,
         "client_address": "127.0.0.1",
     }

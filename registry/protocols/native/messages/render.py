@@ -204,6 +204,7 @@ def cluster_body(
                 msgspec.structs.asdict(finding)
                 for finding in cluster_findings(view, vitals, degraded)
             ],
+            "consul_agent_per_machine": vitals.consul_agent_per_machine,
         }
     )
 

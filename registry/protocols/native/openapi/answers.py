@@ -584,6 +584,7 @@ class Cluster(Struct):
     disk_free_inodes: int | None
     reasons: dict[str, str]
     findings: list[ClusterFinding]
+    consul_agent_per_machine: bool
 
 
 class Activity(Struct):

@@ -138,6 +138,7 @@ FINDINGS = [
     ("slow_disk", {"b": {"sync_p99_ms": 250.0}}, "a disk of its own"),
     ("mixed_versions", {"b": {"version": "1.1"}}, "finish the upgrade"),
     ("mixed_versions", {"b": {"schema": 5}}, "finish the upgrade"),
+    ("mixed_consul_agents", {"b": {"consul_agent_per_machine": True}}, "same value"),
     ("upgrade_pending", {n: {"written_schema": 3} for n in IDS}, "upgrade finalize"),
     (
         "members_unknown",
