@@ -36,7 +36,7 @@ class ClientTrouble(msgspec.Struct, frozen=True, gc=False):
     client: str
     # The feature that is not offered, or the service of the ended registration.
     subject: str
-    # Of the ended registration: its id, and the address of the client that made it.
+    # The ended registration's id, and the address of the client that made it.
     service_id: str = ""
     owner: str = ""
     count: int = 0

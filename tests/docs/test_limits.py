@@ -80,6 +80,7 @@ QUERIES = query_cache.Bounds()
 STREAMS = stream.Bounds()
 # By how a row begins: the bound, as the code has it.
 BOUNDS = {
+    "wait for a client's next": f"{STREAMS.expected_request_s:g} s",
     "Consul's `Ports`": f"{MAX_PORTS}",
     "spellings of a name": f"{query_cache.MAX_SPELLINGS}",
     "wait for a key": f"{STRANGERS_WAIT_S:g} s",

@@ -35,7 +35,7 @@ _T = TypeVar("_T")
 
 
 class Rank(IntEnum):
-    """Of several descriptions the lowest counts, as in ``catalog/nodes``.
+    """The description with the lowest rank counts, as in ``catalog/nodes``.
 
     So a token for some services cannot move a node of a token for all services.
     """

@@ -70,7 +70,7 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
     readable: tuple[str, ...] | None = None
     # The names and addresses of nodes that are there even without a record or service.
     agents: tuple[tuple[str, str], ...] = ()
-    # If ``node`` names a replica: its name, and its host, whose services it shows, too.
+    # The name and host of the replica that ``node`` names. That host counts, too.
     replica: tuple[str, str] | None = None
     # True if ``node`` may be the ID of a node.
     is_by_id: bool = False
