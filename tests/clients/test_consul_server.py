@@ -358,3 +358,13 @@ def test_a_service_is_read_by_an_id_with_slashes(server: Server) -> None:
 
     assert server.get("agent/service/team/a/1")["Port"] == 80
     assert server.get("agent/health/service/id/team/a/1")["Service"]["Port"] == 80
+
+
+def test_a_service_is_removed_from_the_node_that_shows_it(server: Server) -> None:
+    name = server.get("agent/self")["Config"]["NodeName"]
+    server.register("stale", Port=83)
+    expect(lambda: "stale" in server.get(f"catalog/node/{name}")["Services"], True)
+
+    server.put("catalog/deregister", {"Node": name, "ServiceID": "stale"})
+
+    assert server.get("catalog/service/stale") == []

@@ -27,7 +27,8 @@ class ConsulFrontend(Frontend):
         context = self._context
         cluster = ClusterPaths(context)
         catalog = CatalogPaths(context, self._queries, cluster.replicas)
-        parts = (catalog, AgentPaths(context), cluster, Writes(context))
+        writes = Writes(context, cluster.replicas)
+        parts = (catalog, AgentPaths(context), cluster, writes)
         datacenter = context.config.consul.datacenter
         missing = MissingFeatures(context)
         routes = [

@@ -123,7 +123,8 @@ class CatalogPaths:
             if name and node in (name.lower(), node_id(name))
         )
         query = structs.replace(query, node=node, agents=agents)
-        for name, host in agents:
+        if agents:
+            name, host = agents[0]
             replica = None if name == own else (name, host_value(host))
             return structs.replace(query, node=name.lower(), replica=replica)
         # Only a search finds an ID. A node with such a name needs none.

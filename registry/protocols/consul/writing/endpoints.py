@@ -45,7 +45,10 @@ _Judge = Callable[[Document], None]
 class Writes:
     """The PUT paths of one replica."""
 
-    def __init__(self, context: Context) -> None:
+    def __init__(
+        self, context: Context, replicas: Callable[[], Sequence[tuple[str, str]]]
+    ) -> None:
+        self._replicas = replicas
         self._context = context
 
     def routes(self) -> list[Route]:
@@ -180,15 +183,20 @@ class Writes:
         self._warn_of_unread(body)
         if consul_id and check_id:
             body.changed("CheckID", "has no effect beside ServiceID")
-        writer = self._writer(request, node)
-        # As in Consul, it is no error if there is nothing to remove.
-        with suppress(UnknownServiceId, UnknownCheck):
-            if consul_id:
-                await writer.deregister(consul_id)
-            elif check_id:
-                await writer.remove_check(check_id)
-            else:
-                await writer.deregister_node()
+        # A replica's node also shows what is at its host, so ids are searched there.
+        hosts = [
+            host for name, host in self._replicas() if name.lower() == node.lower()
+        ]
+        for writer in [self._writer(request, each) for each in (node, *hosts)]:
+            # As in Consul, it is no error if there is nothing to remove.
+            with suppress(UnknownServiceId, UnknownCheck):
+                if consul_id:
+                    await writer.deregister(consul_id)
+                elif check_id:
+                    await writer.remove_check(check_id)
+                else:
+                    await writer.deregister_node()
+                break
         return web.json_response(True)
 
     async def _catalog_body(self, request: web.Request, judge: _Judge) -> Document:
