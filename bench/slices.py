@@ -1,80 +1,112 @@
-"""Compares the CPU time per request of two servers, in alternating short slices.
+"""Compares the CPU time per request of servers, in alternating short slices.
 
 A shared machine's speed can halve within a second. Slices of some milliseconds give
-both sides the same machine. A slice is a fixed number of requests, not a fixed time, so
-both sides also have the same catalog and make their snapshots equally often.
+all sides the same machine. A slice is a fixed number of requests, not a fixed time, so
+all sides also have the same catalog and make their snapshots equally often.
 """
 
 import socket
+import time
 from collections.abc import Sequence
 from contextlib import ExitStack
-from urllib.parse import urlsplit
+from itertools import cycle, islice
+from statistics import fmean
+from typing import NamedTuple
 
-from bench.load.answers import finished
-from bench.load.connections import CHUNK_BYTES
 from bench.load.cores import on_one_core
 from bench.load.meter import cpu_s
+from bench.load.run import numbers
+from bench.load.sockets import RequestFailed as RequestFailed
+from bench.load.sockets import connect, connected, receive
 from bench.load.stream import Stream
-from bench.scenarios.sides import ANSWER_S, Side
+from bench.scenarios.sides import Side
 
 # To each server of a side.
 CONNECTIONS = 32
 SLICES = 20
 # These slices are not counted: they fill caches, and Python specialises its bytecode.
 WARM_UP = 2
+# For the server to close the last connections of a slice, which is part of their cost.
+CLOSING_S = 0.01
 
 
-class RequestFailed(Exception):
-    """A server refused a request or did not answer it."""
+class Plan(NamedTuple):
+    """How many requests each side gets."""
+
+    # The requests on each connection in one slice.
+    waves: int
+    slices: int
+    # To all servers of a side together.
+    connections: int
+    # Whether each request has a new connection, which the client closes.
+    reconnects: bool = False
 
 
 def cpu_us(first: Side, second: Side, *, waves: int) -> tuple[float, float]:
-    """Return the CPU time per request of both sides, in microseconds.
+    """``measure`` two sides with the usual plan; return the mean of each."""
+    plan = Plan(waves, SLICES, CONNECTIONS * len(first.urls))
+    first_us, second_us = measure((first, second), plan)
+    return fmean(first_us), fmean(second_us)
 
-    A slice has ``waves`` requests on each connection. The caller keeps the servers on
-    the core `cores.SERVER`. Raises RequestFailed.
+
+def measure(sides: Sequence[Side], plan: Plan) -> list[tuple[float, ...]]:
+    """Return the CPU time per request of each side in each slice, in microseconds.
+
+    The caller keeps the servers on the core `cores.SERVER`. Raises RequestFailed.
     """
     with ExitStack() as stack, on_one_core():
         try:
-            clients = _Client(first, stack), _Client(second, stack)
+            clients = [_Client(side, plan, stack) for side in sides]
             slices = [
-                [client.slice_us(waves) for client in clients]
-                for _ in range(WARM_UP + SLICES)
+                [client.slice_us() for client in clients]
+                for _ in range(WARM_UP + plan.slices)
             ]
         except OSError as error:
             raise RequestFailed(f"no answer: {error}") from error
-    first_us, second_us = map(sum, zip(*slices[WARM_UP:], strict=True))
-    return first_us / SLICES, second_us / SLICES
+    return list(zip(*slices[WARM_UP:], strict=True))
 
 
 class _Client:
     """Sends a request on every connection, then waits for all answers: one wave."""
 
-    def __init__(self, side: Side, stack: ExitStack) -> None:
+    def __init__(self, side: Side, plan: Plan, stack: ExitStack) -> None:
         self._side = side
-        self._requests = iter(Stream(side.requests))
-        addresses = [(url.hostname, url.port or 80) for url in map(urlsplit, side.urls)]
-        self._sockets: Sequence[socket.socket] = [
-            stack.enter_context(socket.create_connection(address, ANSWER_S))
-            for address in addresses * CONNECTIONS
-        ]
+        self._plan = plan
+        # A microsecond later, the next client begins far from this one's numbers.
+        first = numbers() % 10**10 * 10**6
+        self._requests = iter(Stream(side.requests, first=first))
+        kept = 0 if plan.reconnects else plan.connections
+        self._sockets = stack.enter_context(connected(side.urls, kept))
 
-    def slice_us(self, waves: int) -> float:
+    def slice_us(self) -> float:
+        plan = self._plan
         before_s = cpu_s(self._side.pids)
-        for _ in range(waves):
-            for sock in self._sockets:
-                sock.sendall(next(self._requests))
-            for sock in self._sockets:
-                self._receive(sock)
+        for _ in range(plan.waves):
+            if plan.reconnects:
+                self._wave_on_new_connections()
+            else:
+                self._wave()
+        if plan.reconnects:
+            time.sleep(CLOSING_S)
         used_s = cpu_s(self._side.pids) - before_s
-        return used_s / (waves * len(self._sockets)) * 1e6
+        return used_s / (plan.waves * plan.connections) * 1e6
 
-    def _receive(self, sock: socket.socket) -> None:
-        data = b""
-        while (is_success := finished(data)) is None:
-            more = sock.recv(CHUNK_BYTES)
-            if not more:
-                raise RequestFailed(f"{self._side.name} closed a connection")
-            data += more
-        if not is_success:
-            raise RequestFailed(f"{self._side.name} answered {data[:400]!r}")
+    def _wave(self) -> None:
+        for sock in self._sockets:
+            sock.sendall(next(self._requests))
+        self._receive(self._sockets)
+
+    def _wave_on_new_connections(self) -> None:
+        with ExitStack() as stack:
+            sockets = []
+            for url in islice(cycle(self._side.urls), self._plan.connections):
+                sockets.append(stack.enter_context(connect(url)))
+                sockets[-1].sendall(next(self._requests))
+            self._receive(sockets)
+
+    def _receive(self, sockets: Sequence[socket.socket]) -> None:
+        try:
+            for sock in sockets:
+                receive(sock)
+        except RequestFailed as error:
+            raise RequestFailed(f"{self._side.name} {error}") from None

@@ -1,5 +1,7 @@
 """Where an answer ends and what it says: as little of HTTP as a load needs."""
 
+import gzip
+
 HEAD_END = b"\r\n\r\n"
 LAST_CHUNK = b"0\r\n\r\n"
 # Heads whose meaning is known; a second or a change makes new ones.
@@ -28,6 +30,18 @@ def finished(data: bytes) -> bool | None:
     if length == CHUNKED:
         return is_success if data.endswith(LAST_CHUNK) else None
     return is_success if len(data) - end - len(HEAD_END) >= length else None
+
+
+def body_of(answer: bytes) -> bytes:
+    """Return the body of a whole answer, without chunking and compression."""
+    head, _, body = answer.partition(HEAD_END)
+    if _read(head)[0] == CHUNKED:
+        rest, body = body, b""
+        while rest:
+            line, _, rest = rest.partition(b"\r\n")
+            size = int(line, 16)
+            body, rest = body + rest[:size], rest[size + 2 :]
+    return gzip.decompress(body) if b"content-encoding: gzip" in head.lower() else body
 
 
 def _read(head: bytes) -> tuple[int, bool]:

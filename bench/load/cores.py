@@ -41,6 +41,17 @@ def pin(pids: Iterable[int], cores: Iterable[int]) -> None:
                 continue  # a thread that has just ended
 
 
+def never_preempt(pids: Iterable[int]) -> None:
+    """Keep the main threads of servers from interrupting a load on the same core.
+
+    A server then finds a whole wave of requests, as under full load. Otherwise each
+    request also costs a wake-up, which brings every ratio closer to 1.
+    """
+    if sys.platform == "linux":
+        for pid in pids:
+            os.sched_setscheduler(pid, os.SCHED_BATCH, os.sched_param(0))
+
+
 def pin_self(core: int | None) -> None:
     """Keep this process on a core, if one is named."""
     if core is not None:

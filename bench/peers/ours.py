@@ -6,7 +6,10 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from bench.load.cores import pin
-from bench.peers.peer import Peer, Server, Setting
+from bench.load.sockets import try_ask
+from bench.load.stream import request
+from bench.peers.peer import SECURED, TEAM, Peer, Server, Setting
+from bench.peers.processes import certificate
 from bench.peers.words import RegistryWords, TokenWords
 from registry.http.access import token_file
 from registry.http.access.grants import Right
@@ -25,6 +28,37 @@ def ours(
     """Run three replicas, of the code in ``tree`` if one is given."""
     with starting(setting.own_folder(name), tree) as cluster:
         yield as_peer(name, cluster, setting.cores)
+
+
+@contextmanager
+def open_and_secured(setting: Setting) -> Iterator[tuple[Peer, Peer]]:
+    """Run two clusters. The clients of the second need TLS and a team's token.
+
+    Both have the default log level, so audit lines are part of the cost.
+    """
+    folder = setting.own_folder("secured")
+    logging = {LOG_LEVEL: os.environ.get(LOG_LEVEL, "info")}
+    tokens, token = _tokens_file(folder, f"{TEAM}*")
+    files = certificate(folder)
+    tls = {
+        "SERVICE_REGISTRY_TLS_CERT_FILE": str(files.cert_file),
+        "SERVICE_REGISTRY_TLS_KEY_FILE": str(files.key_file),
+    }
+    with (
+        starting(setting.own_folder(NAME), settings=logging) as free,
+        starting(folder, settings=logging | tokens | tls) as cluster,
+    ):
+        servers = tuple(
+            Server(one.url.replace("http:", "https:"), (one.pid,)) for one in cluster
+        )
+        secured = Peer(NAME + SECURED, servers, TokenWords(token), token=token)
+        wait_until(
+            lambda: all(try_ask(url, request("GET", "/ready")) for url in secured.urls),
+            "ready replicas with TLS",
+            deadline_s=READY_S,
+        )
+        pin(secured.pids, setting.cores)
+        yield as_peer(NAME, free, setting.cores), secured
 
 
 @contextmanager
@@ -75,8 +109,13 @@ def with_token(folder: Path) -> tuple[dict[str, str], TokenWords]:
 
     The token may register and discover all services, as most tokens do.
     """
+    settings, token = _tokens_file(folder, "*")
+    return settings, TokenWords(token)
+
+
+def _tokens_file(folder: Path, services: str) -> tuple[dict[str, str], str]:
     token, digest = token_file.mint()
-    rights = {Right.REGISTER: ["*"], Right.DISCOVER: ["*"]}
+    rights = {Right.REGISTER: [services], Right.DISCOVER: [services]}
     file = folder / "tokens.toml"
     file.write_text(token_file.entry("bench", rights, admin=False) % digest)
-    return {"SERVICE_REGISTRY_TOKENS_FILE": str(file)}, TokenWords(token)
+    return {"SERVICE_REGISTRY_TOKENS_FILE": str(file)}, token

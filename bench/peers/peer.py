@@ -14,6 +14,10 @@ import msgspec
 
 # The service that is read.
 SERVICE = "web"
+# The token of a secured peer may register and discover the services with this prefix.
+TEAM = "shop-"
+# Ends the name of a secured peer.
+SECURED = ", token and TLS"
 # Longer than any scenario: nothing ends by itself.
 LONG_TTL_S = 3_600
 # What all registrations have in common.
@@ -63,6 +67,8 @@ class Peer(msgspec.Struct, frozen=True):
     words: Words
     # To the registrations that fill it: a scenario may take them back.
     answers: list[bytes] = msgspec.field(default_factory=list)
+    # What its clients must send; empty if it is open.
+    token: str = ""
 
     @property
     def urls(self) -> tuple[str, ...]:

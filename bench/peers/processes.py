@@ -9,6 +9,8 @@ from shutil import which
 
 from bench.load.cores import pin
 from bench.peers.peer import NotHere, Setting
+from cluster.links.settings import Tls
+from tests.integration.links.certificates import Authority
 from tests.support.processes.http import try_ask
 from tests.support.processes.ports import LOOPBACK, ReservedPorts
 from tests.support.processes.replica import TOP, environment
@@ -26,6 +28,11 @@ def program(setting: Setting, name: str, *, on_path: str = "") -> str:
     if found is None:
         raise NotHere(f"{name}: there is no program {named or on_path or name}")
     return found
+
+
+def certificate(folder: Path) -> Tls:
+    """Write a server's certificate, with the same kind of key for every peer."""
+    return Authority(folder).issue("server", dns=("localhost",))
 
 
 @contextmanager

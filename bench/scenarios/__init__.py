@@ -50,8 +50,7 @@ SCENARIOS = {
     "watch": Scenario("watch"),
     "dns": Scenario("dns", peers=("coredns",)),
     "eureka": Scenario("eureka"),
-    "tokens": Scenario("tokens"),
-    "fastpath": Scenario("fast_path"),
+    "protocols": Scenario("protocols"),
     "commit": Scenario("commit"),
     "batched": Scenario("batched"),
     "restart": Scenario("restart"),
@@ -65,6 +64,6 @@ SCENARIOS = {
     "picks": Scenario("picks"),
 }
 # Second names, which `--all` does not run again.
-ALIASES = {"overshoot": "leases"}
+ALIASES = {"overshoot": "leases", "tokens": "protocols"}
 # What runs when nothing is named: about five minutes in all.
 USUAL = ("discovery", "traceparent", "latency", "heartbeats", "registrations")

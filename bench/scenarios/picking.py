@@ -10,7 +10,6 @@ from bench.load.stream import request
 from bench.peers.peer import SERVICE, Peer
 from bench.peers.table import opened_one
 from bench.runs.results import Outcome, figure
-from bench.scenarios import picks_in_process
 from bench.scenarios.ratios import Limits, cpus, rates
 from bench.scenarios.sides import (
     OURS,
@@ -43,7 +42,7 @@ LEASE_MS = 1_000
 
 
 def run(stage: Stage) -> Outcome:
-    """Compare picks with the read, over sockets and in process."""
+    """Compare picks with the read."""
     with opened_one(OURS, setting(stage)) as mine:
         fill(mine, {SERVICE: INSTANCES})
         turns = interleaved(stage, _sides(mine), pace(stage))
@@ -57,12 +56,11 @@ def run(stage: Stage) -> Outcome:
         found.append(figure(side, turns.values(side, rate), "requests/s"))
         if used := turns.values(side, cpu):
             found.append(figure(f"CPU per {side}", used, "us", better="lower"))
-    stage.tell("in process")
     return Outcome(
         scenario=NAME,
         workload=WORKLOAD,
         samples=tuple(turns.samples),
-        figures=(*found, *picks_in_process.measure(is_quick=stage.quick)),
+        figures=tuple(found),
         absent=(),
     )
 

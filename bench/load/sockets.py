@@ -1,0 +1,75 @@
+"""Blocking connections to a server, with TLS if its URL says so."""
+
+import socket
+import ssl
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from urllib.parse import urlsplit
+
+from bench.load.answers import finished
+
+ANSWER_S = 30.0
+# More than a TLS record, so a read leaves nothing behind that epoll cannot see.
+CHUNK_BYTES = 64 * 1024
+
+# Only servers that the benchmark has started have TLS, so it verifies no certificate.
+_TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+_TLS.check_hostname = False
+_TLS.verify_mode = ssl.CERT_NONE
+
+
+class RequestFailed(Exception):
+    """A server refused a request or did not answer it."""
+
+
+def connect(url: str, timeout_s: float = ANSWER_S) -> socket.socket:
+    """Open a connection, including its TLS handshake."""
+    parts = urlsplit(url)
+    sock = socket.create_connection((parts.hostname, parts.port or 80), timeout_s)
+    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    return _TLS.wrap_socket(sock) if parts.scheme == "https" else sock
+
+
+@contextmanager
+def connected(urls: Sequence[str], count: int) -> Iterator[list[socket.socket]]:
+    """Open ``count`` connections, spread over the servers."""
+    with ExitStack() as stack:
+        yield [stack.enter_context(connect(urls[n % len(urls)])) for n in range(count)]
+
+
+def receive(sock: socket.socket) -> bytes:
+    """Return the next answer, with its head. Raises RequestFailed unless it is 2xx."""
+    data = b""
+    while (is_success := finished(data)) is None:
+        more = sock.recv(CHUNK_BYTES)
+        if not more:
+            raise RequestFailed("closed a connection")
+        data += more
+    if not is_success:
+        raise RequestFailed(f"answered {data[:600]!r}")
+    return data
+
+
+def ask_all(url: str, requests: Sequence[bytes], at_once: int = 32) -> list[bytes]:
+    """Return the answers in the order of the requests. Raises like ``receive``."""
+    answers = []
+    with connected([url], min(at_once, len(requests))) as sockets:
+        for start in range(0, len(requests), at_once):
+            wave = list(zip(sockets, requests[start : start + at_once], strict=False))
+            for sock, request in wave:
+                sock.sendall(request)
+            answers += [receive(sock) for sock, _ in wave]
+    return answers
+
+
+def ask(url: str, request: bytes) -> bytes:
+    """Return the answer to one request. Raises like ``receive``."""
+    return ask_all(url, [request])[0]
+
+
+def try_ask(url: str, request: bytes) -> bytes | None:
+    """Return the answer to one request, or None if it failed."""
+    try:
+        return ask(url, request)
+    except (OSError, RequestFailed):
+        return None
