@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from registry.catalog import limits
 from registry.http.reading.hosts import HOST_RULE, is_host
 from registry.model import REPORTED_KIND, CheckState, Finding, NamedCheck
-from registry.protocols.consul.writing.document import Document
+from registry.protocols.consul.writing.document import Document, key_set
 from registry.protocols.probe_urls import Address, aimed, requesting, target_of
 from registry.protocols.registrations.checks import INTERVAL_S, MAX_TIMES, TIMEOUT_S
 
@@ -46,6 +46,7 @@ _NOT_OFFERED = {
     "UDP": "the registry has no such probe",
     "H2PING": "the registry has no such probe",
 }
+_NOT_OFFERED_KEYS = key_set(_NOT_OFFERED)
 # A method or the name of a header (RFC 9110).
 _TOKEN = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
 # These headers are dropped: the probe frames its request itself, as Go does.
@@ -85,7 +86,7 @@ def is_made_up(check_id: str, consul_id: str) -> bool:
 
 def own_id(definition: Document) -> str:
     """Return the id of a check that is registered by itself: by default its name."""
-    key = next((key for key in ("ID", "CheckID") if definition.get(key)), "Name")
+    key = next(filter(definition.get, ("ID", "CheckID")), "Name")
     check_id = definition.text(key, limits.MAX_CHECK_ID_LENGTH, is_required=True)
     definition.skip_if("CheckID", check_id)
     return check_id
@@ -110,10 +111,10 @@ def status_only(definition: Document, check_id: str) -> NamedCheck:
 
 def translated(definition: Document, check_id: str, address: Address) -> NamedCheck:
     """Return a TTL, HTTP, TCP or gRPC check. Raises InvalidField."""
-    for other, why in _NOT_OFFERED.items():
-        if definition.get(other):
-            rule = f"is not supported, as {why}: use TTL, HTTP, TCP or GRPC"
-            raise definition.invalid(other, rule)
+    if definition.has_any(_NOT_OFFERED_KEYS):
+        other = next(filter(definition.get, _NOT_OFFERED))
+        rule = f"is not supported, as {_NOT_OFFERED[other]}: use TTL, HTTP, TCP or GRPC"
+        raise definition.invalid(other, rule)
     longest_s = limits.MAX_TTL_SECONDS
     check = replace(
         status_only(definition, check_id),
@@ -125,7 +126,7 @@ def translated(definition: Document, check_id: str, address: Address) -> NamedCh
     )
     if check.ttl_seconds and check.interval_seconds:
         raise definition.invalid("Interval", "and TTL cannot both be specified")
-    key = next((key for key in _PROBES if definition.get(key)), None)
+    key = next(filter(definition.get, _PROBES), None)
     if key is None:
         if not check.ttl_seconds:
             raise definition.invalid("TTL", "must be > 0, or give HTTP, TCP or GRPC")

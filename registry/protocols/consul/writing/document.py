@@ -8,7 +8,8 @@ A document notes which fields were read, so that none is dropped without a warni
 
 import math
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
+from functools import lru_cache
 from typing import Self
 
 from registry import fields
@@ -22,6 +23,8 @@ from registry.texts.visible import visible
 MAX_SHOWN_KEY_CHARS = 64
 # How many fields one warning names.
 NAMED_AT_ONCE = 8
+# How many spellings of keys, and how many durations, are cached.
+MAX_CACHED = 1_024
 
 _UNITS_S = {
     "ns": 1e-9,
@@ -47,7 +50,12 @@ def go_seconds(value: object) -> float | None:
         nanoseconds = scalars.number(value)
         return None if nanoseconds is None else nanoseconds / 1e9
     text = value.strip()
-    if len(text) > scalars.MAX_CHARS or _DURATION.fullmatch(text) is None:
+    return None if len(text) > scalars.MAX_CHARS else _seconds_in(text)
+
+
+@lru_cache(MAX_CACHED)
+def _seconds_in(text: str) -> float | None:
+    if _DURATION.fullmatch(text) is None:
         return None
     total_s = math.fsum(float(n) * _UNITS_S[unit] for n, unit in _PART.findall(text))
     return -total_s if text.startswith("-") else total_s
@@ -63,6 +71,26 @@ def kept_text(text: str, name: str, max_length: int, warn: Warn) -> str:
     return kept
 
 
+class _Folded(dict[str, str]):
+    """Maps a key to what all its spellings have in common, and caches short keys."""
+
+    def __missing__(self, key: str) -> str:
+        found = key.lower().replace("_", "")
+        if len(self) >= MAX_CACHED:
+            self.clear()
+        if len(key) <= MAX_SHOWN_KEY_CHARS:
+            self[key] = found
+        return found
+
+
+_FOLDED = _Folded()
+
+
+def key_set(keys: Iterable[str]) -> frozenset[str]:
+    """Prepare keys for ``has_any`` and ``keys_beside``."""
+    return frozenset(_FOLDED[key] for key in keys)
+
+
 class Document:
     """One object of a body. Its methods take keys as Consul's documentation has them,
     and raise InvalidField.
@@ -71,12 +99,18 @@ class Document:
     def __init__(self, sent: Fields, prefix: str = "", warn: Warn = ignore) -> None:
         self.warn = warn
         self._prefix = prefix
-        self._read: set[str] = set()
+        self._sent = sent
         self._children: dict[str, list[Document]] = {}
-        self._sent: dict[str, tuple[str, object]] = {}
+        # By folded key: how each field was written, and the values that are not empty.
+        written: dict[str, str] = {}
+        values: Fields = {}
         for key, value in sent.items():
             if value is not None:
-                self._sent[_folded(key)] = (key, value)
+                written[folded := _FOLDED[key]] = key
+                values[folded] = value
+        if not all(values.values()):
+            values = {key: value for key, value in values.items() if value}
+        self._written, self._values, self._unread = written, values, values.copy()
 
     @classmethod
     def of_body(cls, body: bytes, warn: Warn = ignore) -> Self:
@@ -85,7 +119,7 @@ class Document:
 
     def name(self, key: str) -> str:
         """Return the full name of a field, as the client wrote it."""
-        written, _ = self._sent.get(_folded(key), (key, None))
+        written = self._written.get(_FOLDED[key], key)
         return self._prefix + visible(written[:MAX_SHOWN_KEY_CHARS])
 
     def invalid(self, key: str, rule: str) -> InvalidField:
@@ -94,20 +128,25 @@ class Document:
 
     def has(self, key: str) -> bool:
         """True if a field is there and not null, even if it is empty."""
-        return _folded(key) in self._sent
+        return _FOLDED[key] in self._written
+
+    def has_any(self, keys: frozenset[str]) -> bool:
+        """True if a field of a ``key_set`` has a value. It saves asking for each."""
+        return not keys.isdisjoint(self._values)
 
     def get(self, key: str) -> object:
         """Return a value as it was sent; None if it is absent or empty."""
-        self.skip(key)
-        return self.peek(key)
+        folded = _FOLDED[key]
+        return self._unread.pop(folded, None) or self._values.get(folded)
 
     def skip(self, *keys: str) -> None:
         """Let fields count as read, so that they get no warning."""
-        self._read.update(map(_folded, keys))
+        for key in keys:
+            self._unread.pop(_FOLDED[key], None)
 
     def skip_if(self, key: str, value: object) -> None:
         """Let a field count as read if it has the value that holds anyway."""
-        if self.peek(key) == value:
+        if self._values.get(_FOLDED[key]) == value:
             self.skip(key)
 
     def changed(self, key: str, how: str) -> None:
@@ -116,71 +155,74 @@ class Document:
 
     def warn_of_unread(self) -> None:
         """Name the fields that have a value but were never read, at any depth."""
-        names = list(self._unread())
+        names = self._unread_names()
         for first in range(0, len(names), NAMED_AT_ONCE):
             some = ", ".join(names[first : first + NAMED_AT_ONCE])
             self.warn(f"not stored, and without effect here: {some}")
 
-    def _unread(self) -> Iterator[str]:
-        for key, (_, value) in self._sent.items():
-            if key not in self._read and _has_value(value):
-                yield self.name(key)
+    def _unread_names(self) -> list[str]:
+        names = [self.name(k) for k, value in self._unread.items() if _has_value(value)]
         for children in self._children.values():
             for child in children:
-                yield from child._unread()
+                names += child._unread_names()
+        return names
 
     def peek(self, key: str) -> object:
         """Like ``get``, but the field does not count as read."""
-        _, value = self._sent.get(_folded(key), (key, None))
-        return value or None
+        return self._values.get(_FOLDED[key])
 
-    def keys_beside(self, known: Iterable[str]) -> list[str]:
-        """Return the other keys that have a value, as they were sent."""
-        others = self._sent.keys() - set(map(_folded, known))
-        return [
-            key for at, (key, value) in self._sent.items() if value and at in others
-        ]
+    def keys_beside(self, known: frozenset[str]) -> list[str]:
+        """Return the keys outside a ``key_set`` that have a value, as written."""
+        if known.issuperset(self._values):
+            return []
+        return [self._written[key] for key in self._values if key not in known]
 
     def is_empty(self) -> bool:
         """True if no field has a value."""
-        return not any(value for _, value in self._sent.values())
+        return not self._values
 
     def text(self, key: str, max_length: int, *, is_required: bool = False) -> str:
         """Return a printable text."""
-        value = self.get(key)
-        if value is None and is_required:
+        if _FOLDED[key] in self._values:
+            return fields.printable(self.get(key), self.name(key), max_length)
+        if is_required:
             raise self.invalid(key, "is missing")
-        return fields.printable(value or "", self.name(key), max_length)
+        return ""
 
     def strict_text(self, key: str, max_length: int) -> str:
         """Return a printable text. Other empty values, such as 0, are refused."""
         self.skip(key)
-        _, value = self._sent.get(_folded(key), (key, ""))
+        value = self._sent[self._written[_FOLDED[key]]] if self.has(key) else ""
         return fields.printable(value, self.name(key), max_length)
 
     def free_text(self, key: str) -> str:
         """Return a text that may have several lines."""
-        return fields.string(self.get(key) or "", self.name(key))
+        value = self.get(key)
+        return fields.string(value, self.name(key)) if value else ""
 
     def remark(self, key: str, max_length: int) -> str:
         """Return a text for people, in one line and cut to a length."""
-        return kept_text(self.free_text(key), self.name(key), max_length, self.warn)
+        text = self.free_text(key)
+        return text and kept_text(text, self.name(key), max_length, self.warn)
 
     def integer(self, key: str, high: int) -> int:
         """Return a whole number from 0 on; 0 if it is absent."""
-        return fields.whole_number(self.get(key) or 0, self.name(key), 0, high)
+        value = self.get(key)
+        return fields.whole_number(value, self.name(key), 0, high) if value else 0
 
     def flag(self, key: str) -> bool:
         """Return a boolean."""
-        return fields.FLAG.check(self.get(key) or False, self.name(key), None)
+        value = self.get(key)
+        return value is not None and fields.FLAG.check(value, self.name(key), None)
 
     def seconds(self, key: str, low_s: float, high_s: float) -> float:
         """Return a duration; 0 if it is absent or negative.
 
         As in Consul, a shorter duration is raised to ``low_s``.
         """
-        value = self.get(key)
-        found_s = go_seconds(value or 0)
+        if (value := self.get(key)) is None:
+            return 0.0
+        found_s = go_seconds(value)
         if found_s is None:
             rule = 'must be a duration with a unit, such as "10s" or "1m30s"'
             raise self.invalid(key, rule + fields.unfilled(value))
@@ -194,18 +236,24 @@ class Document:
 
     def mapping(self, key: str) -> Fields:
         """Return an object whose keys the client chooses."""
-        return _object(self.get(key) or {}, self.name(key))
+        value = self.get(key)
+        return _object(value, self.name(key)) if value else {}
 
     def child(self, key: str) -> "Document":
         """Return an object; an empty one if it is absent."""
+        if _FOLDED[key] not in self._values:
+            return _EMPTY
         if key not in self._children:
-            child = Document(self.mapping(key), f"{self.name(key)}.", self.warn)
+            name = self.name(key)
+            child = Document(_object(self.get(key), name), f"{name}.", self.warn)
             self._children[key] = [child]
         return self._children[key][0]
 
     def children(self, key: str, max_items: int) -> list["Document"]:
         """Return a list of objects."""
-        name, values = self.name(key), self.get(key) or []
+        if _FOLDED[key] not in self._values:
+            return []
+        name, values = self.name(key), self.get(key)
         if not isinstance(values, list):
             raise self.invalid(key, f"must be a list, not {kind_of(values)}")
         if len(values) > max_items:
@@ -219,13 +267,13 @@ class Document:
         return self._children[key]
 
 
+# Reading changes nothing in an empty document, so all requests can share it.
+_EMPTY = Document({})
+
+
 def _has_value(value: object) -> bool:
     """Go's clients send objects of empty fields, such as ``{"Expose": {}}``."""
     return any(value.values()) if isinstance(value, dict) else bool(value)
-
-
-def _folded(key: str) -> str:
-    return key.lower().replace("_", "")
 
 
 def _object(value: object, name: str) -> Fields:

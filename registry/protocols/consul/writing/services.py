@@ -3,10 +3,10 @@
 The results have no ``service_id`` yet, because that id depends on the catalog.
 """
 
-from dataclasses import dataclass
 from typing import Any
 
 import orjson
+from msgspec import Struct
 from msgspec.structs import replace
 
 from registry.addresses import is_wildcard
@@ -16,7 +16,7 @@ from registry.http.reading.hosts import HOST_RULE, is_host
 from registry.model import Finding, MetadataValue, NamedCheck, RegistrationRequest
 from registry.protocols.consul import annotations
 from registry.protocols.consul.writing import checks
-from registry.protocols.consul.writing.document import Document
+from registry.protocols.consul.writing.document import Document, key_set
 from registry.protocols.probe_urls import Address
 from registry.protocols.writes import by_our_rule, labels_in
 from registry.texts import scalars
@@ -34,10 +34,11 @@ EXCLUSIVE_KEY = "registry-exclusive"
 _EUREKAS_KEY = "registry.exclusive"
 
 _NO_MESH = "is not supported, as this registry has no service mesh"
+# The fields that become annotations.
+_ANNOTATED = key_set(("EnableTagOverride", "Ports", "TaggedAddresses", "Weights"))
 
 
-@dataclass(frozen=True, slots=True)
-class Service:
+class Service(Struct, frozen=True, gc=False):
     """What a client wants to register."""
 
     # The id by which the client knows the service.
@@ -45,8 +46,7 @@ class Service:
     request: RegistrationRequest
 
 
-@dataclass(frozen=True, slots=True)
-class CatalogCheck:
+class CatalogCheck(Struct, frozen=True, gc=False):
     """A check in the body of ``catalog/register``, with the status that it has now."""
 
     # The id of its service; empty for a check of the node.
@@ -55,8 +55,7 @@ class CatalogCheck:
     finding: Finding
 
 
-@dataclass(frozen=True, slots=True)
-class Node:
+class Node(Struct, frozen=True, gc=False):
     """What ``catalog/register`` says of its node. Empty texts were not sent."""
 
     name: str
@@ -75,8 +74,7 @@ class Node:
         return self.skips_update or not any(said)
 
 
-@dataclass(frozen=True, slots=True)
-class CatalogEntry:
+class CatalogEntry(Struct, frozen=True, gc=False):
     """The body of ``catalog/register``."""
 
     node: Node
@@ -219,6 +217,8 @@ def _by_our_rule(field: str, sent: Document, key: str) -> Any:
 def _ports(sent: Document) -> tuple[int, str]:
     """Return the port of a service, and its named ports as JSON."""
     port = sent.integer("Port", limits.MAX_PORT)
+    if not sent.peek("Ports"):
+        return port, ""
     try:
         named = _named_ports(sent)
         default = next((one["Port"] for one in named if one["Default"]), port)
@@ -262,7 +262,8 @@ def _shares_address(sent: Document, metadata: dict[str, MetadataValue]) -> bool:
             sent.changed("exclusive", f"has no effect here: {remedy}")
         if _EUREKAS_KEY in metadata:
             sent.changed("Meta", f"has {_EUREKAS_KEY}, which has no effect: {remedy}")
-    is_exclusive = scalars.flag(metadata.get(EXCLUSIVE_KEY, True))
+        return False
+    is_exclusive = scalars.flag(metadata[EXCLUSIVE_KEY])
     if is_exclusive is None:
         sent.changed("Meta", f'has {EXCLUSIVE_KEY}, which only counts as "false"')
     return is_exclusive is False
@@ -288,6 +289,8 @@ def _host(sent: Document) -> str:
 def _annotations(
     sent: Document, weights: Document, ports: str
 ) -> tuple[tuple[str, str], ...]:
+    if not sent.has_any(_ANNOTATED):
+        return ()
     warning = DEFAULT_WEIGHT
     if not weights.is_empty():
         warning = weights.integer("Warning", limits.MAX_WEIGHT)

@@ -10,7 +10,7 @@ from ``Document``, unless the registry fills it in itself.
 """
 
 from registry.catalog import limits
-from registry.protocols.consul.writing.document import Document
+from registry.protocols.consul.writing.document import Document, key_set
 from registry.texts.spelling import MAX_SEARCHED, Names
 
 _EVERYWHERE = """
@@ -19,6 +19,7 @@ _EVERYWHERE = """
 """
 # The registry fills these in, as Consul does.
 _DERIVED = ("ContentHash", "CreateIndex", "ModifyIndex", "ServiceName", "ServiceTags")
+_SKIPPED = key_set((*_DERIVED, "Namespace", "Partition"))
 
 
 class _Fields:
@@ -27,16 +28,18 @@ class _Fields:
     def __init__(self, *, read: str, ignored: str = "") -> None:
         self.known = f"{read} {ignored} {_EVERYWHERE}".split()
         self._names = Names(self.known)
+        self._keys = key_set(self.known)
 
     def judge(self, sent: Document) -> None:
-        for key in sent.keys_beside(self.known)[:MAX_SEARCHED]:
+        for key in sent.keys_beside(self._keys)[:MAX_SEARCHED]:
             if (likely := self._names.nearest(key)) is not None:
                 raise sent.invalid(key, f"is an unknown field: did you mean {likely}?")
             sent.changed(key, "is an unknown field, so it has no effect")
             sent.skip(key)
-        sent.skip(*_DERIVED)
-        sent.skip_if("Namespace", "default")
-        sent.skip_if("Partition", "default")
+        if sent.has_any(_SKIPPED):
+            sent.skip(*_DERIVED)
+            sent.skip_if("Namespace", "default")
+            sent.skip_if("Partition", "default")
 
 
 _SERVICE = _Fields(
@@ -111,6 +114,6 @@ def _judge_checks(body: Document) -> None:
 def _refuse_file(body: Document, singular: str, other_way: str = "") -> None:
     """Refuse a definition as it is written in the configuration of Consul's agent."""
     for key in (singular, f"{singular}s"):
-        if isinstance(body.peek(key), dict | list) and not body.peek("Name"):
+        if not body.peek("Name") and isinstance(body.peek(key), dict | list):
             advice = f"send each inner object by itself{other_way}"
             raise body.invalid(key, f"belongs in a definition file: {advice}")
