@@ -462,24 +462,21 @@ def _demand_known(command: bytes, error: msgspec.ValidationError) -> None:
 
 def needing(command: AnyCommand) -> int:
     """Return the schema that a command needs, by the fields that it uses."""
-    match command:
-        case Register():
-            if not command.name:  # It describes a machine.
-                return SEPARATE_INSTANCES
-            if command.check is not None and command.check.is_lenient:
-                return LENIENT_CHECKS
-            if command.checks or command.annotations or command.expected >= 0:
-                return NAMED_CHECKS
-            is_plain = command.initial_status is Status.HEALTHY
-            is_plain = is_plain and command.check is None and not command.exclusive
-            return 1 if is_plain else 2
-        case Renew():
-            return 2 if command.by_check else 1
-        case SetStatus():
-            if command.findings:
-                return NAMED_CHECKS
-            return 2 if command.by_check or command.by_service else 1
-        case Deregister():
-            return 5 if command.name else 1
-        case _:
-            return command.schema
+    if type(command) is Register:
+        if not command.name:  # It describes a machine.
+            return SEPARATE_INSTANCES
+        if command.check is not None and command.check.is_lenient:
+            return LENIENT_CHECKS
+        if command.checks or command.annotations or command.expected >= 0:
+            return NAMED_CHECKS
+        is_plain = command.initial_status is Status.HEALTHY
+        return 1 if is_plain and command.check is None and not command.exclusive else 2
+    if type(command) is Renew:
+        return 2 if command.by_check else 1
+    if type(command) is SetStatus:
+        if command.findings:
+            return NAMED_CHECKS
+        return 2 if command.by_check or command.by_service else 1
+    if type(command) is Deregister:
+        return 5 if command.name else 1
+    return command.schema

@@ -65,6 +65,11 @@ class EventLog:
         # hold one. Not replicated: ``entries`` never depends on it.
         self.logs_registrations = True
 
+    @property
+    def needs_registrations(self) -> bool:
+        """True if the event of a registration is logged here, or kept."""
+        return self.logs_registrations or self.shipped != NEVER_SHIPPED
+
     def add(self, what: str, name: ServiceName, transition: Transition) -> None:
         """Add an event of the present command."""
         fresh = self.fresh
@@ -81,7 +86,7 @@ class EventLog:
 
     def add_registered(self, added: Iterable[tuple[ServiceName, Transition]]) -> None:
         """Add the events of new instances, given as their lines in the history."""
-        if not self.logs_registrations and self.shipped == NEVER_SHIPPED:
+        if not self.needs_registrations:
             return
         events = [
             CatalogEvent(

@@ -67,8 +67,6 @@ from registry.model import Drain as DrainRecord
 
 # How many registrations and drains one Forget removes: a millisecond or two.
 FORGOTTEN_AT_ONCE = 1_000
-# How many renewals of a service are left to its next reader: a millisecond or two.
-MAX_UNSHOWN = 1_000
 # How many instances at an address are searched for a new owner, newest first.
 OWNERS_LOOKED_AT = 100
 
@@ -117,8 +115,9 @@ def register(
     elif known is None:
         state.ended.forget(service_id)
     lease = Lease(registration, position, command.at_ms, size_bytes)
-    what = event_log.REGISTERED if claim is None else event_log.REGISTERED_AGAIN
-    state.log_event(what, registration, when)
+    if state.events.needs_registrations:
+        what = event_log.REGISTERED if claim is None else event_log.REGISTERED_AGAIN
+        state.log_event(what, registration, when)
     state.place(lease, status, cause, when)
     if registration.exclusive and not _was_here(state, claim, registration):
         _clear_address(state, registration, when)
@@ -151,7 +150,7 @@ def _placed(state: State, registration: Registration, when: When) -> Registratio
     Since schema 9 a registration with annotations is separate, as only protocols that
     go by ids have them. It may be older, and revived after ``Separate`` is done.
     """
-    if state.separates and registration.annotations and not registration.is_separate:
+    if registration.annotations and not registration.is_separate and state.separates:
         registration = replace(registration, is_separate=True)
     if not state.by_value:
         return registration
@@ -396,7 +395,7 @@ def report_check(state: State, position: int, command: ReportCheck) -> Outcome:
     if lease is None or lease.expired:
         return Outcome(Code.UNKNOWN_SERVICE_ID)
     registration, finding = lease.registration, command.finding
-    place = _place_of(registration, finding.check_id)
+    place = named_checks.place_of(registration, finding.check_id)
     if place is None or not registration.checks[place].is_reported:
         return Outcome(Code.UNKNOWN_CHECK)
     _prolong(state, lease, position, command.at_ms)
@@ -417,7 +416,7 @@ def _expire_check(state: State, item: CheckExpiry, when: When) -> Code:
     if lease is None:
         return Code.UNKNOWN_SERVICE_ID
     registration = lease.registration
-    place = _place_of(registration, item.check_id)
+    place = named_checks.place_of(registration, item.check_id)
     if place is None:
         return Code.UNKNOWN_CHECK
     check = registration.checks[place]
@@ -445,11 +444,6 @@ def _lease_of(state: State, service_id: ServiceId, name: ServiceName) -> Lease |
     return lease if is_meant else None
 
 
-def _place_of(registration: Registration, check_id: str) -> int | None:
-    places = (p for p, c in enumerate(registration.checks) if c.id == check_id)
-    return next(places, None)
-
-
 def _set_result(
     state: State,
     registration: Registration,
@@ -463,11 +457,13 @@ def _set_result(
     result = named_checks.next_result(former, now, output, when)
     results = (*results[:place], result, *results[place + 1 :])
     state.results.update(registration.service_id, results)
-    slot = state.slot_of(registration)
-    if now is former.state and (now is CheckState.PASSING or output == former.output):
-        state.put_slot(slot)
+    if now is former.state and (output == former.output or now is CheckState.PASSING):
+        if registration.name:
+            state.note_renewal(registration)
+        else:
+            state.put_slot(state.slot_of(registration))
     else:
-        state.show(slot, when)
+        state.show(state.slot_of(registration), when)
 
 
 # Leases
@@ -500,19 +496,12 @@ def renew(state: State, position: int, command: Renew) -> Outcome:
 def _prolong(state: State, lease: Lease, position: int, at_ms: int) -> None:
     """Renew a lease. Neither the service's index nor its status changes."""
     registration, heartbeat_ms = lease.registration, lease.heartbeat_ms
-    service_id = registration.service_id
-    if at_ms <= heartbeat_ms:
-        renewed = Lease(registration, position, heartbeat_ms, lease.size_bytes)
-        state.leases[service_id] = renewed
-        return
-    state.leases[service_id] = Lease(registration, position, at_ms, lease.size_bytes)
-    service = state.services.get(registration.name)
-    if service is None:  # A record of a machine shows no heartbeat.
-        return
-    service.view = None
-    service.renewed.add(service_id)
-    if len(service.renewed) > MAX_UNSHOWN:
-        state.show_renewals(service)
+    if at_ms > heartbeat_ms:
+        heartbeat_ms = at_ms
+    renewed = Lease(registration, position, heartbeat_ms, lease.size_bytes)
+    state.leases[registration.service_id] = renewed
+    if heartbeat_ms != lease.heartbeat_ms:
+        state.note_renewal(registration)
 
 
 def _revive(state: State, service_id: ServiceId, when: When) -> Code:

@@ -188,34 +188,30 @@ class Substitutes:
     No command reads it, so it needs no schema.
     """
 
-    __slots__ = ("_ids",)
+    __slots__ = ("ids",)
 
     def __init__(self) -> None:
-        self._ids: dict[str, dict[ServiceId, None]] = {}
-
-    def of(self, wanted: str) -> Iterable[ServiceId]:
-        """Return the registrations that stand for an id; no copy."""
-        return self._ids.get(wanted, ())
+        self.ids: dict[str, dict[ServiceId, None]] = {}
 
     def add(self, registration: Registration) -> None:
         """Add a registration, if it is a substitute."""
         if wanted := stands_for(registration):
-            self._ids.setdefault(wanted, {})[registration.service_id] = None
+            self.ids.setdefault(wanted, {})[registration.service_id] = None
 
     def remove(self, registration: Registration) -> None:
         """Remove a registration that was added."""
         if wanted := stands_for(registration):
-            del self._ids[wanted][registration.service_id]
-            if not self._ids[wanted]:
-                del self._ids[wanted]
+            del self.ids[wanted][registration.service_id]
+            if not self.ids[wanted]:
+                del self.ids[wanted]
 
     def discard(self, count: int) -> None:
         """Free about ``count`` entries; see the module."""
-        for _ in range(min(count, len(self._ids))):
-            self._ids.popitem()
+        for _ in range(min(count, len(self.ids))):
+            self.ids.popitem()
 
     def __len__(self) -> int:
-        return len(self._ids)
+        return len(self.ids)
 
 
 def stands_for(registration: Registration) -> str:

@@ -102,7 +102,7 @@ _SHARED_BY: dict[str, Callable[[Any], Any]] = {
     "name": sys.intern,
     "host": shared_host,
     "origin": shared_host,
-    "machine": shared_tags,
+    "machine": lambda names: tuple(map(shared_host, names)),
     "metadata": shared_metadata,
     "tags": shared_tags,
     "check": shared_check,

@@ -17,6 +17,7 @@ lists whose ``machine``, or else whose host, is one of the record's names.
 
 import hashlib
 from collections.abc import Iterable
+from functools import lru_cache
 
 from registry.catalog import cause_texts
 from registry.catalog.commands import InstanceKey
@@ -31,6 +32,12 @@ _DIGEST_CHARS = 24
 
 def record_id(name: str, services: Iterable[str]) -> ServiceId:
     """Return the id of the record of a writer that may register these services."""
+    return _record_id(name, tuple(services))
+
+
+# One request for a node asks for the id several times.
+@lru_cache(1_024)
+def _record_id(name: str, services: tuple[str, ...]) -> ServiceId:
     text = "\n".join((host_value(name), *sorted(services)))
     digest = hashlib.sha256(text.encode("utf-8", "surrogatepass")).hexdigest()
     return ServiceId(RECORD_PREFIX + digest[:_DIGEST_CHARS])
@@ -74,13 +81,15 @@ class _KeysByName:
 
     def add(self, registration: Registration, names: Iterable[str] = ()) -> None:
         """``names`` are some of its names; by default all."""
+        key = instance_key(registration)
         for name in names or names_of(registration):
-            self.entries.setdefault(name, {})[instance_key(registration)] = None
+            self.entries.setdefault(name, {})[key] = None
 
     def remove(self, registration: Registration) -> None:
+        key = instance_key(registration)
         for name in names_of(registration):
             keys = self.entries.get(name, {})
-            keys.pop(instance_key(registration), None)
+            keys.pop(key, None)
             if not keys:
                 self.entries.pop(name, None)
 

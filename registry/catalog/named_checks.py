@@ -36,6 +36,14 @@ def no_report_for(ttl_seconds: float) -> str:
     return f"no report for {ttl_seconds:g} s"
 
 
+def place_of(registration: Registration, check_id: str) -> int | None:
+    """Return the place of a check, and so of its result; None if there is none."""
+    for place, check in enumerate(registration.checks):
+        if check.id == check_id:
+            return place
+    return None
+
+
 def starts_by_results(registration: Registration) -> bool:
     """True if each probed check has its own first result, and the status follows.
 
@@ -136,30 +144,30 @@ def shown_status(
     """Return the status of an instance as readers see it, its cause and its time."""
     if slot.status is Status.UNHEALTHY:
         return slot.status, slot.cause, slot.since_ms
-    failing = [
-        result
-        for check, result in zip(registration.checks, results, strict=True)
-        if check.is_reported and result.state is CheckState.FAILING
-    ]
-    for result in failing:
-        if result.output != NOT_REPORTED:
-            cause = cause_texts.of_check(cause_texts.CHECK_FAILED, result)
-            return Status.UNHEALTHY, cause, result.since_ms
-    if failing:
-        cause = cause_texts.of_check(cause_texts.WAITING, failing[0])
-        return Status.STARTING, cause, failing[0].since_ms
+    cause, since_ms = slot.cause, slot.since_ms
+    waiting = warning = None
+    for place, result in enumerate(results):
+        is_reported = registration.checks[place].is_reported
+        if is_reported and result.state is CheckState.FAILING:
+            if result.output != NOT_REPORTED:
+                cause = cause_texts.of_check(cause_texts.CHECK_FAILED, result)
+                return Status.UNHEALTHY, cause, result.since_ms
+            waiting = waiting or result
+        elif result.state is CheckState.WARNING:
+            warning = warning or result
+        elif is_reported and cause == cause_texts.REGISTERED:
+            cause = cause_texts.CHECK_PASSED
+        if result.since_ms > since_ms:
+            since_ms = result.since_ms
+    if waiting is not None:
+        cause = cause_texts.of_check(cause_texts.WAITING, waiting)
+        return Status.STARTING, cause, waiting.since_ms
     if slot.status is not Status.HEALTHY:
         return slot.status, slot.cause, slot.since_ms
-    for result in results:
-        if result.state is CheckState.WARNING:
-            cause = cause_texts.of_check(cause_texts.WARNING, result)
-            return slot.status, cause, result.since_ms
-    since_ms = max(slot.since_ms, *[result.since_ms for result in results])
-    if slot.cause == cause_texts.REGISTERED and any(
-        check.is_reported for check in registration.checks
-    ):
-        return slot.status, cause_texts.CHECK_PASSED, since_ms
-    return slot.status, slot.cause, since_ms
+    if warning is not None:
+        cause = cause_texts.of_check(cause_texts.WARNING, warning)
+        since_ms = warning.since_ms
+    return slot.status, cause, since_ms
 
 
 class CheckResults:

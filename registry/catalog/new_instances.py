@@ -77,9 +77,10 @@ class _PlainRegister(
 _decode = msgspec.msgpack.Decoder(_PlainRegister).decode
 
 
-def is_register(command: bytes) -> bool:
-    """Tell a Register from other commands, at a fraction of the cost of decoding."""
-    return command.startswith(_TAG, 3) or command.startswith(_TAG, 1)
+def may_be_plain(command: bytes) -> bool:
+    """Rule out most other commands, at a fraction of the cost of decoding."""
+    is_register = command.startswith(_TAG, 3) or command.startswith(_TAG, 1)
+    return is_register and command.find(b"\xabannotations") < 0
 
 
 def register_new(

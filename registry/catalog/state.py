@@ -93,6 +93,9 @@ from registry.model import (
     Transition,
 )
 
+# How many renewals of a service are left to its next reader: a millisecond or two.
+MAX_UNSHOWN = 1_000
+
 # The id of each failing check, and how the body of its answer began.
 Bodies = tuple[tuple[str, str], ...]
 
@@ -202,7 +205,7 @@ class State:
         for service_id in slot.ids:
             if service_id in service.renewed:
                 service.renewed.remove(service_id)
-                _show_renewal(service, self.leases[service_id])
+                self._show_renewal(service, self.leases[service_id])
 
     def slots_on(self, names: Iterable[str]) -> list[Slot]:
         """Return the instances on a machine with these names, sorted by their keys."""
@@ -216,16 +219,49 @@ class State:
                 )
         return [slot for slot in map(self.slot, sorted(keys)) if slot is not None]
 
+    def note_renewal(self, registration: Registration) -> None:
+        """Note a heartbeat, or a report that changes no status, for the next reader."""
+        service = self.services.get(registration.name)
+        if service is None:  # A record of a machine shows no heartbeat.
+            return
+        service.view = None
+        service.renewed.add(registration.service_id)
+        if len(service.renewed) > MAX_UNSHOWN:
+            self.show_renewals(service)
+
     def show_renewals(self, service: Service) -> None:
-        """Bring ``last_heartbeat_ms`` of all instances of a service up to date.
+        """Update ``last_heartbeat_ms`` and ``results`` of all instances of a service.
 
         A renewal leaves that to the next reader, as most are followed by another one
         before the next read.
         """
         for service_id in service.renewed:
             if (lease := self.leases.get(service_id)) is not None:
-                _show_renewal(service, lease)
+                self._show_renewal(service, lease)
         service.renewed.clear()
+
+    def _show_renewal(self, service: Service, lease: Lease) -> None:
+        key = key_of(lease.registration)
+        crowd = service.crowds.get(key) if service.crowds else None
+        if crowd is not None:
+            slot, member = crowd.members[instance_key(lease.registration)]
+            crowd.put(slot, self._renewed(member, lease.heartbeat_ms))
+            service.shown[key] = crowd.speaker()[1]
+        # The id may belong to another service by now.
+        elif (former := service.shown.get(key)) is not None:
+            service.shown[key] = self._renewed(former, lease.heartbeat_ms)
+
+    def _renewed(self, former: Instance, heartbeat_ms: int) -> Instance:
+        return Instance(
+            former.registration,
+            former.status,
+            former.cause,
+            max(heartbeat_ms, former.last_heartbeat_ms),
+            former.registrations,
+            former.since_ms,
+            former.breaker,
+            former.results and self.results.entries[former.registration.service_id],
+        )
 
     def place(self, lease: Lease, status: Status, cause: str, when: When) -> None:
         """Add a registration as the newest of its instance, and set the status.
@@ -253,7 +289,9 @@ class State:
             for other in ids:
                 self.bodies.pop(other, None)
         if registration.checks or former is not None:
-            status, cause = self._begin_results(lease, former, status, cause, when)
+            status, cause = self._begin_results(
+                registration, former, slot, status, cause, when
+            )
         since_ms = when.at_ms
         if slot is not None and slot.status is status and slot.cause == cause:
             since_ms = slot.since_ms
@@ -267,24 +305,27 @@ class State:
                 self._leave(former.registration, when, ELSEWHERE)
 
     def _begin_results(
-        self, lease: Lease, former: Lease | None, status: Status, cause: str, when: When
+        self,
+        registration: Registration,
+        former: Lease | None,
+        slot: Slot | None,
+        status: Status,
+        cause: str,
+        when: When,
     ) -> tuple[Status, str]:
         """Set a registration's first results. Return the status and cause to show."""
-        registration = lease.registration
-        service_id, slot = (
-            registration.service_id,
-            self.slot(instance_key(registration)),
-        )
-        before = registration if former is None else former.registration
+        service_id, before, known = registration.service_id, registration, []
         found = self.results.entries.get(service_id, ())
-        known = [
-            (check, result)
-            for check, result in zip(before.checks, found, strict=former is not None)
-            # What probes found at another address says nothing here.
-            if check.is_reported or slot is not None
-        ]
+        if former is not None:
+            before = former.registration
+            known = [
+                (check, result)
+                for check, result in zip(before.checks, found, strict=True)
+                # What probes found at another address says nothing here.
+                if check.is_reported or slot is not None
+            ]
+            self.results.drop(service_id)
         results = first_results(registration, status, when, known)
-        self.results.drop(service_id)
         if results:
             self.results.add(service_id, results)
         if not starts_by_results(registration):
@@ -435,7 +476,7 @@ class State:
             status, cause, since_ms = Status.DRAINING, drained(drain), drain.at_ms
             if drain.left_at:  # The instance is back.
                 self.drains[key] = replace(drain, left_at=0)
-        breaker = self.breakers.get(key) if self.breakers else None
+        breaker = self.breakers.get(key)
         return Instance(
             registration, status, cause, heartbeat_ms, count, since_ms, breaker, results
         )
@@ -449,7 +490,7 @@ class State:
         self.healthy += change
         service.healthy += change
         self.slots[key], service.shown[key] = slot, shown
-        if self.breakers:
+        if self.breakers.by_state:
             recount(service, former, shown)
         service.view = None
         return former
@@ -618,27 +659,3 @@ class State:
             index.discard(count)
         parts: tuple[Sized, ...] = (self.slots, self.services, *maps, *indexes)
         return not any(len(part) for part in parts)
-
-
-def _show_renewal(service: Service, lease: Lease) -> None:
-    registration = lease.registration
-    key = key_of(registration)
-    crowd = service.crowds.get(key) if service.crowds else None
-    if crowd is not None:
-        slot, member = crowd.members[instance_key(registration)]
-        if lease.heartbeat_ms > member.last_heartbeat_ms:
-            crowd.put(slot, replace(member, last_heartbeat_ms=lease.heartbeat_ms))
-            service.shown[key] = crowd.speaker()[1]
-        return
-    former = service.shown.get(key)  # The id may belong to another service by now.
-    if former is not None and lease.heartbeat_ms > former.last_heartbeat_ms:
-        service.shown[key] = Instance(
-            former.registration,
-            former.status,
-            former.cause,
-            lease.heartbeat_ms,
-            former.registrations,
-            former.since_ms,
-            former.breaker,
-            former.results,
-        )

@@ -281,12 +281,11 @@ class Catalog:
         return self._state.slots_at(key)
 
     def is_healthy_unprobed(self, key: InstanceKey) -> bool:
-        """True if an instance is healthy, and its newest registration has no check."""
+        """True if an instance is healthy, and its newest registration has no probe."""
         slot = self.slot(key)
         if slot is None or slot.status is not Status.HEALTHY:
             return False
-        newest = self._state.leases[slot.ids[-1]].registration
-        return not (newest.health_endpoint or newest.check or newest.checks)
+        return self._state.leases[slot.ids[-1]].registration.probed is None
 
     def keys(self) -> list[Key]:
         """Return the addresses of all services; a copy."""
@@ -314,7 +313,8 @@ class Catalog:
         machines = self._state.machines
         if name is None:
             return list(machines.shown.values())
-        return [machines.shown[key] for key in machines.records.of([host_value(name)])]
+        keys = machines.records.entries.get(host_value(name))
+        return [machines.shown[key] for key in sorted(keys)] if keys else []
 
     @property
     def machine_count(self) -> int:
@@ -384,14 +384,22 @@ class Catalog:
 
     def last_holder(self, service_id: str) -> Registration | None:
         """Return the registration that has this id, or that had it until recently."""
-        gone = self.gone(service_id)
-        return self.registration(service_id) if gone is None else gone.registration
+        state, wanted = self._state, ServiceId(service_id)
+        last = (
+            state.leases.get(wanted)
+            or state.gone.entries.get(wanted)
+            or state.ended.entries.get(wanted)
+        )
+        return None if last is None else last.registration
 
-    def substitutes(self, wanted: str) -> list[ServiceId]:
+    def substitutes(self, wanted: str) -> tuple[ServiceId, ...]:
         """Return the present and ended registrations that stand for this id."""
         state = self._state
-        indexes = (state.substitutes, state.gone.substitutes, state.ended.substitutes)
-        return [service_id for index in indexes for service_id in index.of(wanted)]
+        return (
+            *state.substitutes.ids.get(wanted, ()),
+            *state.gone.substitutes.ids.get(wanted, ()),
+            *state.ended.substitutes.ids.get(wanted, ()),
+        )
 
     def oldest_gone(self) -> int:
         """Return the position of the oldest entry that Forget can remove; 0: none."""

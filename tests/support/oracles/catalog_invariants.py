@@ -212,10 +212,12 @@ def _speaker(instances: dict[InstanceKey, Instance]) -> InstanceKey:
 
 
 def _compare(service: Service, slot: Slot, found: Instance, right: Instance) -> None:
-    """The time of a heartbeat may lag while the next reader is bound to update it."""
+    """A heartbeat or a repeated report may lag, if the next reader must update it."""
     if not service.renewed.isdisjoint(slot.ids):
         heartbeat_ms = max(found.last_heartbeat_ms, right.last_heartbeat_ms)
-        found = replace(found, last_heartbeat_ms=heartbeat_ms)
+        states = [[(r.state, r.since_ms) for r in i.results] for i in (found, right)]
+        _demand(states[0] == states[1], "shown differs", found, right)
+        found = replace(found, last_heartbeat_ms=heartbeat_ms, results=right.results)
     _demand(found == right, "shown differs", found, right)
 
 
@@ -370,7 +372,7 @@ def _check_substitutes(state: State) -> None:
                 expected.setdefault(wanted, set()).add(service_id)
         _demand(len(index) == len(expected), "substitutes miscounted")
         for wanted, ids in expected.items():
-            _demand(set(index.of(wanted)) == ids, "other substitutes", wanted)
+            _demand(set(index.ids.get(wanted, ())) == ids, "other substitutes", wanted)
 
 
 def _check_history(state: State) -> None:

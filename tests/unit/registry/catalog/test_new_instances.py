@@ -10,7 +10,7 @@ from cluster.ledger import INTERNAL_REFUSAL
 from registry.catalog import commands as c
 from registry.catalog.limits import LIMITS
 from registry.catalog.machine import CatalogMachine
-from registry.catalog.new_instances import is_register, register_new
+from registry.catalog.new_instances import may_be_plain, register_new
 from registry.model import Check, NamedCheck, Status
 from tests.formats.catalog_samples import as_released
 from tests.support.catalog_driver import OnEvents
@@ -132,7 +132,7 @@ def test_usual_registrations_of_this_and_the_released_version_are_a_batch(writte
     usual = (_new(2), _new(3, health_endpoint="/health", metadata={"a": 1}), _new(1))
     entry = [written(command) for command in usual]
 
-    assert all(map(is_register, entry))
+    assert all(map(may_be_plain, entry))
     assert len(register_new(machine.state, 512, entry, 0)) == 2
 
 
@@ -152,6 +152,6 @@ def test_events_for_the_shipped_log_are_kept_where_no_line_is_written():
         replica.as_batch(3, [encode(_new(2))])
         replica.as_batch(4, [encode(c.Shipped(upto=0, at_ms=1)), encode(_new(3))])
 
-    assert (len(silent.heard), len(logging.heard)) == (2, 3)
+    assert (len(silent.heard), len(logging.heard)) == (1, 3)
     assert list(silent.snapshot()) == list(logging.snapshot())
     assert len(silent.events) == 1

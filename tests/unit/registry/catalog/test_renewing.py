@@ -1,9 +1,9 @@
 """Renew: leases, `last_heartbeat`, and the revival of expired registrations."""
 
 from registry.catalog.commands import Renew
-from registry.catalog.handlers import MAX_UNSHOWN
 from registry.catalog.limits import Limits
 from registry.catalog.outcomes import Code
+from registry.catalog.state import MAX_UNSHOWN
 from registry.model import ServiceId, Status
 from tests.support.catalog_driver import T0_MS, CatalogDriver
 
