@@ -12,6 +12,9 @@ _PORT_DIGITS = 5
 # Every way to write 0.0.0.0 that the system's resolver accepts, such as 0 and 0x0, and
 # the signs that web servers print instead of it.
 _WILDCARD = re.compile(r"(?:0x)?0+(?:\.(?:0x)?0+){0,3}|::|\*|\+")
+_LOOPBACK = re.compile(
+    r"localhost\.?|::1|127(?:\.(?:25[0-5]|2[0-4][0-9]|1[0-9]{2}|[1-9]?[0-9])){3}"
+)
 
 
 def canonical_host(host: str) -> str:
@@ -51,16 +54,7 @@ def is_wildcard(host: str) -> bool:
 
 def is_loopback(host: str) -> bool:
     """Tell if connections to the host certainly stay on this machine."""
-    canonical = canonical_host(host)
-    if canonical in ("localhost", "localhost.", "::1"):
-        return True
-    if not canonical.startswith("127."):
-        return False
-    try:
-        ipaddress.IPv4Address(canonical)
-    except ValueError:
-        return False  # A name, such as 127.example.com.
-    return True
+    return _LOOPBACK.fullmatch(canonical_host(host)) is not None
 
 
 def host_port(host: str, port: int | str) -> str:

@@ -38,25 +38,29 @@ class Scope:
         There are several if the scope covers services of several tokens, or if a
         lagging replica chose an id. Substitutes come last.
         """
-        catalog = self.catalog
-        found = [
-            holder
-            for holder in map(
-                catalog.last_holder, (wanted, *catalog.substitutes(wanted))
-            )
-            if holder is not None
-            and wanted_id(holder) == wanted
-            and self.covers(holder.name)
-        ]
-        return sorted(found, key=lambda r: catalog.registration(r.service_id) is None)
+        found = self._standing_for(wanted, self.catalog.last_holder)
+        if len(found) > 1:
+            found.sort(key=lambda r: self.catalog.registration(r.service_id) is None)
+        return found
 
     def last_holder(self, wanted: str) -> Registration | None:
         """Return the first of ``holders``."""
-        return next(iter(self.holders(wanted)), None)
+        found = self.holders(wanted)
+        return found[0] if found else None
 
     def registrations(self, wanted: str) -> list[Registration]:
         """Return the ``holders`` that are still registered."""
-        return [r for r in self.holders(wanted) if self.exact(r.service_id)]
+        return self._standing_for(wanted, self.catalog.registration)
+
+    def _standing_for(
+        self, wanted: str, look_up: Callable[[str], Registration | None]
+    ) -> list[Registration]:
+        found = []
+        for service_id in (wanted, *self.catalog.substitutes(wanted)):
+            holder = look_up(service_id)
+            if holder and wanted_id(holder) == wanted and self.covers(holder.name):
+                found.append(holder)
+        return found
 
     def tombstones(self, wanted: str) -> list[Gone]:
         """Return the tombstones of the ``holders`` that have ended."""

@@ -20,12 +20,15 @@ All of this happens within the `Scope` of the client's token.
 import hashlib
 import re
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from functools import lru_cache
 from itertools import chain, islice
+
+from msgspec import Struct
 
 from registry.addresses import canonical_host
 from registry.catalog.cause_texts import DEREGISTERED, REPLACED
 from registry.catalog.limits import MAX_REGISTRATIONS_PER_INSTANCE
+from registry.catalog.named_checks import place_of
 from registry.catalog.views import Catalog
 from registry.fields import SERVICE_ID
 from registry.model import Registration, ServiceId
@@ -40,8 +43,7 @@ _DIGEST_BYTES = 8
 _NOT_ALLOWED = re.compile(r"^[^A-Za-z0-9_]|[^A-Za-z0-9._:-]")
 
 
-@dataclass(frozen=True, slots=True)
-class Client:
+class Client(Struct, frozen=True, gc=False):
     """Stands for Consul's agent: the client's address, or the node that it names."""
 
     origin: str = ""
@@ -77,8 +79,7 @@ class Client:
         return nodes.annotated(catalog, annotations.ORIGIN, self.origin)
 
 
-@dataclass(frozen=True, slots=True)
-class Found:
+class Found(Struct, frozen=True, gc=False):
     """The result of a look-up."""
 
     registration: Registration | None = None
@@ -88,8 +89,7 @@ class Found:
     is_ambiguous: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class Chosen:
+class Chosen(Struct, frozen=True, gc=False):
     """The id for a registration: the wanted id, or a substitute (see `scope.py`)."""
 
     service_id: ServiceId
@@ -108,6 +108,8 @@ def private_id(consul_id: str, client: Client) -> ServiceId:
     return _derived(consul_id, client.scope)
 
 
+# A registration asks for its id before and after its write.
+@lru_cache(1_024)
 def _derived(consul_id: str, scope: str) -> ServiceId:
     both = f"{consul_id}\n{scope}".encode("utf-8", "surrogatepass")
     digest = hashlib.sha256(both).digest()[:_DIGEST_BYTES].hex()
@@ -141,8 +143,8 @@ def _at_its_address(
 ) -> Registration | None:
     """Find the node's registration by its address, as it may have a private id."""
     catalog, request = scope.catalog, service.request
-    is_taken = scope.last_holder(plain_id(service.consul_id)) is not None
     for key in catalog.keys_of(request.name, request.host, request.port):
+        is_taken = scope.last_holder(plain_id(service.consul_id)) is not None
         # A new id must not cost a look at each of thousands of monitoring targets.
         limit = None if is_taken else MAX_REGISTRATIONS_PER_INSTANCE
         for found in islice(nodes.registrations_at(catalog, key), limit):
@@ -174,7 +176,9 @@ def own_registrations(
     """
     own = scope.registrations(private_id(consul_id, client))
     own += filter(client.owns, scope.registrations(plain_id(consul_id)))
-    return sorted(own, key=lambda found: found.generation, reverse=True)
+    if len(own) > 1:
+        own.sort(key=lambda found: found.generation, reverse=True)
+    return own
 
 
 def find_service(scope: Scope, consul_id: str, client: Client) -> Found:
@@ -203,6 +207,11 @@ def find_service(scope: Scope, consul_id: str, client: Client) -> Found:
 
 def find_check(scope: Scope, check_id: str, client: Client) -> Found:
     """Return the registration that has the check which a client means."""
+    owners = iter(scope.catalog.check_owners(check_id))
+    only = scope.exact(next(owners, ""))
+    # Nearly every report ends here, and needs no private id.
+    if only and only.name and client.owns(only) and next(owners, None) is None:
+        return Found(only, is_certain=True)
     for consul_id in _services_named_in(check_id):
         for own in own_registrations(scope, consul_id, client):
             if has_check(own, check_id):
@@ -250,7 +259,7 @@ def _owners(scope: Scope, check_id: str) -> Iterator[Registration | None]:
 
 def has_check(owner: Registration, check_id: str) -> bool:
     """True if a registration, or the record of a machine, has a check with this id."""
-    return any(check.id == check_id for check in owner.checks)
+    return place_of(owner, check_id) is not None
 
 
 def find_displaced(scope: Scope, check_id: str, client: Client) -> Found:
@@ -292,14 +301,13 @@ def was_replaced(scope: Scope, consul_id: str, client: Client) -> bool:
     return not own_registrations(scope, consul_id, client)
 
 
-def _services_named_in(check_id: str) -> Iterator[str]:
-    """Yield the possible values of ID in ``service:ID`` and ``service:ID:n``."""
-    if check_id.startswith(ID_PREFIX):
-        rest = check_id.removeprefix(ID_PREFIX)
-        yield rest
-        consul_id, _, number = rest.rpartition(":")
-        if consul_id and number.isdigit():
-            yield consul_id
+def _services_named_in(check_id: str) -> tuple[str, ...]:
+    """Return the possible values of ID in ``service:ID`` and ``service:ID:n``."""
+    if not check_id.startswith(ID_PREFIX):
+        return ()
+    rest = check_id.removeprefix(ID_PREFIX)
+    consul_id, _, number = rest.rpartition(":")
+    return (rest, consul_id) if consul_id and number.isdigit() else (rest,)
 
 
 def has_ended(scope: Scope, consul_id: str, client: Client) -> bool:

@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from registry.addresses import canonical_host
 from registry.catalog.cause_texts import REPLACED
 from registry.catalog.machines import matches, record_id
+from registry.catalog.named_checks import place_of
 from registry.errors import (
     NotPermitted,
     Overloaded,
@@ -254,7 +255,8 @@ class Writer(BaseWriter):
         if before.name:
             await self._write_checks(before, others)
         elif others or nodes.is_registered(before):
-            await self._write_record(changes.repeating(before), before, others)
+            request = records.with_checks(changes.repeating(before), before, others)
+            await self._write_record(request, before)
         else:
             await self._end_if_there(before)
 
@@ -266,7 +268,8 @@ class Writer(BaseWriter):
                 if (record := self._record_with(check.id)) is not None:
                     await self._remove_from(record, check.id)
 
-        await repeated(attempt)
+        if checks and self._catalog.machine_count:
+            await repeated(attempt)
 
     async def _take_from_services(self, checks: Sequence[NamedCheck]) -> None:
         """The other direction of ``_take_from_node``."""
@@ -278,7 +281,8 @@ class Writer(BaseWriter):
                         if has_check(owner, check.id):
                             await self._remove_from(owner, check.id)
 
-        await repeated(attempt)
+        if checks:
+            await repeated(attempt)
 
     async def report(self, finding: Finding) -> None:
         """Store the result of a TTL check."""
@@ -310,9 +314,9 @@ class Writer(BaseWriter):
             if before is not None:
                 request = replace(changes.repeating(before), host=before.host or host)
             new = [check_at(request.host)]
-            await self._write_record(
-                request, before, changes.merged(request.checks, new)
-            )
+            checks = changes.merged(request.checks, new)
+            request = records.with_checks(request, before, checks)
+            await self._write_record(request, before)
             await self._take_from_services(new)
 
         await repeated(attempt)
@@ -369,16 +373,20 @@ class Writer(BaseWriter):
 
     def _known_record(self) -> Registration | None:
         """Return the record that describes the node: the client's own, or a wider."""
+        if (own := self._own_record()) is not None:
+            return own
         services = self._rights.services()
         wider = (
             record
             for record in self._records()
             if all(matches(record.tags, pattern) for pattern in services)
         )
-        return self._own_record() or nodes.describing(self._client.machine, wider)
+        return nodes.describing(self._client.machine, wider)
 
     def _record_with(self, check_id: str) -> Registration | None:
         """Return the record of the client's machine that has a check, best its own."""
+        if not self._catalog.machine_count:
+            return None
         found = [
             record
             for record in self._records()
@@ -449,17 +457,17 @@ class Writer(BaseWriter):
     async def _try_to_register_node(
         self, entry: CatalogEntry, checks: Sequence[NamedCheck]
     ) -> None:
-        node, before, known = entry.node, self._own_record(), self._known_record()
+        node, before = entry.node, self._own_record()
+        known = before or self._known_record()
         if known is not None and node.keeps_known and not checks:
             return
         request = records.described(node, self._rights.services(), known)
-        former = () if before is None else before.checks
-        checks = changes.with_statuses(former, checks)
+        checks = changes.with_statuses(() if before is None else before.checks, checks)
+        request = records.with_checks(request, before, checks)
         if node.address and not node.skips_update:
-            records.with_checks(request, before, checks)  # Refuse before any move.
             # The record comes last, so that a retry still finds the address new.
             await self._move_services(entry, "" if known is None else known.host)
-        await self._write_record(request, before, checks)
+        await self._write_record(request, before)
 
     async def _move_services(self, entry: CatalogEntry, former_host: str) -> None:
         """Give the node's address to its services that have none of their own.
@@ -564,9 +572,8 @@ class Writer(BaseWriter):
             is_elsewhere = not found.is_ambiguous and self._is_elsewhere(check_id)
             why_not = _ELSEWHERE if is_elsewhere else self._why_not(found)
             raise _unknown_check(check_id, why_not)
-        consul_id = annotations.consul_id(found.registration)
         if not allows_replaced and ids.was_replaced(
-            self._scope, consul_id, self._client
+            self._scope, annotations.consul_id(found.registration), self._client
         ):
             raise _unknown_check(check_id, _REPLACED)
         return found.registration
@@ -641,12 +648,8 @@ class Writer(BaseWriter):
         await self._register(request, may_replace=before.exclusive)
 
     async def _write_record(
-        self,
-        request: RegistrationRequest,
-        before: Registration | None,
-        checks: Sequence[NamedCheck],
+        self, request: RegistrationRequest, before: Registration | None
     ) -> None:
-        request = records.with_checks(request, before, checks)
         if before is None or not changes.is_same(request, before):
             await self._register(request, may_replace=False)
 
@@ -691,7 +694,8 @@ def _adding(checks: Sequence[NamedCheck]) -> ChangeChecks:
 
 
 def _is_probed(owner: Registration, check_id: str) -> bool:
-    return any(check.id == check_id and not check.is_reported for check in owner.checks)
+    place = place_of(owner, check_id)
+    return place is not None and not owner.checks[place].is_reported
 
 
 # Clients match on the first words of these two errors.

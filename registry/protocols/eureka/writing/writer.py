@@ -145,12 +145,13 @@ class Writer(BaseWriter):
         It revives an instance that lost its address to another service. If the client
         registered again instead, it would end that service in turn.
         """
+        replaced = None
         if self._living() is None:
             await self._catch_up()
-        replaced = self._replaced()
-        if self._living() is None and replaced is None:
-            self._refuse_if_foreign()
-            raise self._unknown()
+            replaced = self._replaced()
+            if self._living() is None and replaced is None:
+                self._refuse_if_foreign()
+                raise self._unknown()
         try:
             await self._renew()
         except UnknownServiceId as error:
@@ -168,13 +169,15 @@ class Writer(BaseWriter):
         original = stored.original_of(living)
         if original is None:
             return False
-        if self._is_late(dirty_ms, living):
+        if dirty_ms < original.last_dirty_ms and self._is_late(dirty_ms, living):
             return True
         if dirty_ms and original.last_dirty_ms not in (0, dirty_ms):
             return False
         if says_down and original.status is EurekaStatus.UP:
             # py-eureka-client repeats in its heartbeats the override that it has set.
             return self._override(living.service_id) is not None
+        if not living.checks:
+            return original.status is EurekaStatus.UP
         # Registering takes several commands, and may have been interrupted.
         reported = tuple(check for check in living.checks if check.is_reported)
         return reported == status_checks(original.status) and not self._unreported(
@@ -302,7 +305,8 @@ class Writer(BaseWriter):
         lease = self._catalog.lease(self._service_id)
         if lease is None or lease.expired:
             return None
-        return self._scope.exact(self._service_id)
+        found = lease.registration
+        return found if self._scope.covers(found.name) else None
 
     def _replaced(self) -> Registration | None:
         """Return the registration if it lost its address, and can be revived."""
