@@ -41,6 +41,9 @@ SEPARATE_INSTANCES = 9
 # The newest schema that this version writes and understands.
 SCHEMA = max(BRINGS)
 
+# For ``Register.expected``, since schema 9: the id must not even have a tombstone.
+UNUSED_ID = -2
+
 # An address of a service: name, host, port.
 Key = tuple[ServiceName, str, int]
 # The instance of a separate registration: its address and its id.
@@ -467,7 +470,7 @@ def needing(command: AnyCommand) -> int:
             return SEPARATE_INSTANCES
         if command.check is not None and command.check.is_lenient:
             return LENIENT_CHECKS
-        if command.checks or command.annotations or command.expected >= 0:
+        if command.checks or command.annotations or command.expected != -1:
             return NAMED_CHECKS
         is_plain = command.initial_status is Status.HEALTHY
         return 1 if is_plain and command.check is None and not command.exclusive else 2

@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from registry.addresses import host_port
 from registry.catalog import cause_texts, event_log, merging, named_checks
 from registry.catalog.commands import (
+    UNUSED_ID,
     CheckExpiry,
     Deregister,
     Drain,
@@ -97,7 +98,10 @@ def register(
     claim = known or gone
     if claim is not None and claim.registration.name != command.name:
         return Outcome(Code.SERVICE_ID_TAKEN)
-    if command.expected not in (-1, known.registration.generation if known else 0):
+    if command.expected == UNUSED_ID and state.separates:
+        if claim is not None or service_id in state.ended.entries:
+            return Outcome(Code.STALE_GENERATION)
+    elif command.expected not in (-1, known.registration.generation if known else 0):
         return Outcome(Code.STALE_GENERATION)
     size_bytes += len(command.checks) * MAX_OUTPUT_LENGTH
     full = _full_for(state, command.name, size_bytes, known)

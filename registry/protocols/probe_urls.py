@@ -50,7 +50,8 @@ def target_of(
     """Parse a URL, and return it with the address that its probe connects to."""
     try:
         url = urlsplit(text)
-        port = _DEFAULT_PORTS.get(url.scheme) if url.port is None else url.port
+        if (port := url.port) is None:
+            port = _DEFAULT_PORTS.get(url.scheme)
     except ValueError as error:
         raise invalid(field, rule) from error
     if not port or not url.netloc:
@@ -74,7 +75,7 @@ def aimed(check: NamedCheck, target: Address, own: Address) -> NamedCheck:
 
 def _means_own_host(host: str, own: str) -> bool:
     """A client's localhost is the machine of its service, not that of the registry."""
-    if canonical_host(host) in _THIS_MACHINE or is_wildcard(host):
+    if host == own or canonical_host(host) in _THIS_MACHINE or is_wildcard(host):
         return True
     is_same = canonical_host(host) == canonical_host(own)
     return is_same or (is_loopback(host) and not is_loopback(own))
@@ -84,8 +85,7 @@ def _with_login(
     headers: tuple[tuple[str, str], ...], url: SplitResult
 ) -> tuple[tuple[str, str], ...]:
     """Move a password from the URL, which readers see, into a header."""
-    has_own = any(name.lower() == "authorization" for name, _ in headers)
-    if url.username is None or has_own:
+    if "@" not in url.netloc or any(n.lower() == "authorization" for n, _ in headers):
         return headers
     login = b64encode(unquote_to_bytes(f"{url.username}:{url.password or ''}"))
     return (*headers, ("Authorization", f"Basic {login.decode()}"))

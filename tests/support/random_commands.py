@@ -128,6 +128,7 @@ class RandomCommands:
             checks=self._checks(),
             annotations=pick(((), (), (("consul.node", "Node"),))),
             exclusive=self._chance(0.2),
+            expected=commands.UNUSED_ID if self._chance(0.05) else -1,
             is_separate=self._chance(0.4),
             shares_address=self._chance(0.2),
             machine=pick(MACHINES) if self._chance(0.3) else (),

@@ -128,6 +128,8 @@ class CheckJudge(LeaseJudge):
             if (instance, accounts) != (None, None):
                 self._judge.violated(f"{service_id} is {instance}, not {accounts}")
             return
+        if instance.results != machine.catalog.results(service_id):
+            self._judge.violated(f"{instance} does not show its last reports")
         states = {i: account.state for i, account in accounts.items()}
         allowed = {Status.HEALTHY}
         if service_id in self._in_maintenance:

@@ -106,6 +106,9 @@ def of_catalog(body: Document, known_address: str = "") -> CatalogEntry:
         )
     sent = body.child("Service")
     service = None if sent.is_empty() else _on_node(sent, node, known_address)
+    if service is not None and found:
+        own = [c.check for c in found.values() if c.consul_id == service.consul_id]
+        service = replace(service, request=replace(service.request, checks=tuple(own)))
     return CatalogEntry(node, service, tuple(found.values()))
 
 

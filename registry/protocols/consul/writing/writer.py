@@ -15,11 +15,14 @@ from msgspec.structs import replace
 
 from registry.addresses import canonical_host
 from registry.catalog.cause_texts import REPLACED
+from registry.catalog.commands import UNUSED_ID
 from registry.catalog.machines import matches, record_id
 from registry.catalog.named_checks import place_of
 from registry.errors import (
     NotPermitted,
     Overloaded,
+    RegistrationChanged,
+    ServiceIdTaken,
     UnknownCheck,
     UnknownServiceId,
     UpgradePending,
@@ -100,6 +103,9 @@ class Writer(BaseWriter):
         """Make or replace a registration."""
         self._rights.permit(service.request.name)
         await repeated(lambda: self._try_to_register(service, keeps_checks))
+        await self._finish_registering(service)
+
+    async def _finish_registering(self, service: Service) -> None:
         # This replica has caught up by now, and may see an older registration.
         own = ids.own_registrations(self._scope, service.consul_id, self._client)
         for older in own[1:]:
@@ -108,8 +114,12 @@ class Writer(BaseWriter):
         if service.request.shares_address and not self._catalog.separates:
             self._warn(f"Meta {EXCLUSIVE_KEY} has no effect until {_FINALIZE}")
 
-    async def _try_to_register(self, service: Service, keeps_checks: bool) -> None:
+    async def _try_to_register(
+        self, service: Service, keeps_checks: bool, *, must_be_new: bool = False
+    ) -> None:
         chosen = ids.id_to_register(self._scope, service, self._client)
+        if must_be_new and chosen.service_id != ids.plain_id(service.consul_id):
+            raise RegistrationChanged("the service has a derived id")
         before = self._catalog.registration(chosen.service_id)
         is_renamed = before is not None and before.name != service.request.name
         former = None if before is None or is_renamed else self._former(before)
@@ -122,6 +132,8 @@ class Writer(BaseWriter):
             separates=self._catalog.separates,
             last_holder=self._scope.last_holder(chosen.wanted),
         )
+        if must_be_new:
+            request = replace(request, expected=UNUSED_ID)
         holder = self._catalog.holder(chosen.service_id)
         if holder is not None and holder.name != request.name:
             await self._end_if_there(holder)  # An id cannot change its service.
@@ -406,17 +418,56 @@ class Writer(BaseWriter):
 
         ``read`` returns the entry, given the address that the node has so far.
         """
-        await self._catch_up()
-        known = self._known_record()
-        entry = read("" if known is None else known.host)
+        record = self._own_record()
+        entry = read(record.host) if record and record.host else None
+        if not (record and entry and await self._add_to_node(entry, record)):
+            await self._catch_up()
+            known = self._known_record()
+            if not (entry and record and known and known.host == record.host):
+                entry = read("" if known is None else known.host)
+            await self._write_entry(entry)
+        for sent in entry.checks:
+            if sent.consul_id:
+                owner = await self._service(sent.consul_id)
+                await self._set_status(owner, sent.finding)
+
+    async def _add_to_node(self, entry: CatalogEntry, record: Registration) -> bool:
+        """Register a new service of an unchanged node; False for any other entry.
+
+        That needs no barrier, which saves one of two round trips. The log checks that
+        the plain id is unused, and then the service can have no derived id either.
+        """
+        node, service = entry.node, entry.service
+        if (
+            service is None
+            or node.skips_update
+            or not node.address
+            or self._catalog.last_holder(ids.plain_id(service.consul_id))
+            or any(sent.consul_id != service.consul_id for sent in entry.checks)
+        ):
+            return False
+        described = records.described(node, self._rights.services(), record)
+        if not changes.is_same(replace(described, checks=record.checks), record):
+            return False
+        self._rights.permit(service.request.name)
+        try:
+            await self._try_to_register(service, keeps_checks=True, must_be_new=True)
+        except (RegistrationChanged, ServiceIdTaken):
+            return False
+        if self._catalog.registration(record.service_id) is not record:
+            await self._register_node(entry, ())  # This replica was behind.
+        await self._finish_registering(service)
+        return True
+
+    async def _write_entry(self, entry: CatalogEntry) -> None:
         by_service: dict[str, list[NamedCheck]] = {}
         for sent in entry.checks:
             by_service.setdefault(sent.consul_id, []).append(sent.check)
         service, of_node = entry.service, by_service.pop("", [])
-        own = [] if service is None else by_service.pop(service.consul_id, [])
         # Refuse before anything is written.
         if service is not None:
             self._rights.permit(service.request.name)
+            by_service.pop(service.consul_id, None)
         if of_node:
             self._need_machines("checks without ServiceID")
         for consul_id in by_service:
@@ -427,14 +478,9 @@ class Writer(BaseWriter):
             # First, so that a failing node never lists its new service.
             await self._register_node(entry, of_node)
         if service is not None:
-            request = replace(service.request, checks=tuple(own))
-            await self.register(Service(service.consul_id, request))
+            await self.register(service)
         for consul_id, named in by_service.items():
             await self.change_checks(consul_id, _adding(named))
-        for sent in entry.checks:
-            if sent.consul_id:
-                owner = await self._service(sent.consul_id)
-                await self._set_status(owner, sent.finding)
 
     async def _register_node(
         self, entry: CatalogEntry, checks: Sequence[NamedCheck]

@@ -6,7 +6,8 @@ from collections.abc import Coroutine
 import orjson
 import pytest
 
-from registry.catalog.commands import CheckExpiry, ExpireChecks, Register
+from registry.catalog.commands import CheckExpiry, Deregister, ExpireChecks, Register
+from registry.catalog.machines import record_id
 from registry.model import ServiceName
 from registry.protocols.consul import annotations
 from registry.protocols.consul.writing import changes, ids
@@ -142,6 +143,46 @@ async def test_a_replica_that_was_behind_leaves_no_second_registration() -> None
         await at_once(consul, earlier, consul.register(B, Check=TTL))
 
         assert consul.only().port == 80
+
+
+def on_node(name: str) -> object:
+    return {"Node": "n1", "Address": B, "Service": {"Service": name, "Port": 80}}
+
+
+async def test_a_new_service_of_a_known_node_takes_one_round_trip() -> None:
+    async with consul_api(is_finalized=True) as consul:
+        await consul.ok("catalog/register", on_node("db"))
+        barriers, index = consul.api.consensus.barriers, consul.catalog.index
+        await consul.ok("catalog/register", on_node("web"))
+
+        assert consul.api.consensus.barriers == barriers
+        assert consul.catalog.index == index + 1
+
+
+async def test_a_replica_that_missed_the_end_of_a_node_registers_it_again() -> None:
+    unseen = Deregister(service_id=record_id("n1", ["*"]), at_ms=1)
+    async with consul_api(is_finalized=True) as consul:
+        await consul.ok("catalog/register", on_node("db"))
+        request = consul.ok("catalog/register", on_node("web"))
+        await at_once(consul, consul.api.cases.propose(unseen), request)
+
+        assert consul.catalog.machine_records("n1")
+        assert consul.only().host == B
+
+
+async def test_a_replica_that_missed_a_private_id_of_a_node_keeps_that_id() -> None:
+    plain, private = ids.plain_id("web"), ids.private_id("web", ids.Client(node="n1"))
+    unseen = [
+        Register(ServiceName("web"), A, 79, service_id=plain, at_ms=1, ttl_seconds=0),
+        Register(ServiceName("web"), B, 79, service_id=private, at_ms=1, ttl_seconds=0),
+        Deregister(service_id=plain, at_ms=1),
+    ]
+    async with consul_api(is_finalized=True) as consul:
+        await consul.ok("catalog/register", on_node("db"))
+        request = consul.ok("catalog/register", on_node("web"))
+        await at_once(consul, *map(consul.api.cases.propose, unseen), request)
+
+        assert (consul.only().service_id, consul.only().port) == (private, 80)
 
 
 async def test_a_service_that_moves_leaves_nothing_that_passes() -> None:
