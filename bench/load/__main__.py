@@ -14,7 +14,7 @@ import msgspec
 
 from bench import stopping
 from bench.load import wrk
-from bench.load.closed import run_closed
+from bench.load.closed import ClosedLoop, run_closed
 from bench.load.cores import pin_self
 from bench.load.meter import CpuMeter
 from bench.load.open import run_open
@@ -28,6 +28,9 @@ def main() -> int:
     """Read the load, wait for the word, run it, tell the result."""
     load = msgspec.json.decode(sys.stdin.readline(), type=Load)
     pin_self(load.core)
+    warm = ClosedLoop(load) if load.is_warm else None
+    if warm:
+        warm.warm_up()
     gc.freeze()
     gc.disable()
     sys.stdout.write(READY)
@@ -35,7 +38,7 @@ def main() -> int:
     if sys.stdin.readline() != GO:
         return 0  # its parent has ended
     meter = CpuMeter([os.getpid()])
-    result = _run(load)
+    result = warm.run(load.seconds) if warm else _run(load)
     own_s = meter.wanted_s() or 0.0
     result = msgspec.structs.replace(result, wanted_s=own_s + result.wanted_s)
     sys.stdout.write(msgspec.json.encode(result).decode() + "\n")

@@ -11,6 +11,7 @@ from bench.load.spec import Load, Result
 from bench.load.tally import Tally
 
 LOOK_S = 0.02
+WARM_UP_S = 0.2
 # How long an answer is waited for when the time is over.
 LAST_S = 10.0
 
@@ -60,6 +61,11 @@ class ClosedLoop:
             rate_by_second=tally.rate_by_second(now_s - began_s),
             generator="ours",
         )
+
+    def warm_up(self) -> None:
+        """Open all connections and use them for a moment."""
+        self._idle += self._connections.connect(time.perf_counter())
+        self.run(WARM_UP_S)
 
     def close(self) -> None:
         """End all connections."""

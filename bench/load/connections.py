@@ -6,12 +6,13 @@ layer between the socket and the clock would be measured as well.
 
 import select
 import socket
+import ssl
 import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
-from urllib.parse import urlsplit
 
 from bench.load.answers import finished
+from bench.load.sockets import connect
 
 CONNECT_S = 1.0
 # Between attempts to reach a server that does not listen.
@@ -64,8 +65,7 @@ class Connections:
     """
 
     def __init__(self, urls: Sequence[str], count: int) -> None:
-        parts = [urlsplit(url) for url in urls]
-        self._addresses = [(p.hostname or "", p.port or 80) for p in parts]
+        self._urls = urls
         self._poll = _Poll()
         self._open: dict[int, Connection] = {}
         self._lost = [Connection(n % len(urls)) for n in range(count)]
@@ -78,13 +78,10 @@ class Connections:
         for connection in [c for c in self._lost if c.again_at_s <= now_s]:
             connection.sent_at_s = 0.0
             try:
-                sock = socket.create_connection(
-                    self._addresses[connection.address], CONNECT_S
-                )
+                sock = connect(self._urls[connection.address], CONNECT_S)
             except OSError:
                 self._postpone(connection)
                 continue
-            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             sock.setblocking(False)
             connection.sock, connection.data = sock, b""
             self._lost.remove(connection)
@@ -116,7 +113,7 @@ class Connections:
             assert sock is not None
             try:
                 data = sock.recv(CHUNK_BYTES)
-            except BlockingIOError:
+            except (BlockingIOError, ssl.SSLWantReadError):
                 continue
             except OSError:
                 data = b""
@@ -154,4 +151,4 @@ class Connections:
 
     def _postpone(self, connection: Connection) -> None:
         connection.again_at_s = time.perf_counter() + AGAIN_S
-        connection.address = (connection.address + 1) % len(self._addresses)
+        connection.address = (connection.address + 1) % len(self._urls)

@@ -1,7 +1,9 @@
 """Blocking connections to a server, with TLS if its URL says so."""
 
+import select
 import socket
 import ssl
+import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from urllib.parse import urlsplit
@@ -11,11 +13,16 @@ from bench.load.answers import finished
 ANSWER_S = 30.0
 # More than a TLS record, so a read leaves nothing behind that epoll cannot see.
 CHUNK_BYTES = 64 * 1024
+LOOK_EVERY_S = 0.001
+LOOKED_AT_ONCE = 100
+# Given the choice, Consul agrees on a curve that costs it 20 ms for each handshake.
+CURVE = "prime256v1"
 
 # Only servers that the benchmark has started have TLS, so it verifies no certificate.
 _TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 _TLS.check_hostname = False
 _TLS.verify_mode = ssl.CERT_NONE
+_TLS.set_ecdh_curve(CURVE)
 
 
 class RequestFailed(Exception):
@@ -48,6 +55,22 @@ def receive(sock: socket.socket) -> bytes:
     if not is_success:
         raise RequestFailed(f"answered {data[:600]!r}")
     return data
+
+
+def wait_readable(sockets: Sequence[socket.socket]) -> None:
+    """Wait until all sockets have data, without reading it. Raises RequestFailed.
+
+    This never blocks on a socket, so a server does not pay for waking this process.
+    """
+    until_s = time.monotonic() + ANSWER_S
+    for start in range(0, len(sockets), LOOKED_AT_ONCE):
+        group, poll = sockets[start : start + LOOKED_AT_ONCE], select.poll()
+        for sock in group:
+            poll.register(sock, select.POLLIN)
+        while len(poll.poll(0)) < len(group):
+            if time.monotonic() > until_s:
+                raise RequestFailed("left requests unanswered")
+            time.sleep(LOOK_EVERY_S)
 
 
 def ask_all(url: str, requests: Sequence[bytes], at_once: int = 32) -> list[bytes]:

@@ -22,6 +22,8 @@ class Load(msgspec.Struct, frozen=True):
     core: int | None = None
     # An open loop that leaves its core to others, and may be a millisecond late.
     is_patient: bool = False
+    # A closed loop that opens and uses its connections before the turn. wrk cannot.
+    is_warm: bool = False
     # More open loops in the same process: on one core two would disturb each other.
     beside: "tuple[Load, ...]" = ()
 

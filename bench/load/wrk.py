@@ -15,6 +15,7 @@ from pathlib import Path
 import msgspec
 
 from bench.load.meter import CpuMeter
+from bench.load.sockets import CURVE
 from bench.load.spec import Load, Result
 from bench.load.stream import DIGITS, NUMBER
 
@@ -22,6 +23,16 @@ from bench.load.stream import DIGITS, NUMBER
 DEADLINE_S = 30.0
 LOOK_S = 0.02
 SAID = "bench: "
+# wrk has no option for the curve of TLS.
+OPENSSL_CONF = f"""
+openssl_conf = init
+[init]
+ssl_conf = ssl
+[ssl]
+system_default = tls
+[tls]
+Groups = {CURVE}
+"""
 REPORT = """
 done = function(summary, latency, requests)
   local e = summary.errors
@@ -101,8 +112,11 @@ def _start(
     url: str, script: Path, connections: int, seconds: float
 ) -> subprocess.Popen[str]:
     command = ["wrk", "-t1", f"-c{connections}", f"-d{max(1, round(seconds))}s"]
+    tls = script.with_suffix(".cnf")
+    tls.write_text(OPENSSL_CONF)
     return subprocess.Popen(
         [*command, "-s", str(script), url],
+        env=os.environ | {"OPENSSL_CONF": str(tls)},
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,

@@ -1,4 +1,4 @@
-"""A running Consul: `--consul URL`, with commas between several.
+"""Consul: three servers that are started here, or running ones (`--consul URL,URL`).
 
 Reads are those that any server answers by itself (``stale``) and that leave out what
 is not healthy (``passing``), as ours do. A registration goes to the catalog: what goes
@@ -6,16 +6,43 @@ to an agent arrives there later.
 """
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Any
+from uuid import uuid4
 
 import orjson
 
+from bench.load.answers import body_of
+from bench.load.sockets import ask, try_ask
 from bench.load.stream import request
-from bench.peers.peer import BODY, NotHere, Peer, Server, Setting
+from bench.peers.clients import ConsulClient
+from bench.peers.peer import BODY, SECURED, TEAM, NotHere, Peer, Server, Setting
+from bench.peers.processes import (
+    READY_S,
+    certificate,
+    ports,
+    process,
+    program,
+    wait_answers,
+)
 from bench.peers.url import answered, split
+from tests.clients.running import INSTALLED
+from tests.support.processes.ports import LOOPBACK
+from tests.support.processes.waiting import wait_until
 
 NAME = "consul"
 OK = 200
+# Where `make install-clients` puts it.
+PROGRAM = str(INSTALLED / "conda" / "bin" / NAME)
+SERVERS = 3
+# The rights of our own secured cluster's token; `leader` needs the last line.
+RULES = f"""
+service_prefix "{TEAM}" {{ policy = "write" }}
+node_prefix "node-{TEAM}" {{ policy = "write" }}
+node_prefix "" {{ policy = "read" }}
+agent_prefix "" {{ policy = "read" }}
+"""
 
 
 class ConsulWords:
@@ -48,11 +75,111 @@ class ConsulWords:
 
 @contextmanager
 def consul(setting: Setting) -> Iterator[Peer]:
-    """Measure what runs at the URL. It is not started here."""
+    """Measure the running servers, or start the program, that the user has named."""
     if NAME not in setting.named:
         raise NotHere(f"{NAME}: no --consul URL was given")
+    if ":" not in setting.named[NAME]:
+        with cluster(setting) as started:
+            yield started
+        return
     urls = split(NAME, setting.named[NAME])
     for url in urls:
         if answered(NAME, url, "/v1/status/leader").status != OK:
             raise NotHere(f"{NAME}: {url} answers, but is no Consul")
     yield Peer(NAME, tuple(Server(url) for url in urls), ConsulWords())
+
+
+@contextmanager
+def cluster(setting: Setting, *, is_secured: bool = False) -> Iterator[Peer]:
+    """Run three durable servers; secured ones have ACLs, and TLS for their clients."""
+    binary = program(setting, NAME, on_path=PROGRAM)
+    name, scheme = (NAME + SECURED, "https") if is_secured else (NAME, "http")
+    folder = setting.own_folder(f"{NAME}-{scheme}")
+    master = str(uuid4()) if is_secured else ""
+    security = _security(folder, master) if is_secured else {}
+    with ExitStack() as stack:
+        api, rpc, gossip = (stack.enter_context(ports(SERVERS)) for _ in range(3))
+        servers = []
+        for n in range(SERVERS):
+            own = folder / f"n{n}"
+            own.mkdir()
+            listening = {scheme: api[n], "server": rpc[n], "serf_lan": gossip[n]}
+            file = own / "consul.json"
+            file.write_bytes(orjson.dumps(_config(own, listening, gossip) | security))
+            command = [binary, "agent", f"-config-file={file}"]
+            pid = stack.enter_context(process(name, command, own, setting.cores))
+            url = wait_answers(name, pid, api[n], "/v1/status/leader", own, scheme)
+            servers.append(Server(url, (pid,)))
+        admin = ConsulClient(master)
+        wait_until(
+            lambda: all(_is_ready(one.url, admin) for one in servers),
+            "Consul's servers",
+            deadline_s=READY_S,
+        )
+        token = _team_token([one.url for one in servers], admin) if is_secured else ""
+        yield Peer(name, tuple(servers), ConsulWords(), token=token)
+
+
+def leader(peer: Peer) -> str:
+    """Return the URL of the server that leads now."""
+    asking = ConsulClient(peer.token).request("GET", "/v1/agent/self")
+    stats = {url: _json(url, asking)["Stats"]["consul"] for url in peer.urls}
+    return next(url for url in peer.urls if stats[url]["leader"] == "true")
+
+
+def _config(
+    folder: Path, listening: dict[str, int], gossip: list[int]
+) -> dict[str, object]:
+    return {
+        "server": True,
+        "bootstrap_expect": SERVERS,
+        "node_name": folder.name,
+        "data_dir": str(folder / "data"),
+        "bind_addr": LOOPBACK,
+        "client_addr": LOOPBACK,
+        "ports": dict.fromkeys(("http", "dns", "grpc", "serf_wan"), -1) | listening,
+        "retry_join": [f"{LOOPBACK}:{port}" for port in gossip],
+        "retry_interval": "1s",
+        # All clients have one address.
+        "limits": {"http_max_conns_per_client": 4_000},
+        "disable_update_check": True,
+        "log_level": "warn",
+    }
+
+
+def _security(folder: Path, master: str) -> dict[str, object]:
+    files = certificate(folder)
+    tokens = {"master": master, "agent": master}
+    return {
+        "cert_file": str(files.cert_file),
+        "key_file": str(files.key_file),
+        "primary_datacenter": "dc1",
+        "acl": {"enabled": True, "default_policy": "deny", "tokens": tokens},
+    }
+
+
+def _is_ready(url: str, admin: ConsulClient) -> bool:
+    answer = try_ask(url, admin.read("consul"))
+    return answer is not None and len(orjson.loads(body_of(answer))) == SERVERS
+
+
+def _team_token(urls: list[str], admin: ConsulClient) -> str:
+    def wait_all_answer(asking: bytes) -> None:
+        wait_until(
+            lambda: all(try_ask(url, asking) for url in urls),
+            "Consul's ACLs",
+            deadline_s=READY_S,
+        )
+
+    # Servers start with legacy ACLs, which have no policies.
+    wait_all_answer(admin.request("GET", "/v1/acl/policies"))
+    policy = {"Name": "team", "Rules": RULES}
+    ask(urls[0], admin.request("PUT", "/v1/acl/policy", policy))
+    minting = admin.request("PUT", "/v1/acl/token", {"Policies": [{"Name": "team"}]})
+    token: str = _json(urls[0], minting)["SecretID"]
+    wait_all_answer(ConsulClient(token).request("GET", "/v1/agent/self"))
+    return token
+
+
+def _json(url: str, asking: bytes) -> Any:
+    return orjson.loads(body_of(ask(url, asking)))

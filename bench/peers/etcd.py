@@ -10,10 +10,10 @@ from contextlib import ExitStack, contextmanager
 
 import orjson
 
+from bench.load.sockets import try_ask
 from bench.load.stream import NUMBER, request
 from bench.peers.peer import BODY, NotHere, Opening, Peer, Server, Setting
-from bench.peers.processes import ports, process, program, wait_answers
-from tests.support.processes.http import ask
+from bench.peers.processes import certificate, ports, process, program, wait_answers
 from tests.support.processes.ports import LOOPBACK
 from tests.support.processes.waiting import wait_until
 
@@ -72,11 +72,15 @@ def _encoded(key: str) -> str:
     return base64.b64encode(key.encode()).decode()
 
 
-def _opening(name: str, times: tuple[str, ...]) -> Opening:
+def _opening(name: str, times: tuple[str, ...], scheme: str = "http") -> Opening:
     @contextmanager
     def opened(setting: Setting) -> Iterator[Peer]:
         binary = program(setting, name, on_path=setting.named.get(NAME, NAME))
         folder = setting.own_folder(name)
+        tls = []
+        if scheme == "https":
+            files = certificate(folder)
+            tls = [f"--cert-file={files.cert_file}", f"--key-file={files.key_file}"]
         with ports(2 * MEMBERS) as taken, ExitStack() as stack:
             clients, peers = taken[:MEMBERS], taken[MEMBERS:]
             listed = ",".join(
@@ -90,20 +94,21 @@ def _opening(name: str, times: tuple[str, ...]) -> Opening:
                     binary,
                     f"--name=n{n}",
                     f"--data-dir={own / 'data'}",
-                    f"--listen-client-urls=http://{LOOPBACK}:{client}",
-                    f"--advertise-client-urls=http://{LOOPBACK}:{client}",
+                    f"--listen-client-urls={scheme}://{LOOPBACK}:{client}",
+                    f"--advertise-client-urls={scheme}://{LOOPBACK}:{client}",
                     f"--listen-peer-urls=http://{LOOPBACK}:{peer}",
                     f"--initial-advertise-peer-urls=http://{LOOPBACK}:{peer}",
                     f"--initial-cluster={listed}",
                     "--initial-cluster-state=new",
                     "--log-level=warn",
                     *times,
+                    *tls,
                 ]
                 pids.append(
                     stack.enter_context(process(name, command, own, setting.cores))
                 )
             urls = [
-                wait_answers(name, pid, port, "/version", folder / f"n{n}")
+                wait_answers(name, pid, port, "/version", folder / f"n{n}", scheme)
                 for n, (port, pid) in enumerate(zip(clients, pids, strict=True))
             ]
             _wait_led(name, urls[0])
@@ -124,12 +129,10 @@ def _wait_led(name: str, url: str) -> None:
 
 def _is_led(url: str) -> bool:
     """Whether it answers what needs a leader."""
-    try:
-        reply = ask(url, "/v3/kv/range", method="POST", body={"key": _encoded("any")})
-    except OSError:
-        return False
-    return reply.status == 200
+    body = orjson.dumps({"key": _encoded("any")})
+    return try_ask(url, request("POST", "/v3/kv/range", body)) is not None
 
 
 etcd = _opening(NAME, ())
 etcd_fast = _opening(FAST, FAST_TIMES)
+etcd_tls = _opening("etcd with TLS", (), "https")

@@ -8,15 +8,18 @@ from pathlib import Path
 from shutil import which
 
 from bench.load.cores import pin
+from bench.load.sockets import try_ask
+from bench.load.stream import request
 from bench.peers.peer import NotHere, Setting
 from cluster.links.settings import Tls
 from tests.integration.links.certificates import Authority
-from tests.support.processes.http import try_ask
 from tests.support.processes.ports import LOOPBACK, ReservedPorts
 from tests.support.processes.replica import TOP, environment
 from tests.support.processes.waiting import wait_until
 
 END_S = 15.0
+# Then a server is killed: its data is thrown away in any case.
+GRACE_S = 2.0
 READY_S = 60.0
 SHOWN_BYTES = 500
 
@@ -67,6 +70,8 @@ def process(
                 stdin=subprocess.DEVNULL,
                 stdout=words,
                 stderr=subprocess.STDOUT,
+                # Linux shares the cores among sessions, and each replica has its own.
+                start_new_session=True,
             )
         except OSError as error:
             raise NotHere(f"{name}: it cannot be started ({error})") from error
@@ -76,20 +81,22 @@ def process(
     finally:
         started.terminate()
         try:
-            started.wait(END_S)
+            started.wait(GRACE_S)
         except subprocess.TimeoutExpired:
             started.kill()
             started.wait(END_S)
 
 
-def wait_answers(name: str, pid: int, port: int, path: str, folder: Path) -> str:
-    """Wait until a server answers; return its URL. NotHere shows its last words."""
-    url = f"http://{LOOPBACK}:{port}"
+def wait_answers(
+    name: str, pid: int, port: int, path: str, folder: Path, scheme: str = "http"
+) -> str:
+    """Wait for a server's 2xx; return its URL. NotHere shows its last words."""
+    url = f"{scheme}://{LOOPBACK}:{port}"
 
     def is_answering() -> bool:
         if _has_ended(pid):
             raise NotHere(f"{name}: it ended at once{_last_words(folder)}")
-        return try_ask(url, path) is not None
+        return try_ask(url, request("GET", path)) is not None
 
     try:
         wait_until(is_answering, f"an answer at {path}", deadline_s=READY_S)

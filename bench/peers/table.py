@@ -7,6 +7,7 @@ from functools import partial
 from bench.peers.consul import consul
 from bench.peers.coredns import coredns
 from bench.peers.etcd import etcd, etcd_fast
+from bench.peers.eureka import eureka
 from bench.peers.idle import idle
 from bench.peers.nginx import nginx
 from bench.peers.ours import NAME as OURS
@@ -25,6 +26,7 @@ PEERS: Mapping[str, Opening] = {
     "etcd fast": etcd_fast,
     "seed": seed,
     "consul": consul,
+    "eureka": eureka,
     "coredns": coredns,
 }
 

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from bench.load import cores, wrk
+from bench.peers import consul, eureka
 from bench.peers.versions import among
 from bench.runs.results import Made
 
@@ -23,6 +24,8 @@ def made(
     versions = {
         name: version(named.get(name, name), ask) for name, ask in VERSIONS.items()
     }
+    versions[consul.NAME] = version(named.get(consul.NAME, consul.PROGRAM), "version")
+    versions[eureka.NAME] = eureka.version()
     for name, given in among(named).items():
         versions[name] = given if Path(given).expanduser().is_dir() else commit(given)
     return Made(

@@ -43,6 +43,8 @@ class Side(msgspec.Struct, frozen=True):
     requests: tuple[bytes, ...]
     # Whether its CPU time counts without what it uses while idle.
     is_idle_taken_off: bool = False
+    # See ``Load``.
+    is_warm: bool = False
 
 
 class Pace(msgspec.Struct, frozen=True):
@@ -55,12 +57,16 @@ class Pace(msgspec.Struct, frozen=True):
 
 
 def pace(
-    stage: Stage, *, connections: int = 64, rate_per_s: float | None = None
+    stage: Stage,
+    *,
+    connections: int = 64,
+    rate_per_s: float | None = None,
+    seconds: float = 2.0,
 ) -> Pace:
     """Return the pace of a stage: usually five turns of 2 s; if quick, one of 1 s."""
     if stage.quick:
         return Pace(1, 1.0, connections, rate_per_s)
-    return Pace(stage.turns or 5, 2.0, connections, rate_per_s)
+    return Pace(stage.turns or 5, seconds, connections, rate_per_s)
 
 
 def setting(stage: Stage, wanted: frozenset[int] = ONE_CORE) -> Setting:
@@ -210,6 +216,7 @@ def load_of(side: Side, wanted: Pace, *, beside: tuple[Load, ...] = ()) -> Load:
         seconds=wanted.seconds,
         rate_per_s=wanted.rate_per_s,
         core=cores.LOAD,
+        is_warm=side.is_warm,
         beside=beside,
     )
 

@@ -45,12 +45,12 @@ def wait_listed(peer: Peer, request: bytes, names: Sequence[str]) -> None:
 
 
 def heartbeats(
-    stage: Stage, urls: Sequence[str], client: Client, prefix: str
+    stage: Stage, urls: Sequence[str], client: Client, prefix: str, size: int = BEATING
 ) -> list[bytes]:
     """Register the same instances at each of ``urls``; return their heartbeats."""
     instances = [
         (f"{prefix}-{number // PER_SERVICE}", next(_hosts))
-        for number in range(QUICK_BEATING if stage.quick else BEATING)
+        for number in range(QUICK_BEATING if stage.quick else size)
     ]
     registering = [client.register(*one) for one in instances]
     answers = [ask_all(url, registering) for url in urls][-1]
