@@ -40,7 +40,7 @@ from registry.catalog.commands import (
 )
 from registry.catalog.event_log import CatalogEvent, EventLog
 from registry.catalog.limits import LIMITS, Limits
-from registry.catalog.new_instances import may_be_plain, register_new
+from registry.catalog.new_instances import is_register, register_new
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.state import State
 from registry.catalog.views import Catalog
@@ -193,7 +193,7 @@ class CatalogMachine:
         command that is left without an outcome.
         """
         while (place := len(answered)) < len(commands):
-            if may_be_plain(commands[place]):
+            if is_register(commands[place]):
                 answered += register_new(self._state, position, commands, place)
                 if (place := len(answered)) == len(commands):
                     return

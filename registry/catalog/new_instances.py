@@ -16,7 +16,7 @@ import msgspec
 from registry.addresses import canonical_host
 from registry.catalog import outcomes
 from registry.catalog.cause_texts import REGISTERED
-from registry.catalog.commands import SCHEMA, Key
+from registry.catalog.commands import SCHEMA, UNUSED_ID, Key
 from registry.catalog.indexes import host_value
 from registry.catalog.interning import (
     decoded_metadata,
@@ -25,12 +25,15 @@ from registry.catalog.interning import (
     shared_seconds,
     shared_tags,
 )
+from registry.catalog.limits import MAX_OUTPUT_LENGTH
+from registry.catalog.named_checks import shown_status
 from registry.catalog.outcomes import Code, Outcome
-from registry.catalog.records import POSITION_BITS, Lease, Slot
+from registry.catalog.records import POSITION_BITS, Lease, SeparateSlot, Slot, When
 from registry.catalog.state import State
 from registry.model import (
     Check,
     Instance,
+    NamedCheck,
     Registration,
     ServiceId,
     ServiceName,
@@ -72,15 +75,20 @@ class _PlainRegister(
     initial_status: Status = Status.HEALTHY
     exclusive: bool = False
     origin: str = ""
+    is_separate: bool = False
+    # The following are understood only in a separate registration.
+    checks: tuple[NamedCheck, ...] = ()
+    annotations: tuple[tuple[str, str], ...] = ()
+    machine: tuple[str, ...] = ()
+    expected: int = -1
 
 
 _decode = msgspec.msgpack.Decoder(_PlainRegister).decode
 
 
-def may_be_plain(command: bytes) -> bool:
-    """Rule out most other commands, at a fraction of the cost of decoding."""
-    is_register = command.startswith(_TAG, 3) or command.startswith(_TAG, 1)
-    return is_register and command.find(b"\xabannotations") < 0
+def is_register(command: bytes) -> bool:
+    """Tell a Register from other commands, at a fraction of the cost of decoding."""
+    return command.startswith(_TAG, 3) or command.startswith(_TAG, 1)
 
 
 def register_new(
@@ -95,7 +103,7 @@ def register_new(
     room = state.limits.registrations - len(leases)
     room_bytes = state.limits.bytes - state.bytes
     healthy, index = Status.HEALTHY, position >> POSITION_BITS
-    blocked, keeps_origins = state.machines.blocking.entries, state.separates
+    blocked, separates = state.machines.blocking.entries, state.separates
     position += first
     keys: list[Key] = []
     transitions: list[tuple[ServiceName, Transition]] = []
@@ -110,6 +118,12 @@ def register_new(
             break
         name, host, port = key = (service.name, shared_host(sent.host), sent.port)
         size_bytes = len(command)
+        if sent.is_separate:
+            size_bytes += len(sent.checks) * MAX_OUTPUT_LENGTH
+            if blocked or not separates or sent.expected not in (-1, 0, UNUSED_ID):
+                break
+        elif sent.checks or sent.annotations or sent.machine or sent.expected != -1:
+            break
         if (
             key in slots
             or service_id in leases
@@ -135,7 +149,11 @@ def register_new(
             sent.weight,
             intern(sent.version),
             sent.check and shared_check(sent.check),
-            origin=shared_host(sent.origin) if sent.origin and keeps_origins else "",
+            sent.checks,
+            sent.annotations,
+            sent.is_separate,
+            machine=sent.machine and tuple(map(shared_host, sent.machine)),
+            origin=shared_host(sent.origin) if sent.origin and separates else "",
             service_id=service_id,
             generation=position,
             registered_at_ms=at_ms,
@@ -143,15 +161,20 @@ def register_new(
             initial_status=healthy if sent.schema < 2 else status,
         )
         leases[service_id] = Lease(registration, position, at_ms, size_bytes)
-        slots[key] = Slot(key, (service_id,), status, REGISTERED, at_ms)
-        service.shown[key] = Instance(registration, status, REGISTERED, at_ms, 1, at_ms)
+        if sent.is_separate:
+            shown = _separate(state, key, registration, status)
+            status = shown.status
+        else:
+            slots[key] = Slot(key, (service_id,), status, REGISTERED, at_ms)
+            shown = Instance(registration, status, REGISTERED, at_ms, 1, at_ms)
+        service.shown[key] = shown
         service.index, service.view = index, None
         if status is healthy:
             service.healthy += 1
             state.healthy += 1
         after = status._value_
         noted = Transition(
-            position, at_ms, service_id, host, port, "", after, REGISTERED
+            position, at_ms, service_id, host, port, "", after, shown.cause
         )
         transitions.append((name, noted))
         keys.append(key)
@@ -166,3 +189,20 @@ def register_new(
     state.changed += keys
     done, encode = Code.OK, outcomes.encode
     return [encode(Outcome(done, p)) for p in range(position - len(keys), position)]
+
+
+def _separate(state: State, key: Key, new: Registration, status: Status) -> Instance:
+    """Store the slot, results and indexes of a separate registration."""
+    service_id, at_ms, cause = new.service_id, new.registered_at_ms, REGISTERED
+    if new.checks:
+        when = When(new.generation, at_ms)
+        status, cause = state.begin_results(new, None, None, status, cause, when)
+    slot = state.slots[key] = SeparateSlot(key, (service_id,), status, cause, at_ms)
+    if results := state.results.entries.get(service_id, ()):
+        status, cause, _ = shown_status(slot, new, results)
+    state.substitutes.add(new)
+    state.annotated.add(new)
+    if new.machine:
+        state.machines.guests.add(new)
+    state.changed_separately.append((*key, service_id))
+    return Instance(new, status, cause, at_ms, 1, at_ms, None, results)

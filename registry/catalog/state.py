@@ -289,7 +289,7 @@ class State:
             for other in ids:
                 self.bodies.pop(other, None)
         if registration.checks or former is not None:
-            status, cause = self._begin_results(
+            status, cause = self.begin_results(
                 registration, former, slot, status, cause, when
             )
         since_ms = when.at_ms
@@ -304,7 +304,7 @@ class State:
             if instance_key(former.registration) != own:
                 self._leave(former.registration, when, ELSEWHERE)
 
-    def _begin_results(
+    def begin_results(
         self,
         registration: Registration,
         former: Lease | None,

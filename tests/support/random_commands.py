@@ -58,6 +58,7 @@ class RandomCommands:
         self._kinds = {
             self._register: 8,
             self._register_new: 3,
+            self._register_separate: 2,
             self._record: 1.5,
             self._deregister: 2,
             self._renew: 3,
@@ -114,6 +115,12 @@ class RandomCommands:
             check=self._pick((None, Check(path="/health"))),
             initial_status=self._pick(OWN_STATUSES[:3]),
             origin=self._pick(("", "10.0.0.7")),
+        )
+
+    def _register_separate(self) -> commands.Register:
+        new = self._register_new()
+        return replace(
+            self._register(), service_id=new.service_id, port=new.port, is_separate=True
         )
 
     def _register(self) -> commands.Register:

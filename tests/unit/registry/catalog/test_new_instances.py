@@ -10,11 +10,12 @@ from cluster.ledger import INTERNAL_REFUSAL
 from registry.catalog import commands as c
 from registry.catalog.limits import LIMITS
 from registry.catalog.machine import CatalogMachine
-from registry.catalog.new_instances import may_be_plain, register_new
+from registry.catalog.new_instances import is_register, register_new
 from registry.model import Check, NamedCheck, Status
 from tests.formats.catalog_samples import as_released
 from tests.support.catalog_driver import OnEvents
 from tests.support.oracles import catalog_invariants
+from tests.support.random_commands import CHECKS, MACHINES
 
 HOSTS = ("a", "A", "10.0.0.1", "fd00::a", "[fd00::a]", "FD00:0::a", "fe80::1%Eth0")
 METADATA = ({}, {"a": 1}, {"a": 1.0}, {"a": True, "b": "x" * 600}, {"bad": [1]})
@@ -54,6 +55,17 @@ def _command(random: Random, position: int) -> bytes:
         initial_status=pick((Status.HEALTHY, Status.STARTING)),
         exclusive=random.random() < 0.05,
     )
+    if random.random() < 0.3:
+        return encode(
+            msgspec.structs.replace(
+                command,
+                is_separate=random.random() < 0.9,
+                checks=tuple(random.sample(CHECKS, pick((0, 1, 2)))),
+                annotations=pick(((), (("consul.node", "N"), ("stands_for", "id")))),
+                machine=pick(((), *MACHINES)),
+                expected=pick((-1, 0, 0, c.UNUSED_ID, 512)),
+            )
+        )
     is_released = not command.checks and random.random() < 0.3
     return as_released(command) if is_released else encode(command)
 
@@ -75,9 +87,9 @@ class Replica(CatalogMachine):
         self.listen(OnEvents(self.heard.append))
 
     def all_of(self, index, answered):
-        changed = list(self.state.changed)
+        changed = dict.fromkeys([*self.state.changed, *self.state.changed_separately])
         self.applied(index)
-        return answered, changed, self.heard, list(self.snapshot())
+        return answered, list(changed), self.heard, list(self.snapshot())
 
     def as_batch(self, index, commands):
         answered = []
@@ -132,7 +144,7 @@ def test_usual_registrations_of_this_and_the_released_version_are_a_batch(writte
     usual = (_new(2), _new(3, health_endpoint="/health", metadata={"a": 1}), _new(1))
     entry = [written(command) for command in usual]
 
-    assert all(map(may_be_plain, entry))
+    assert all(map(is_register, entry))
     assert len(register_new(machine.state, 512, entry, 0)) == 2
 
 
