@@ -64,7 +64,10 @@ PLANTED: dict[str, list[tuple[str, str]]] = {
         ("registry/http/reading/x.py", "from registry.http.access import rules"),
         ("registry/http/access/x.py", "from registry.http.connections import limits"),
         ("registry/http/x.py", ""),
-        ("registry/protocols/native/rules.py", "import registry.protocols.native.fast"),
+        (
+            "registry/protocols/native/rules.py",
+            "import registry.protocols.native.hints",
+        ),
     ],
     "protocols_stand_apart": [
         ("registry/protocols/consul/x.py", "import registry.protocols.native.rules"),

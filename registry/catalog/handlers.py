@@ -462,6 +462,7 @@ def _set_result(
     results = (*results[:place], result, *results[place + 1 :])
     state.results.update(registration.service_id, results)
     if now is former.state and (output == former.output or now is CheckState.PASSING):
+        state.quiet_outputs += output != former.output
         if registration.name:
             state.note_renewal(registration)
         else:

@@ -141,6 +141,8 @@ class State:
         self.changed: list[Key] = []
         self.changed_separately: list[InstanceKey] = []
         self.changed_policies: list[ServiceName] = []
+        # See ``Catalog.quiet_outputs``. It is not stored.
+        self.quiet_outputs = 0
         self.names = SortedNames()
 
     @property

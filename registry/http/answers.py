@@ -1,14 +1,17 @@
 """Builds the answers of any protocol: JSON bodies, their age, and their ETags."""
 
+import asyncio
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Hashable, Sequence
 from typing import cast
 
+import msgspec
 from aiohttp import web
 from aiohttp.abc import AbstractStreamWriter
 from aiohttp.http_writer import StreamWriter
 from aiohttp.payload import Payload
 
+from registry.http.request import PlainRequest, Request
 from registry.services.discovery import Provenance
 
 NODE_HEADER = "X-Registry-Node"
@@ -20,6 +23,72 @@ UNMATCHED = "unmatched"
 # A larger body is sent in pieces, which are never copied into one.
 JOINED_BYTES = 256 * 1024
 _ENCODING = re.compile(r'-(?:gzip|br)"$')
+
+Headers = tuple[tuple[str, str], ...]
+JSON_TYPE = ("Content-Type", "application/json")
+
+
+class Source(msgspec.Struct, frozen=True):
+    """How the fast path can answer a read again, without its handler and the guard.
+
+    The read must depend only on its target, its client's token and the headers in
+    ``Mount.varying``. The fast path calls ``render`` at least once in each second.
+    """
+
+    # Reads with equal keys have the same answer.
+    key: Hashable
+    # Returns a value that changes with the answer; None: each answer differs.
+    version: Callable[[], Hashable]
+    # Returns the present answer with status 200; None: only the handler can.
+    render: Callable[[], "Reply | None"]
+
+
+class Reply(msgspec.Struct, gc=False):
+    """An answer that costs far less than aiohttp's response."""
+
+    status: int = 200
+    headers: Headers = ()
+    # A large one is in pieces: see ``body_of``.
+    body: bytes | Sequence[bytes] = b""
+    source: Source | None = None
+
+    @staticmethod
+    def of(response: web.StreamResponse) -> "Reply":
+        """Convert a response that is no stream."""
+        body = cast(web.Response, response).body or b""
+        pieces = body.pieces if isinstance(body, PiecesPayload) else cast(bytes, body)
+        return Reply(response.status, tuple(response.headers.items()), pieces)
+
+    def response(self) -> web.Response:
+        """Convert it for aiohttp."""
+        body = self.body if isinstance(self.body, bytes) else PiecesPayload(self.body)
+        return web.Response(status=self.status, headers=self.headers, body=body or None)
+
+
+class Held(msgspec.Struct, frozen=True):
+    """In place of an answer: call the handler again after a change, or after a time.
+
+    When the time is over, the request has ``HAS_WAITED`` and must be answered.
+    """
+
+    # Requests with equal keys wait for the same change.
+    key: Hashable
+    # Returns a future that is done at the change. It is cancelled when none waits.
+    change: Callable[[], "asyncio.Future[None]"]
+    wait_s: float
+
+
+Answer = web.StreamResponse | Reply | Held
+
+
+def body_of(pieces: Sequence[bytes]) -> bytes | Sequence[bytes]:
+    """Join the pieces of a body, unless it is large."""
+    return b"".join(pieces) if sum(map(len, pieces)) <= JOINED_BYTES else pieces
+
+
+def without_type(headers: Headers) -> Headers:
+    """Return the headers for a 304."""
+    return tuple([header for header in headers if header != JSON_TYPE])
 
 
 def age_headers(provenance: Provenance) -> dict[str, str]:
@@ -42,18 +111,15 @@ def json_response(body: bytes, headers: dict[str, str] | None = None) -> web.Res
 
 def pieces_response(pieces: Sequence[bytes], headers: dict[str, str]) -> web.Response:
     """Return a 200 with a JSON body in pieces. A large one is not joined."""
-    size = sum(map(len, pieces))
-    if size <= JOINED_BYTES:
-        return json_response(b"".join(pieces), headers)
-    return web.Response(body=PiecesPayload(pieces, size), headers=headers)
+    return Reply(200, (*headers.items(), JSON_TYPE), body_of(pieces)).response()
 
 
 class PiecesPayload(Payload):
     """A large JSON body that is sent from its pieces. Many answers share them."""
 
-    def __init__(self, pieces: Sequence[bytes], size: int) -> None:
+    def __init__(self, pieces: Sequence[bytes]) -> None:
         super().__init__(pieces, content_type="application/json")
-        self._size = size
+        self.pieces, self._size = pieces, sum(map(len, pieces))
 
     def decode(self, encoding: str = "utf-8", errors: str = "strict") -> str:
         """Return the whole text. aiohttp requires this method."""
@@ -90,7 +156,9 @@ def without_encoding(etag: str) -> str:
     return _ENCODING.sub('"', etag)
 
 
-def route_template(request: web.Request) -> str:
+def route_template(request: Request) -> str:
     """Return the template of a request's path, or ``UNMATCHED``."""
+    if isinstance(request, PlainRequest):
+        return request.template
     resource = request.match_info.route.resource
     return UNMATCHED if resource is None else resource.canonical

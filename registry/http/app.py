@@ -5,24 +5,26 @@ queue and errors -> the owner's ``before_guard`` -> guard -> its ``before_handle
 
 from collections.abc import Awaitable, Callable
 from time import perf_counter
+from typing import cast
 
 from aiohttp import web
 from aiohttp.typedefs import Handler, Middleware
 
 from registry.errors import MalformedRequest, RegistryError
-from registry.http.answers import NODE_HEADER, route_template
+from registry.http.answers import NODE_HEADER, Held, Reply, route_template
 from registry.http.connections.request_queue import Priority
 from registry.http.context import ServerContext
 from registry.http.guard import Guard
 from registry.http.mounts import Mount, Mounts
 from registry.http.problems import MAX_BODY_BYTES, from_http, unexpected
+from registry.http.request import Request
 from registry.http.warnings import add_warnings, warnings_of
 from registry.http.watchers import WAS_HELD
 
 RequestHandling = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
 
-def create_app(context: ServerContext, mounts: Mounts) -> web.Application:
+def create_app(context: ServerContext, mounts: Mounts, guard: Guard) -> web.Application:
     """Return the application that answers the routes of these protocols."""
 
     def of_owner(choose: Callable[[Mount], Middleware]) -> Middleware:
@@ -34,20 +36,31 @@ def create_app(context: ServerContext, mounts: Mounts) -> web.Application:
 
         return run
 
+    @web.middleware
+    async def guarded(request: web.Request, handler: Handler) -> web.StreamResponse:
+        if (route := mounts.route_of(request)) is None:
+            return await handler(request)
+        while True:
+            answer = await guard.run(request, route, mounts.owner(request), handler)
+            if not isinstance(answer, Held):
+                return answer.response() if isinstance(answer, Reply) else answer
+            await context.watchers.sit_out(request, answer)
+
     app = web.Application(
         middlewares=[
             outermost(context, mounts),
             of_owner(lambda mount: mount.before_guard),
-            Guard(context, mounts).middleware(),
+            guarded,
             of_owner(lambda mount: mount.before_handler),
         ],
         client_max_size=MAX_BODY_BYTES,
     )
     for route in (route for mount in mounts.all for route in mount.routes):
+        handler = cast(Handler, route.handler)  # ``guarded`` converts its answers.
         if route.method == "GET":
-            app.router.add_get(route.path, route.handler, allow_head=route.allows_head)
+            app.router.add_get(route.path, handler, allow_head=route.allows_head)
         else:
-            app.router.add_route(route.method, route.path, route.handler)
+            app.router.add_route(route.method, route.path, handler)
     context.metrics.register_source(context.queues.counters, context.watchers.counters)
     return app
 
@@ -57,11 +70,10 @@ def outermost(context: ServerContext, mounts: Mounts) -> Middleware:
 
     Nothing outside of it handles errors, hence the broad ``except``.
     """
-    counters, node_id, log = context.metrics, context.node_id, context.refusal_log
+    counters = context.metrics
 
     @web.middleware
     async def run(request: web.Request, handler: Handler) -> web.StreamResponse:
-        refusal: RegistryError
         began_s = perf_counter()
         try:
             route = mounts.route_of(request)
@@ -69,34 +81,42 @@ def outermost(context: ServerContext, mounts: Mounts) -> Middleware:
             if (waiting := context.queues.enter(request, priority)) is not None:
                 await waiting
             response = await handler(request)
-        except RegistryError as error:
-            refusal = error
-        except web.HTTPException as error:
-            refusal = from_http(error)
-        except web.RequestPayloadError as error:
-            refusal = MalformedRequest(str(error))
         except Exception as error:
-            refusal = unexpected(error, request.method, request.raw_path)
-        else:
-            return counted(request, response, began_s)
-        log.note(request, refusal)
-        answer = mounts.owner(request).error_response(request, refusal)
-        return counted(request, answer, began_s)
-
-    def counted(
-        request: web.Request, response: web.StreamResponse, began_s: float
-    ) -> web.StreamResponse:
-        response.headers[NODE_HEADER] = node_id
-        if texts := warnings_of(request):
-            add_warnings(response, texts)
-            log.note_warnings(request, texts)
-        method, route = request.method, route_template(request)
-        counters.observe_request(method, route, response.status)
+            response = refused(context, mounts.owner(request), request, error)
+        response = completed(context, request, response)
+        method, path = request.method, route_template(request)
+        counters.observe_request(method, path, response.status)
         if not _waits_for_changes(request, response):
-            counters.observe_latency(method, route, perf_counter() - began_s)
+            counters.observe_latency(method, path, perf_counter() - began_s)
         return response
 
     return run
+
+
+def refused(
+    context: ServerContext, owner: Mount, request: Request, error: Exception
+) -> web.Response:
+    """Record the error of a request, and return its answer."""
+    if isinstance(error, web.HTTPException):
+        error = from_http(error)
+    elif isinstance(error, web.RequestPayloadError):
+        error = MalformedRequest(str(error))
+    elif not isinstance(error, RegistryError):
+        error = unexpected(error, request.method, request.raw_path)
+    context.refusal_log.note(request, error)
+    return owner.error_response(request, error)
+
+
+def completed(
+    context: ServerContext, request: Request, answer: web.StreamResponse | Reply
+) -> web.StreamResponse:
+    """Add the name of this replica and the request's warnings, and record those."""
+    response = answer.response() if isinstance(answer, Reply) else answer
+    response.headers[NODE_HEADER] = context.node_id
+    if texts := warnings_of(request):
+        add_warnings(response, texts)
+        context.refusal_log.note_warnings(request, texts)
+    return response
 
 
 def _waits_for_changes(request: web.Request, response: web.StreamResponse) -> bool:

@@ -1,10 +1,8 @@
 """The surroundings of every request, as far as the server itself needs them."""
 
-from collections.abc import Mapping
+from collections.abc import Awaitable, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
-
-from aiohttp import web
 
 from registry.config.settings import Config
 from registry.errors import BodyTooLarge
@@ -13,6 +11,7 @@ from registry.http.connections.request_queue import SHARES, Priority, RequestQue
 from registry.http.connections.turn_queue import Share
 from registry.http.reading import parse
 from registry.http.refusal_log import RefusalLog
+from registry.http.request import PlainRequest, Request
 from registry.http.watchers import Watchers
 from registry.replication.context import ReplicaContext
 from registry.services.discovery import PLAIN, Consistency, Discovery, Provenance
@@ -35,6 +34,8 @@ class ServerContext(ReplicaContext):
     gate: Gate
     refusals: Refusals
     body_within_s: float = 10.0
+    # How long the fast path waits for a body. Many clients send it after the head.
+    body_follows_s: float = 0.1
     # Longer than proxies keep idle connections (usually 60 s), so that the proxy is the
     # side that closes.
     keep_alive_s: float = 75.0
@@ -68,15 +69,17 @@ class ServerContext(ReplicaContext):
         """Wait until this replica may answer a read (I10); see ``Discovery.reach``."""
         return await self.discovery.reach(wanted, deadline_s=self.deadline_s())
 
-    async def read_body(self, request: web.Request) -> bytes:
+    def read_body(self, request: Request) -> Awaitable[bytes]:
         """Read the whole body. Raises like ``parse.read_body``."""
-        return await parse.read_body(request, within_s=self.body_within_s)
+        return parse.read_body(request, within_s=self.body_within_s)
 
     async def read_large_body(
-        self, request: web.Request, max_bytes: int, too_large: str
+        self, request: Request, max_bytes: int, too_large: str
     ) -> bytes:
         """Read a body with a limit of its own; ``too_large`` is the error's detail."""
+        if not isinstance(request, PlainRequest):
+            request = request.clone(client_max_size=max_bytes)
         try:
-            return await self.read_body(request.clone(client_max_size=max_bytes))
+            return await self.read_body(request)
         except BodyTooLarge as error:
             raise BodyTooLarge(too_large) from error

@@ -1,4 +1,4 @@
-"""The middleware that checks permissions and writes the audit log.
+"""Checks permissions and writes the audit log, for aiohttp and for the fast path.
 
     request -> rule of its path -> gate: which client? -> handler -> audit log
                                       \\-> 401, 403
@@ -7,30 +7,30 @@ If the service is in the body, the handler checks the permission (``permit``), b
 only it can parse the body.
 """
 
-from dataclasses import dataclass
+from dataclasses import replace
 from math import ceil
-from socket import AF_UNIX
 
+import msgspec
 from aiohttp import web
-from aiohttp.typedefs import Handler, Middleware
 
 from registry.addresses import is_loopback
 from registry.errors import RegistryError, SentByPage, TooManyRequests, UnknownServiceId
 from registry.http.access import pages
 from registry.http.access.audit import Audit
-from registry.http.access.certificates import names_of
+from registry.http.access.certificates import caller_at
 from registry.http.access.forwarded import FORWARDED
-from registry.http.access.gate import Caller, Gate, demand, demand_for_found
+from registry.http.access.gate import Gate, demand, demand_for_found
 from registry.http.access.grants import Grant, Right
 from registry.http.access.rules import Rule
-from registry.http.answers import route_template
+from registry.http.answers import Answer, Held, route_template
 from registry.http.context import ServerContext
-from registry.http.mounts import Mounts
+from registry.http.mounts import Mount, Route, RouteHandler
+from registry.http.request import Caller, PlainRequest, Request
+from registry.http.watchers import WAS_HELD
 from registry.services.discovery import CONSISTENT
 
 
-@dataclass(frozen=True, slots=True)
-class Judged:
+class Judged(msgspec.Struct, frozen=True):
     """How a request was permitted."""
 
     grant: Grant | None
@@ -45,52 +45,43 @@ TOKEN_HEADER = "X-Registry-Token"
 
 
 class Guard:
-    """The middleware of one replica."""
+    """The guard of one replica."""
 
-    def __init__(self, context: ServerContext, mounts: Mounts) -> None:
+    def __init__(self, context: ServerContext) -> None:
         self._context = context
-        self._mounts = mounts
         self._audit = Audit(context.clock)
 
-    def middleware(self) -> Middleware:
-        """Return the middleware. It belongs inside the one that answers errors."""
-        gate, mounts = self._context.gate, self._mounts
-
-        @web.middleware
-        async def run(request: web.Request, handler: Handler) -> web.StreamResponse:
-            route = mounts.route_of(request)
-            if route is None:
-                return await handler(request)
-            rule = route.rule
-            by_page = pages.is_by_page(request)
-            is_free = gate.is_open and not rule.is_local and not by_page
-            if rule.right is None or is_free:
-                return await handler(request)
-            path, client = route_template(request), ""
-            is_logged = request.method not in pages.READS and not rule.is_routine
-            owner = mounts.owner(request)
-            try:
-                if by_page and (
-                    why := pages.foreign(request) or page_obstacle(request, gate)
-                ):
+    async def run(
+        self, request: Request, route: Route, owner: Mount, handler: RouteHandler
+    ) -> Answer:
+        """Call ``handler`` if the request is permitted."""
+        gate, rule, client = self._context.gate, route.rule, ""
+        # No request of a page is plain.
+        by_page = type(request) is not PlainRequest and pages.is_by_page(request)
+        if rule.right is None or (gate.is_open and not rule.is_local and not by_page):
+            return await handler(request)
+        is_logged = not rule.is_routine and request.method not in pages.READS
+        try:
+            if by_page:
+                assert isinstance(request, web.Request)
+                if why := pages.foreign(request) or page_obstacle(request, gate):
                     raise SentByPage(why)
-                grant = grant_of(request, gate, owner.authorization(request))
-                if grant is not None:
-                    client = grant.name
+            grant = grant_of(request, gate, owner.authorization(request))
+            if grant is not None:
+                client = grant.name
+                if WAS_HELD not in request:  # Else it was counted before its wait.
                     self._check_rate(grant)
-                await self._judge(request, rule, grant)
-                response = await handler(request)
-            except RegistryError as error:
-                if is_logged or error.status in _DENIED:
-                    self._audit.refused(request, path, client, error.code)
-                raise
-            if is_logged:
-                self._audit.done(request, path, client, response.status)
-            elif grant is not None and owner.fast_path is not None:
-                owner.fast_path.learn_token(request, grant)
-            return response
-
-        return run
+            await self._judge(request, rule, grant)
+            answer = await handler(request)
+        except RegistryError as error:
+            if is_logged or error.status in _DENIED:
+                self._audit.refused(
+                    request, route_template(request), client, error.code
+                )
+            raise
+        if is_logged and not isinstance(answer, Held):
+            self._audit.done(request, route_template(request), client, answer.status)
+        return answer
 
     def _check_rate(self, grant: Grant) -> None:
         """Raise TooManyRequests if the client has sent too many."""
@@ -103,9 +94,7 @@ class Guard:
                 retry_after_s=ceil(wait_s),
             )
 
-    async def _judge(
-        self, request: web.Request, rule: Rule, grant: Grant | None
-    ) -> None:
+    async def _judge(self, request: Request, rule: Rule, grant: Grant | None) -> None:
         """Raise like ``demand`` unless the client may send this request."""
         assert rule.right is not None
         if grant is None:  # Without tokens, from another machine.
@@ -133,9 +122,7 @@ class Guard:
         return name
 
 
-def grant_of(
-    request: web.Request, gate: Gate, authorization: str | None
-) -> Grant | None:
+def grant_of(request: Request, gate: Gate, authorization: str | None) -> Grant | None:
     """Return what the client of a request may do. Raises like ``Gate.admit``."""
     token = request.headers.get(TOKEN_HEADER) or authorization
     return gate.admit(caller_of(request), token)
@@ -150,29 +137,29 @@ def page_obstacle(request: web.Request, gate: Gate) -> str:
     return "" if is_known_by_token else pages.unsafe_address(request)
 
 
-def permit(request: web.Request, right: Right, *services: str) -> None:
+def permit(request: Request, right: Right, *services: str) -> None:
     """Raise NotPermitted unless the client may do this for the services in the body."""
     if _JUDGED in request:
         demand(request[_JUDGED].grant, right, *services)
 
 
-def permit_found(request: web.Request, right: Right, *services: str) -> None:
+def permit_found(request: Request, right: Right, *services: str) -> None:
     """As ``permit``, for services from the catalog, which a refusal must not reveal."""
     demand_for_found(judged_grant(request), right, *services)
 
 
-def may(request: web.Request, right: Right, service: str) -> bool:
+def may(request: Request, right: Right, service: str) -> bool:
     """Return True if the client may do this, for answers that depend on it."""
     grant = judged_grant(request)
     return grant is None or grant.allows(right, service)
 
 
-def judged_grant(request: web.Request) -> Grant | None:
+def judged_grant(request: Request) -> Grant | None:
     """Return what the client of a permitted request may do; None: no token is used."""
     return request[_JUDGED].grant if _JUDGED in request else None
 
 
-def judged_service(request: web.Request) -> str:
+def judged_service(request: Request) -> str:
     """Return the service for which a request with an id was permitted; empty: none.
 
     The id may belong to another service by the time that the body has arrived.
@@ -180,21 +167,29 @@ def judged_service(request: web.Request) -> str:
     return request[_JUDGED].service if _JUDGED in request else ""
 
 
-def origin_of(request: web.Request) -> str:
+def origin_of(request: Request) -> str:
     """Return the client's own address; empty behind a proxy, and for a probe."""
-    is_forwarded = any(map(request.headers.__contains__, FORWARDED))
-    return "" if is_forwarded else request.remote or ""
+    return "" if is_forwarded(request) else request.remote or ""
 
 
-def caller_of(request: web.Request) -> Caller:
+def is_forwarded(request: Request) -> bool:
+    """True if a request came through a proxy, or from a probe."""
+    if isinstance(request, PlainRequest):
+        return request.sent.head.is_forwarded
+    return any(map(request.headers.__contains__, FORWARDED))
+
+
+def caller_of(request: Request) -> Caller:
     """Return what is known of the client from its connection."""
-    remote, transport = request.remote or "", request.transport
-    if transport is None:
-        return Caller(remote)
-    wire = transport.get_extra_info("socket")
-    return Caller(
-        remote,
-        is_local=is_loopback(origin_of(request)),
-        is_by_socket=wire is not None and wire.family == AF_UNIX,
-        names=names_of(transport.get_extra_info("ssl_object")),
-    )
+    if isinstance(request, PlainRequest):
+        caller = request.protocol.caller
+    elif request.transport is None:
+        return Caller(request.remote or "")
+    else:
+        caller = caller_at(request.transport)
+        if not caller.address and request.remote:  # A lost socket has no peer.
+            is_local = is_loopback(request.remote)
+            caller = replace(caller, address=request.remote, is_local=is_local)
+    if caller.is_local and is_forwarded(request):
+        return replace(caller, is_local=False)
+    return caller

@@ -8,14 +8,19 @@ object, because the object would get the field ``warnings``.
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
+from typing import Any
 
 from aiohttp import web
 from aiohttp.typedefs import Handler, Middleware
 
 from registry.errors import MethodNotAllowed, NotFound, RegistryError
 from registry.http.access.rules import Rule
+from registry.http.answers import Answer
 from registry.http.connections.request_queue import Priority
-from registry.http.fast.fast_path import FastPath
+from registry.http.request import PlainRequest, Request
+
+# It gets a ``Request`` if its route ``is_fast``, and else always aiohttp's.
+RouteHandler = Callable[[Any], Awaitable[Answer]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,11 +30,13 @@ class Route:
     method: str
     # A template of aiohttp, with the prefix.
     path: str
-    handler: Handler
+    handler: RouteHandler
     rule: Rule
     priority: Priority = Priority.FIRST
     # True if a GET answers HEAD, too.
     allows_head: bool = True
+    # True if plain requests need no aiohttp. The answer must not be a stream.
+    is_fast: bool = False
 
     @property
     def operation(self) -> str:
@@ -63,17 +70,20 @@ class Mount:
     prefix: str
     routes: Sequence[Route]
     # Returns a request's token in the form of the header Authorization; None: no token.
-    authorization: Callable[[web.Request], str | None]
+    authorization: Callable[[Request], str | None]
     # Returns the answer for an error, also for an unknown path under the prefix.
-    error_response: Callable[[web.Request, RegistryError], web.Response]
+    error_response: Callable[[Request, RegistryError], web.Response]
     # Ends the requests that wait for changes, because this replica stops.
     end_watches: Callable[[], None] = lambda: None
     # A request passes these three in this order. The last must refuse unknown paths.
     before_routing: Callable[[web.BaseRequest], web.BaseRequest] = lambda sent: sent
     before_guard: Middleware = _pass_on
     before_handler: Middleware = _refuse_unknown_paths
-    # Only the protocol without a prefix can have one.
-    fast_path: FastPath | None = None
+    # True for a request that these three would change or warn of, so that the fast path
+    # leaves it to them. It is asked for each GET, and for each target with ? or %.
+    needs_hints: Callable[[PlainRequest], bool] = lambda _: False
+    # The headers beside Authorization that carry a token, or choose among answers.
+    varying: Sequence[str] = ()
 
 
 class Mounts:

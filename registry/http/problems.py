@@ -25,6 +25,7 @@ from registry.errors import (
     RegistryError,
     Unauthenticated,
 )
+from registry.http.request import Request
 
 PROBLEM_JSON = "application/problem+json"
 # The console sends this header with each request.
@@ -83,7 +84,7 @@ def problem_response(
     )
 
 
-def error_response(request: web.Request, error: RegistryError) -> web.Response:
+def error_response(request: Request, error: RegistryError) -> web.Response:
     """Render the error of a request to our own API."""
     return problem_response(error, asks_itself=PAGE_HEADER in request.headers)
 

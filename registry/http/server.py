@@ -14,12 +14,14 @@ from aiohttp import web
 from registry.http.app import create_app, refusing_as_problems
 from registry.http.connections.aiohttp_private import missing_names, tls_protocol
 from registry.http.connections.connection import (
-    ApiProtocol,
     ConnectionSettings,
-    RefusedConnection,
 )
 from registry.http.connections.half_close import HalfClosingTls
-from registry.http.connections.limits import Connections
+from registry.http.connections.limits import (
+    Connections,
+    PendingConnection,
+    RefusedConnection,
+)
 from registry.http.connections.open_files import (
     LEAST_CONNECTIONS,
     connections_allowed,
@@ -28,7 +30,9 @@ from registry.http.connections.open_files import (
 from registry.http.connections.tls_queue import QueuedHandshake
 from registry.http.connections.turn_queue import Share, TurnQueue
 from registry.http.context import ServerContext
+from registry.http.fast.fast_path import FastPath
 from registry.http.fast.protocol import FastProtocol
+from registry.http.guard import Guard
 from registry.http.mounts import Mount, Mounts
 from registry.http.watchers import WATCHERS_SHARE
 
@@ -46,6 +50,7 @@ ANSWERING_SHARE = 0.8
 # During a stop, this share of its time replaces STUCK_S.
 STUCK_SHARE = 0.2
 
+Admit = Callable[[], PendingConnection | RefusedConnection]
 
 log = structlog.stdlib.get_logger()
 
@@ -82,24 +87,20 @@ class ApiServer:
             hint = "allow more open files: LimitNOFILE, or ulimit -n"
             log.warning("Few clients can be connected", most=limit, hint=hint)
         self._mounts = Mounts(mounts)
-        self._fast_path = self._mounts.default.fast_path
-        self._is_plain = plain
+        self._context = context
+        if not plain and (missing := missing_names()):
+            log.warning("No fast path with this aiohttp", missing=missing)
+            plain = True
+        guard = Guard(context)
+        self._fast_path = FastPath(context, () if plain else self._mounts.all, guard)
         self._runner = web.AppRunner(
-            create_app(context, self._mounts),
+            create_app(context, self._mounts, guard),
             shutdown_timeout=stop_within_s * ANSWERING_SHARE,
         )
         self._connections = Connections(
             max_connections=limit,
             stuck_s=stuck_s,
-            on_refused=context.metrics.observe_connection_refused,
-        )
-        self._settings = ConnectionSettings(
-            node_id=context.node_id,
-            observer=context.metrics,
-            keep_alive_s=context.keep_alive_s,
-            on_closed=self._connections.remove,
-            now_s=context.clock.now_s,
-            has_leader=context.registrar.has_leader,
+            counters=context.metrics,
         )
         self._tls = tls
         if tls is not None:
@@ -125,44 +126,42 @@ class ApiServer:
         port: int = self._listener.sockets[0].getsockname()[1]
         return port
 
-    @property
-    def fast_answers(self) -> int:
-        """The number of answers that were given without aiohttp."""
-        return 0 if self._fast_path is None else self._fast_path.answers
-
-    async def start(self) -> None:
-        """Listen. Raises OSError with the reason as its text."""
+    async def protocols(self) -> Admit:
+        """Return what makes the protocol of each connection. It is called once."""
         await self._runner.setup()
         manager = self._runner.server
         if manager is None:
             raise RuntimeError("aiohttp made no server in setup()")
-        loop = asyncio.get_running_loop()
         outermost = self._runner.app.middlewares[0]
         manager.request_handler = refusing_as_problems(
             manager.request_handler, outermost, self._mounts
         )
+        context = self._context
+        settings = ConnectionSettings(
+            manager=manager,
+            loop=asyncio.get_running_loop(),
+            node_id=context.node_id,
+            observer=context.metrics,
+            keep_alive_s=context.keep_alive_s,
+            body_follows_s=context.body_follows_s,
+            on_closed=self._connections.remove,
+            now_s=context.clock.now_s,
+            has_leader=context.registrar.has_leader,
+        )
+        make = partial(FastProtocol, settings, self._fast_path)
+        return partial(self._connections.admit, make)
 
-        settings, fast_path = self._settings, self._fast_path
-        is_plain = self._is_plain
-        if not is_plain and (missing := missing_names()):
-            log.warning("No fast path with this aiohttp", missing=missing)
-            is_plain = True
-
-        def make() -> ApiProtocol:
-            if is_plain or fast_path is None:
-                return ApiProtocol(manager, loop=loop, settings=settings)
-            return FastProtocol(
-                manager, loop=loop, settings=settings, fast_path=fast_path
-            )
-
+    async def start(self) -> None:
+        """Listen. Raises OSError with the reason as its text."""
+        admit = await self.protocols()
         try:
-            await self._listen(lambda: self._admit(make))
+            await self._listen(partial(self._with_tls, admit) if self._tls else admit)
         except OSError as error:
             self._close_listeners()
             await self._runner.cleanup()
             raise OSError(_reason(error)) from error
         if self._admin_socket is not None:
-            await self._open_admin_socket(make, self._admin_socket)
+            await self._open_admin_socket(admit, self._admin_socket)
         self._connections.watch()
 
     async def _listen(self, admit: Callable[[], asyncio.BaseProtocol]) -> None:
@@ -197,6 +196,7 @@ class ApiServer:
         return server.sockets
 
     def _end_watches(self) -> None:
+        self._context.watchers.close()
         for mount in self._mounts.all:
             mount.end_watches()
 
@@ -205,14 +205,14 @@ class ApiServer:
             if listener is not None:
                 listener.close()
 
-    def _admit(self, make: Callable[[], ApiProtocol]) -> asyncio.BaseProtocol:
+    def _with_tls(self, admit: Admit) -> asyncio.BaseProtocol:
         """Return the protocol of a new connection.
 
         The event loop's own TLS would keep a connection beyond the limit until its
         handshake is over, and with it a descriptor that the replica needs for its log.
         """
-        pending = self._connections.admit(make)
-        if self._tls is None or isinstance(pending, RefusedConnection):
+        pending = admit()
+        if isinstance(pending, RefusedConnection):
             return pending
         loop = asyncio.get_running_loop()
 
@@ -229,13 +229,11 @@ class ApiServer:
 
         return QueuedHandshake(self._handshakes, make_tls, within_s=HANDSHAKE_S)
 
-    async def _open_admin_socket(
-        self, make: Callable[[], ApiProtocol], at: Path
-    ) -> None:
+    async def _open_admin_socket(self, admit: Admit, at: Path) -> None:
         """Listen at the admin socket. If that fails, the replica runs without it."""
         try:
             self._admin_listener = await asyncio.get_running_loop().create_unix_server(
-                lambda: self._connections.admit(make), sock=_bound(at)
+                admit, sock=_bound(at)
             )
         except OSError as error:
             log.warning("No admin socket", path=str(at), reason=_reason(error))
@@ -284,6 +282,11 @@ class ApiServer:
         self.begin_stop()
         self._end_watches()
         self._close_listeners()
+        self._listener = None
+        await self.end_connections()
+
+    async def end_connections(self) -> None:
+        """Answer requests in progress, and close all connections."""
         connections = self._connections
         connections.begin_stop(stuck_s=self._stop_within_s * STUCK_SHARE)
         try:
@@ -296,7 +299,6 @@ class ApiServer:
             log.warning("Requests cut off by the stop", connections=len(connections))
         finally:
             connections.close()
-            self._listener = None
 
 
 def _bound(at: Path) -> socket.socket:

@@ -11,6 +11,7 @@ from itertools import islice
 import orjson
 from aiohttp import web
 
+from registry.http.request import Request
 from registry.texts.redaction import redact
 from registry.texts.visible import visible
 
@@ -28,24 +29,24 @@ def ignore(_text: str) -> None:
     """Note nothing."""
 
 
-_NOTED = web.RequestKey("warnings", list[str])
+NOTED = web.RequestKey("warnings", list[str])
 
 
-def warn(request: web.Request, text: str) -> None:
+def warn(request: Request, text: str) -> None:
     """Note a sentence such as ``ttl_second is unknown: did you mean ttl_seconds?``.
 
     It must not contain values that may be secret.
     """
-    texts = request.get(_NOTED)
+    texts = request.get(NOTED)
     if texts is None:
-        texts = request[_NOTED] = []
+        texts = request[NOTED] = []
     if len(texts) < MAX_WARNINGS and text not in texts:
         texts.append(text)
 
 
-def warnings_of(request: web.Request) -> Sequence[str]:
+def warnings_of(request: Request) -> Sequence[str]:
     """Return what was noted about a request, cut to the bounds."""
-    texts = request.get(_NOTED)
+    texts = request.get(NOTED)
     return bounded(texts) if texts else ()
 
 

@@ -5,13 +5,15 @@ others stay free for registrations, heartbeats and ordinary reads.
 """
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Callable, Hashable, Iterator
 from contextlib import contextmanager
-from typing import TypeVar, cast
+from functools import partial
+from typing import NamedTuple, TypeVar, cast
 
 from aiohttp import web
 
 from registry.errors import TooManyWatchers
+from registry.http.answers import Held
 from registry.http.connections.connection import (
     ApiProtocol,
     CancelWhenLost,
@@ -19,14 +21,27 @@ from registry.http.connections.connection import (
 )
 from registry.http.connections.request_queue import wait_for_turn
 from registry.http.connections.turn_queue import TurnQueue
+from registry.http.request import Request
+from registry.services.watch import LATE_WAIT_S
 
 # The share of a replica's connections that watchers may hold.
 WATCHERS_SHARE = 0.75
 
-# Set by a handler whose request waited for a change, if its query does not show that.
+# Set once a request has begun to wait for a change, and once its time is over.
 WAS_HELD = web.RequestKey("was_held", bool)
+HAS_WAITED = web.RequestKey("has_waited", bool)
+_UNTIL_S = web.RequestKey("until_s", float)
+
+Wake = Callable[[], None]
 
 T = TypeVar("T")
+
+
+class _Parked(NamedTuple):
+    """The requests that wait for one change, each with its timer."""
+
+    change: asyncio.Future[None]
+    requests: dict[Wake, tuple[Request, asyncio.TimerHandle]]
 
 
 class Watchers:
@@ -35,6 +50,9 @@ class Watchers:
     def __init__(self, queue: TurnQueue) -> None:
         """``queue`` is for queries that a change has woken: it may wake thousands."""
         self._queue = queue
+        self._loop = asyncio.get_running_loop()
+        self._parked: dict[Hashable, _Parked] = {}
+        self._is_closed = False
         self.count = 0
         # The server sets it, once it knows how many connections it may have.
         self.max_count = 750
@@ -47,12 +65,8 @@ class Watchers:
 
         ``listener`` hears of changes of its connection.
         """
-        if self.count >= self.max_count:
-            raise TooManyWatchers(
-                f"{self.max_count} clients watch this replica; watch another one"
-            )
         connection = cast(ApiProtocol, request.protocol)
-        self.count += 1
+        self._admit()
         try:
             with connection.listened_by(listener, is_watching=True):
                 yield
@@ -70,6 +84,74 @@ class Watchers:
         finally:
             waiting.cancel()
         await wait_for_turn(self._queue, cast(ApiProtocol, request.protocol))
+
+    def park(self, request: Request, held: Held, wake: Wake) -> Callable[[], None]:
+        """Call ``wake`` when a request must be handled again. Raises TooManyWatchers.
+
+        Return a function that ends the wait without that call.
+        """
+        self._admit()
+        key, now_s = held.key, self._loop.time()
+        if (parked := self._parked.get(key)) is None:
+            parked = self._parked[key] = _Parked(held.change(), {})
+            parked.change.add_done_callback(partial(self._wake_all, key))
+        request[WAS_HELD] = True
+        until_s = request.get(_UNTIL_S, now_s + held.wait_s)
+        if self._is_closed:
+            until_s = min(until_s, now_s + LATE_WAIT_S)
+        request[_UNTIL_S] = until_s
+        timer = self._loop.call_at(until_s, self._time_out, key, wake)
+        parked.requests[wake] = (request, timer)
+        return partial(self._remove, key, wake)
+
+    async def sit_out(self, request: web.Request, held: Held) -> None:
+        """Like ``park``, for aiohttp. It is cancelled if the client goes."""
+        connection, woken = cast(ApiProtocol, request.protocol), asyncio.Event()
+        leave = self.park(request, held, woken.set)
+        lost = CancelWhenLost(cast(asyncio.Task[None], asyncio.current_task()))
+        try:
+            with connection.listened_by(lost, is_watching=True):
+                await woken.wait()
+        finally:
+            leave()
+        await wait_for_turn(self._queue, connection)
+
+    def close(self) -> None:
+        """End the wait of all parked requests, as this replica stops."""
+        self._is_closed = True
+        for key, parked in list(self._parked.items()):
+            for wake in list(parked.requests):
+                self._time_out(key, wake)
+
+    def _admit(self) -> None:
+        if self.count >= self.max_count:
+            raise TooManyWatchers(
+                f"{self.max_count} clients watch this replica; watch another one"
+            )
+        self.count += 1
+
+    def _wake_all(self, key: Hashable, change: asyncio.Future[None]) -> None:
+        parked = self._parked.get(key)
+        if parked is not None and parked.change is change:
+            del self._parked[key]
+            self.count -= len(parked.requests)
+            for wake, (_, timer) in parked.requests.items():
+                timer.cancel()
+                wake()
+
+    def _time_out(self, key: Hashable, wake: Wake) -> None:
+        self._parked[key].requests[wake][0][HAS_WAITED] = True
+        self._remove(key, wake)
+        wake()
+
+    def _remove(self, key: Hashable, wake: Wake) -> None:
+        parked = self._parked.get(key)
+        if parked is not None and wake in parked.requests:
+            self.count -= 1
+            parked.requests.pop(wake)[1].cancel()
+            if not parked.requests:
+                del self._parked[key]
+                parked.change.cancel()
 
     def counters(self) -> dict[str, float]:
         """Return the numbers that a scrape shows."""

@@ -4,12 +4,11 @@ the base class of their writers.
 
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
-from aiohttp import web
 from msgspec.structs import replace
 
-from registry.addresses import is_loopback
 from registry.catalog import limits
 from registry.errors import (
     NotPermitted,
@@ -19,7 +18,8 @@ from registry.errors import (
 )
 from registry.http.access.grants import EVERY, Right
 from registry.http.access.rules import Rule
-from registry.http.guard import caller_of, judged_grant, may, origin_of, permit
+from registry.http.guard import caller_of, judged_grant, origin_of, permit
+from registry.http.request import Request
 from registry.http.warnings import Warn, ignore
 from registry.labels import LABEL_NAMES
 from registry.model import FROM_ELSEWHERE, NamedCheck, Registration, RegistrationRequest
@@ -42,8 +42,13 @@ _OUR_RULES = {field.name: field.kind.check for field in registration.FIELDS}
 class Rights:
     """What the client of a request may register."""
 
-    def __init__(self, request: web.Request) -> None:
+    def __init__(self, request: Request) -> None:
         self._request = request
+        self._grant = grant = judged_grant(request)
+        # True if the client may register this service.
+        self.covers: Callable[[str], bool] = (
+            _any_name if grant is None else partial(grant.allows, Right.REGISTER)
+        )
 
     def permit(self, *names: str) -> None:
         """Raise NotPermitted unless the client may register these services."""
@@ -51,16 +56,12 @@ class Rights:
 
     def permit_any(self) -> None:
         """Raise NotPermitted if the client may register no service at all."""
-        grant = judged_grant(self._request)
+        grant = self._grant
         if grant and not grant.is_admin and not grant.services.get(Right.REGISTER):
             raise NotPermitted(
                 f"the client {grant.name!r} may register no service: it needs the"
                 f" service in {Right.REGISTER} in the tokens file"
             )
-
-    def covers(self, name: str) -> bool:
-        """True if the client may register this service."""
-        return may(self._request, Right.REGISTER, name)
 
     def covers_all(self) -> bool:
         """True if the client may register every service."""
@@ -68,7 +69,7 @@ class Rights:
 
     def services(self) -> tuple[str, ...]:
         """Return the names, or prefixes with `*`, that the client may register."""
-        grant = judged_grant(self._request)
+        grant = self._grant
         if grant is None or self.covers_all():
             return (EVERY,)
         return grant.services.get(Right.REGISTER, ())
@@ -78,23 +79,17 @@ class Rights:
 
         Existing checks are confined, too: the client may have changed their host.
         """
-        origin = origin_of(self._request)
-        is_by_socket = bool(request.checks) and caller_of(self._request).is_by_socket
-        return confined(request, origin, is_by_socket=is_by_socket)
+        checks = request.checks
+        if not all(check.only_reads for check in checks):
+            caller = caller_of(self._request)
+            if not (caller.is_by_socket or caller.is_local):
+                checks = tuple(map(_from_elsewhere, checks))
+        origin = origin_of(self._request) if request.has_http_check else ""
+        return replace(request, checks=checks, origin=origin)
 
 
-def confined(
-    request: RegistrationRequest, origin: str, *, is_by_socket: bool
-) -> RegistrationRequest:
-    """Return a registration whose probes have no more rights than its client.
-
-    ``origin`` is the client's own address: see ``origin_of``.
-    """
-    checks = request.checks
-    if checks and not (is_by_socket or is_loopback(origin)):
-        checks = tuple(map(_from_elsewhere, checks))
-    origin = origin if request.has_http_check else ""
-    return replace(request, checks=checks, origin=origin)
+def _any_name(_name: str) -> bool:
+    return True
 
 
 def _from_elsewhere(check: NamedCheck) -> NamedCheck:

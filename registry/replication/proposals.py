@@ -1,6 +1,6 @@
 """Puts commands into the log and returns their outcomes.
 
-Only this module encodes commands and chooses their schema. If a caller is cancelled,
+This module says how commands are encoded, and their schema. If a caller is cancelled,
 its command is dropped unless it was already proposed; then it may still take effect.
 """
 
@@ -17,7 +17,7 @@ from registry.replication.readiness import is_leader_silent
 
 TOOK_EFFECT = frozenset((Code.OK, Code.REVIVED, Code.UNCHANGED))
 
-_encoder = msgspec.msgpack.Encoder()
+encode = msgspec.msgpack.Encoder().encode
 
 
 Command = TypeVar("Command", bound=AnyCommand)
@@ -70,7 +70,7 @@ class Proposals:
             self.before_each()
         started_s = self._clock.now_s()
         command = with_schema(command)
-        encoded = _encoder.encode(command)
+        encoded = encode(command)
         try:
             applied = await self._consensus.propose(
                 encoded, deadline_s=deadline_s, schema=command.schema
@@ -84,20 +84,24 @@ class Proposals:
         return Applied(applied.position, outcome)
 
     async def propose_all(
-        self, commands: Sequence[AnyCommand], withdrawn: Withdrawn, *, deadline_s: float
+        self,
+        commands: Sequence[bytes],
+        withdrawn: Withdrawn,
+        *,
+        schema: int,
+        deadline_s: float,
     ) -> Applied[dict[int, Code | None]]:
         """Replicate commands in one entry; see ``Consensus.propose_all``.
 
-        They come from ``with_schema``, and all have the same schema. Returns the codes
+        They come from ``encode``, and all of them need this schema. Returns the codes
         of those that did not take effect, by their places. None stands for one that was
         withdrawn.
         """
         self.before_each()
         started_s, observe = self._clock.now_s(), self._observer.observe_proposal
-        encoded = list(map(_encoder.encode, commands))
         try:
             applied = await self._consensus.propose_all(
-                encoded, withdrawn, deadline_s=deadline_s, schema=commands[0].schema
+                commands, withdrawn, deadline_s=deadline_s, schema=schema
             )
         except RegistryError as error:
             observe(error.code, self._clock.now_s() - started_s, len(commands))

@@ -5,7 +5,6 @@ by itself, and a second heartbeat or deregistration changes nothing more. So an 
 about an unknown outcome always names the id.
 """
 
-import asyncio
 import os
 from collections import OrderedDict
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -48,7 +47,7 @@ from registry.errors import (
     UnknownCheck,
     UnknownServiceId,
 )
-from registry.health.leases.heartbeats import HeartbeatBatcher, Renewed
+from registry.health.leases.heartbeats import HeartbeatBatcher
 from registry.health.plan import CheckSettings
 from registry.model import (
     Check,
@@ -60,10 +59,10 @@ from registry.model import (
     Status,
     description_of,
 )
-from registry.ports import Clock, Withdrawn
+from registry.ports import Clock
 from registry.replication.context import ReplicaContext
 from registry.replication.proposals import TOOK_EFFECT, with_schema
-from registry.services.registration_queue import RegistrationQueue
+from registry.services.registration_queue import RegistrationGroups
 
 # The kind of check of a registration that names a health endpoint only.
 DEFAULT_KIND = "http"
@@ -79,6 +78,9 @@ _SHOWN_ID_CHARS = 40
 _SHOWN_IDS_CHARS = 80
 
 _log = structlog.stdlib.get_logger("registry")
+
+# Looking up a member of an enum takes long.
+_OK, _HEALTHY = Code.OK, Status.HEALTHY
 
 _IDS_AT_ONCE = 256
 _ID_BYTES = 16
@@ -245,18 +247,6 @@ class Settings:
     checks: CheckSettings = field(default_factory=CheckSettings)
 
 
-# The index of several renewals, and the outcome of each. It fails like a proposal.
-Renewal = asyncio.Future[Renewed]
-
-
-class Prepared(msgspec.Struct, frozen=True, gc=False):
-    """A registration that is ready for the log."""
-
-    command: Register
-    # Whether the request named the id, so that the same request may be sent again.
-    is_repeatable: bool
-
-
 class Registrar:
     """Turns checked requests into commands, and refusals into errors.
 
@@ -273,8 +263,7 @@ class Registrar:
         checks: CheckRules,
     ) -> None:
         self._proposals = context.proposals
-        # Begins a heartbeat without a report, for callers that need no task to wait.
-        self.renew = renewer.renew
+        self._renew = renewer.renew
         self.has_leader = context.proposals.has_leader
         self._catalog = context.catalog
         self._clock = context.clock
@@ -282,7 +271,7 @@ class Registrar:
         self.settings = settings
         self._checks = checks
         self._shared = SharedAddresses(context.catalog, context.clock)
-        self._queue = RegistrationQueue(context.clock, self.has_leader)
+        self._groups = RegistrationGroups(context.clock, context.proposals)
 
     def separates(self) -> bool:
         """True unless the upgrade to schema 9 is known not to be finalized."""
@@ -306,25 +295,25 @@ class Registrar:
         ServiceIdTaken, CatalogFull, AddressDenied, RegistrationChanged, or InvalidField
         for a kind of check.
         """
-        prepared = self.prepare(request, may_replace=may_replace)
-        index, failed = await self.register_all(
-            [prepared], lambda: (0,) if is_abandoned() else (), deadline_s=deadline_s
-        )
-        if failed:
-            raise failed[0]
-        return prepared.command.service_id, index
+        command = self._command(request, may_replace)
+        service_id = command.service_id
+        group, place = self._groups.add(command, is_abandoned, deadline_s)
+        try:
+            index, failed = await group
+        except OutcomeUnknown as error:
+            is_named = request.service_id is not None
+            raise _outcome_unknown(service_id, is_repeatable=is_named) from error
+        if place in failed:
+            raise _refusal(failed[place], service_id)
+        self._shared.warn_if_shared(command.host, command.port)
+        return service_id, index
 
-    def prepare(
-        self, request: RegistrationRequest, *, may_replace: bool = True
-    ) -> Prepared:
-        """Choose the id and fill in the defaults. See ``register``.
-
-        Raises AddressDenied, or InvalidField for a kind of check.
-        """
+    def _command(self, request: RegistrationRequest, may_replace: bool) -> Register:
+        """Choose the id and fill in the defaults."""
         for check in request.checks:
             if not check.is_reported:
                 self._checks.judge(check.kind, check.host or request.host)
-        settings, status = self.settings, Status.HEALTHY
+        settings, status = self.settings, _HEALTHY
         if request.check is not None and request.check.is_lenient:
             lenient = self._usable(request.check, request.host)
             request = msgspec.structs.replace(request, check=lenient)
@@ -343,7 +332,7 @@ class Registrar:
             exclusive=settings.exclusive and may_replace and bool(request.name),
             expected=request.expected,
         )
-        return Prepared(with_schema(command), request.service_id is not None)
+        return with_schema(command)
 
     def _usable(self, lenient: Check, host: str) -> Check | None:
         """Return what can be stored of a lenient check. It is never refused.
@@ -361,41 +350,6 @@ class Registrar:
         if schema >= ADDRESSES_BY_VALUE:
             return None
         return msgspec.structs.replace(lenient, is_lenient=False, other=None)
-
-    async def register_all(
-        self, group: Sequence[Prepared], withdrawn: Withdrawn, *, deadline_s: float
-    ) -> tuple[int, dict[int, RegistryError]]:
-        """Make registrations of one schema in one entry of the log.
-
-        Returns the index, and by their places those that failed: what ``register``
-        would have raised. Those that are ``withdrawn`` count as abandoned.
-        """
-        commands = [one.command for one in group]
-        try:
-            await self._queue.enter(deadline_s, len(group))
-            try:
-                applied = await self._proposals.propose_all(
-                    commands, withdrawn, deadline_s=deadline_s
-                )
-            finally:
-                self._queue.leave(len(group))
-        except OutcomeUnknown:
-            return 0, {
-                place: _outcome_unknown(
-                    one.command.service_id, is_repeatable=one.is_repeatable
-                )
-                for place, one in enumerate(group)
-            }
-        except RegistryError as error:
-            return 0, dict.fromkeys(range(len(group)), error)
-        if self._catalog.shared_addresses:
-            for place, command in enumerate(commands):
-                if place not in applied.outcome:
-                    self._shared.warn_if_shared(command.host, command.port)
-        return applied.index, {
-            place: _refusal(code, commands[place].service_id)
-            for place, code in applied.outcome.items()
-        }
 
     async def deregister(
         self, service_id: ServiceId, *, deadline_s: float, name: str = ""
@@ -424,9 +378,14 @@ class Registrar:
         lease is renewed first, since any heartbeat proves that the service lives.
         Raises like ``deregister``.
         """
-        renewal = self.renew(service_id, deadline_s=deadline_s)
-        await asyncio.wait((renewal,))
-        index = self.renewed(service_id, renewal)
+        try:
+            index, codes = await self._renew(service_id, deadline_s=deadline_s)
+        except OutcomeUnknown as error:
+            raise _outcome_unknown(service_id) from error
+        if (code := codes[service_id]) is not _OK and code not in TOOK_EFFECT:
+            if code is Code.UNKNOWN_SERVICE_ID:
+                raise _unknown_id(service_id, ": register again")
+            raise _refusal(code, service_id)
         if report is None:
             return index
         if report.check:
@@ -498,22 +457,6 @@ class Registrar:
             at_ms=self._clock.wall_ms(),
         )
         return await self._propose(command, service_id, deadline_s)
-
-    def renewed(self, service_id: ServiceId, renewal: Renewal) -> int:
-        """Return the index of a renewal that is done. Raises like ``heartbeat``."""
-        error = renewal.exception()
-        if isinstance(error, OutcomeUnknown):
-            raise _outcome_unknown(service_id) from error
-        if error is not None:
-            # All its callers raise it, and each would add to the traceback.
-            raise error.with_traceback(None)
-        index, codes = renewal.result()
-        code = codes[service_id]
-        if code in TOOK_EFFECT:
-            return index
-        if code is Code.UNKNOWN_SERVICE_ID:
-            raise _unknown_id(service_id, ": register again")
-        raise _refusal(code, service_id)
 
     async def _report(
         self, service_id: ServiceId, report: StatusReport, deadline_s: float, name: str

@@ -12,6 +12,7 @@ would get states that are no longer true.
 import asyncio
 from collections import deque
 from collections.abc import Collection
+from contextlib import suppress
 
 from registry.catalog.commands import Key
 from registry.catalog.machine import CatalogMachine, Listener
@@ -140,19 +141,24 @@ class Watch(Listener):
             left_s = deadline_s - self._clock.now_s()
             if self._is_closed != is_late or left_s <= 0:
                 return False
-            woken = asyncio.get_running_loop().create_future()
-            waiting = self._waiting.setdefault(name, {})
-            waiting[woken] = None
-            try:
+            with suppress(TimeoutError):
                 async with asyncio.timeout(left_s):
-                    await woken
-            except TimeoutError:
-                continue
-            finally:
-                waiting.pop(woken, None)
-                if not waiting and self._waiting.get(name) is waiting:
-                    del self._waiting[name]
+                    await self.next_change(name)
         return True
+
+    def next_change(self, name: str | None) -> asyncio.Future[None]:
+        """Return a future that is done when a service may have changed."""
+        woken = asyncio.get_running_loop().create_future()
+        waiting = self._waiting.setdefault(name, {})
+        waiting[woken] = None
+
+        def forget(_woken: object) -> None:
+            del waiting[woken]
+            if not waiting and self._waiting.get(name) is waiting:
+                del self._waiting[name]
+
+        woken.add_done_callback(forget)
+        return woken
 
     def close(self) -> None:
         """Wake all watchers, as this replica stops."""

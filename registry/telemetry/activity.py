@@ -13,15 +13,13 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from registry.ports import Clock
-from registry.telemetry.counters import LATENCY_BOUNDS_S
+from registry.telemetry.counters import LATENCY_BOUNDS_S, Latencies
 from registry.telemetry.metrics import Metrics
 
 EVERY_S = 5
 MAX_SAMPLES = 15 * 60 // EVERY_S
 # A sample that ends later than this has no numbers.
 LATE_S = 1.0
-
-_HISTOGRAMS = ("registry_request_duration_seconds", "registry_fast_duration_seconds")
 
 
 class Sample(NamedTuple):
@@ -36,13 +34,6 @@ class Sample(NamedTuple):
     p99_ms: float | None = None
 
 
-class _Timed(NamedTuple):
-    """A histogram of requests at some moment."""
-
-    requests: int = 0
-    counts: Sequence[int] = (0,) * (len(LATENCY_BOUNDS_S) + 1)
-
-
 @dataclass(frozen=True, slots=True)
 class _Totals:
     """What the metrics had counted at some moment."""
@@ -51,8 +42,8 @@ class _Totals:
     requests: int
     refused: int
     errors: int
-    # By histogram and the values of its labels.
-    timed: dict[tuple[str, ...], _Timed]
+    # The number of requests in each bucket of LATENCY_BOUNDS_S.
+    timed: Sequence[int]
 
 
 class Activity:
@@ -100,17 +91,15 @@ class Activity:
             requests += count
             if status in by_class:
                 by_class[status] += count
-        timed = {
-            (name, *labels): _Timed(found.requests, found.counts)
-            for name in _HISTOGRAMS
-            for labels, found in metrics.histogram(name).items()
-        }
-        return _Totals(now_s, requests, by_class["4xx"], by_class["5xx"], timed)
+        timed = Latencies()
+        for found in metrics.histograms["registry_request_duration_seconds"].values():
+            timed.add(found)
+        return _Totals(now_s, requests, by_class["4xx"], by_class["5xx"], timed.counts)
 
 
 def _sample(before: _Totals, now: _Totals) -> Sample:
     took_s = now.at_s - before.at_s
-    counts = _latencies(before, now)
+    counts = [n - b for n, b in zip(now.timed, before.timed, strict=True)]
     return Sample(
         round((now.requests - before.requests) / took_s, 2),
         round((now.refused - before.refused) / took_s, 2),
@@ -118,20 +107,6 @@ def _sample(before: _Totals, now: _Totals) -> Sample:
         _percentile_ms(counts, 0.5),
         _percentile_ms(counts, 0.99),
     )
-
-
-def _latencies(before: _Totals, now: _Totals) -> list[float]:
-    """Return the number of requests in each bucket of LATENCY_BOUNDS_S."""
-    found = [0.0] * (len(LATENCY_BOUNDS_S) + 1)
-    for key, (requests, counts) in now.timed.items():
-        requests_before, counts_before = before.timed.get(key, _Timed())
-        if counts == counts_before:
-            continue
-        new = [n - b for n, b in zip(counts, counts_before, strict=True)]
-        # The fast path times only some of its requests, and these count for all.
-        weight = max(1.0, (requests - requests_before) / sum(new))
-        found = [f + weight * n for f, n in zip(found, new, strict=True)]
-    return found
 
 
 def _percentile_ms(counts: Sequence[float], part: float) -> float | None:

@@ -10,11 +10,8 @@ from collections import deque
 from collections.abc import Callable
 from math import inf
 from time import perf_counter
-from typing import TypeVar
 
 from registry.telemetry.metric_table import KNOWN_VALUES, labels_of
-
-T = TypeVar("T")
 
 METHODS = frozenset(
     ("GET", "HEAD", "POST", "PUT", "DELETE", "PATCH", "OPTIONS", "TRACE", "CONNECT")
@@ -48,23 +45,15 @@ class Latencies:
         """How many latencies each bucket has, the one without an upper bound last."""
         return tuple(self._counts)
 
-    @property
-    def requests(self) -> int:
-        """How many requests the latencies stand for."""
-        return sum(self._counts)
-
     def observe(self, latency_s: float, count: int = 1) -> None:
         """Count a latency, ``count`` times."""
         self._counts[bisect_left(LATENCY_BOUNDS_S, latency_s)] += count
         self.sum_s += latency_s * count
 
-    def timed(self, ask: Callable[[], T | None]) -> T | None:
-        """Call ``ask``, and count how long it took unless it returned None."""
-        began_s = perf_counter()
-        answer = ask()
-        if answer is not None:
-            self.observe(perf_counter() - began_s)
-        return answer
+    def add(self, other: "Latencies") -> None:
+        """Count all latencies of another histogram."""
+        self._counts = [a + b for a, b in zip(self._counts, other.counts, strict=True)]
+        self.sum_s += other.sum_s
 
     def buckets(self) -> list[tuple[str, float]]:
         """Return each upper bound with the number of latencies up to it."""
@@ -74,19 +63,6 @@ class Latencies:
             below += count
             found.append((str(bound_s), below))
         return [*found, ("+Inf", below + self._counts[-1])]
-
-
-class SampledLatencies(Latencies):
-    """Latencies of some requests. Whoever answers requests counts all of them here."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.answered = 0
-
-    @property
-    def requests(self) -> int:
-        """See Latencies."""
-        return self.answered
 
 
 # Values of a metric's labels -> number.
@@ -104,6 +80,8 @@ class Counters:
 
         self._requests = self._count("registry_requests_total")
         self._request_latencies = self._time("registry_request_duration_seconds")
+        self._fast = self._count("registry_fast_answers_total")
+        self._fast_latencies = self._time("registry_fast_duration_seconds")
         self._shed = self._count("registry_requests_shed_total")
         self._refused = self._count("registry_connections_refused_total")
         self._cut_off = self._count("registry_connections_cut_off_total")
@@ -148,6 +126,18 @@ class Counters:
         """Count how long a request took. ``route`` is a template."""
         key = (method if method in METHODS else OTHER_METHOD, route)
         _observe(self._request_latencies, key, latency_s)
+
+    def observe_fast(
+        self, method: str, route: str, statuses: dict[int, int], latencies: Latencies
+    ) -> None:
+        """Count requests that the fast path has answered, by their status."""
+        for status, count in statuses.items():
+            if count:
+                self.observe_request(method, route, status, count)
+                _add(self._fast, count=count)
+        if any(latencies.counts):
+            for histogram in (self._request_latencies, self._fast_latencies):
+                histogram.setdefault((method, route), Latencies()).add(latencies)
 
     def observe_proposal(self, result: str, latency_s: float, count: int = 1) -> None:
         """Count proposals. ``result`` is an outcome or an error's stable code."""

@@ -42,7 +42,7 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_fast_answers_total": (COUNTER, "Requests answered by the fast path,"
             " without aiohttp"),
         "registry_fast_duration_seconds": (HISTOGRAM, "Time from a request to its"
-            " answer on the fast path; only a sample is measured", "method route"),
+            " answer on the fast path; cached answers are sampled", "method route"),
         "registry_refusals_total": (COUNTER, "Writes answered with an error, by error"
             " code", "code"),
         "registry_connections_refused_total": (COUNTER, "Connections closed at once"

@@ -76,11 +76,6 @@ class Metrics(Counters, Collector):
         for settle in self._settlings:
             settle()
 
-    def histogram(self, name: str) -> Mapping[tuple[str, ...], Latencies]:
-        """Return a histogram by the values of its labels; empty if it is unknown."""
-        source = self._histogram_sources.get(name)
-        return self.histograms.get(name, {}) if source is None else source()
-
     def exposition(self) -> bytes:
         """Return everything in the Prometheus text format."""
         return generate_latest(self._registry)

@@ -27,7 +27,7 @@ ROOMS = (
     ("services", "telemetry"),
     ("health",),
     ("replication",),
-    ("fields", "pacer"),
+    ("cache", "fields", "pacer"),
     ("catalog",),
     (
         "addresses",
@@ -46,17 +46,19 @@ LINE = {room: number for number, rooms in enumerate(ROOMS) for room in rooms}
 INNER_ROOMS = {
     "registry.http": (
         ("server",),
+        ("fast",),
         ("app",),
         ("guard",),
         ("context", "mounts"),
-        ("fast", "refusal_log", "watchers"),
+        ("refusal_log", "watchers"),
         ("access", "connections"),
         ("reading",),
         ("answers", "problems", "warnings"),
+        ("request",),
     ),
     "registry.protocols.native": (
         ("frontend",),
-        ("fast", "hints"),
+        ("hints",),
         ("openapi", "stream"),
         ("endpoints", "rules"),
         ("messages",),

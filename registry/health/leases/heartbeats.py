@@ -18,6 +18,7 @@ from registry.catalog.outcomes import Code
 from registry.errors import InternalRefusal, OutcomeUnknown, Overloaded, RegistryError
 from registry.model import ServiceId
 from registry.replication.context import ReplicaContext
+from registry.replication.shared import Shared
 
 GATHER_S = 0.02
 # With fewer ids, a Renew is worth an entry of its own only when the time is over.
@@ -36,20 +37,13 @@ MAX_WAITING = 16_384
 Renewed = tuple[int, Mapping[ServiceId, Code]]
 
 
-class _Shared(asyncio.Future[Renewed]):
-    """A future that no caller can cancel, since others wait for it."""
-
-    def cancel(self, msg: object = None) -> bool:
-        return False
-
-
 class _Gathering:
     """Heartbeats for one Renew, and their answer. Several callers may share an id."""
 
     __slots__ = ("answer", "callers", "deadline_s", "ids")
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
-        self.answer = _Shared(loop=loop)
+        self.answer: Shared[Renewed] = Shared(loop=loop)
         self.ids: dict[ServiceId, None] = {}
         self.callers = 0
         self.deadline_s = 0.0
@@ -84,9 +78,9 @@ class HeartbeatBatcher:
         subclass of NotReplicated, or with OutcomeUnknown.
         """
         if self._waiting >= MAX_WAITING:
-            refused: asyncio.Future[Renewed] = self._loop.create_future()
+            refused: Shared[Renewed] = Shared(loop=self._loop)
             message = f"{MAX_WAITING} heartbeats already wait for an answer"
-            _fail(refused, Overloaded(message))
+            refused.fail(Overloaded(message))
             return refused
         gathering = self._gathering
         if deadline_s > gathering.deadline_s:
@@ -128,9 +122,7 @@ class HeartbeatBatcher:
         self._stop_timer()
         self._gathering = _Gathering(self._loop)
         self._in_flight += 1
-        task = self._loop.create_task(self._propose(gathering))
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        gathering.answer.begin(self._propose(gathering), self._tasks)
 
     def _stop_timer(self) -> None:
         if self._timer is not None:
@@ -144,7 +136,7 @@ class HeartbeatBatcher:
             # Callers get an answer at once, whatever the error is.
             known = isinstance(error, RegistryError)
             shown = error if known else InternalRefusal("the renewal failed")
-            _fail(gathering.answer, shown)
+            gathering.answer.fail(shown)
             if not known:
                 raise
             return
@@ -171,8 +163,3 @@ class HeartbeatBatcher:
         if len(codes) != len(ids):
             raise InternalRefusal("the renewal was refused")
         return proposed.index, codes
-
-
-def _fail(answer: "asyncio.Future[Renewed]", error: Exception) -> None:
-    answer.set_exception(error)
-    answer.exception()  # Marks it as read, as its callers may be gone.

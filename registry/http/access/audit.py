@@ -8,10 +8,10 @@ from collections import Counter
 from collections.abc import Mapping
 
 import structlog
-from aiohttp import web
 
 from registry.http.access.pages import page_of
 from registry.http.reading import parse
+from registry.http.request import Request
 from registry.ports import Clock
 
 # Lines for refusals of one code in a second.
@@ -31,11 +31,11 @@ class Audit:
         # Refusals that are not in the log, since the last line of their code.
         self._left_out: Counter[str] = Counter()
 
-    def done(self, request: web.Request, path: str, client: str, status: int) -> None:
+    def done(self, request: Request, path: str, client: str, status: int) -> None:
         """Log a change. ``path`` is a template."""
         self._write(request, path, client, str(status), {})
 
-    def refused(self, request: web.Request, path: str, client: str, code: str) -> None:
+    def refused(self, request: Request, path: str, client: str, code: str) -> None:
         """Log a refused request."""
         if (more := self._count(code)) is not None:
             self._write(request, path, client, code, more)
@@ -63,7 +63,7 @@ class Audit:
 
     def _write(
         self,
-        request: web.Request,
+        request: Request,
         path: str,
         client: str,
         result: str,

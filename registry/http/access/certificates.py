@@ -4,14 +4,18 @@ The listener keeps its first TLS context. Each handshake switches to the newest 
 which OpenSSL allows in the callback for the client's server name (SNI).
 """
 
+import asyncio
 import ssl
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
+from socket import AF_UNIX
 from typing import cast
 
+from registry.addresses import is_loopback
 from registry.http.access.as_a_client import Flaws, flaws_of
+from registry.http.request import Caller
 from registry.texts.pem_files import CERTIFICATE, KEY, require_pem
 
 
@@ -120,6 +124,18 @@ class Certificates:
                 ssl.CERT_OPTIONAL if self._is_optional else ssl.CERT_REQUIRED
             )
         return context, Path(files.cert_file).read_text("ascii", "ignore")
+
+
+def caller_at(transport: asyncio.BaseTransport) -> Caller:
+    """Return what a connection tells of its peer."""
+    peer, wire = map(transport.get_extra_info, ("peername", "socket"))
+    remote = str(peer[0]) if isinstance(peer, tuple) else ""
+    return Caller(
+        remote,
+        is_local=is_loopback(remote),
+        is_by_socket=wire is not None and wire.family == AF_UNIX,
+        names=names_of(transport.get_extra_info("ssl_object")),
+    )
 
 
 def names_of(connection: ssl.SSLObject | None) -> tuple[str, ...]:

@@ -6,13 +6,13 @@ except on the socket in the data directory: the directory's permissions protect 
 """
 
 import base64
-from collections.abc import Collection, Iterable
-from dataclasses import dataclass
+from collections.abc import Iterable
 from itertools import islice
 
 from registry.errors import LocalOnly, NotPermitted, TokenRequired, UnknownToken
 from registry.http.access.grants import EVERY, Grant, Right
 from registry.http.access.token_file import Tokens
+from registry.http.request import Caller
 
 LOCAL = Grant("this machine", {}, is_admin=True)
 MAX_TOKEN_CHARS = 1_000
@@ -20,20 +20,6 @@ _AROUND = " \t\"'"
 SEND_ONE = "send a token as 'Authorization: Bearer TOKEN'"
 # A refusal names at most this many services in its advice.
 MAX_ADVISED = 10
-
-
-@dataclass(frozen=True, slots=True)
-class Caller:
-    """What is known of a client from its connection."""
-
-    # The client's address; empty: unknown.
-    address: str
-    # The client uses the loopback interface of this machine.
-    is_local: bool = False
-    # The client uses the socket in the data directory.
-    is_by_socket: bool = False
-    # The DNS names and URIs of its verified certificate.
-    names: Collection[str] = ()
 
 
 class Gate:

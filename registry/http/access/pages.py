@@ -19,6 +19,7 @@ from typing import NamedTuple
 from aiohttp import web
 
 from registry.addresses import canonical_host, is_loopback
+from registry.http.request import Request
 from registry.texts.visible import visible
 
 READS = frozenset(("GET", "HEAD"))
@@ -40,7 +41,7 @@ class _Address(NamedTuple):
     port: int | None
 
 
-def is_by_page(request: web.Request) -> bool:
+def is_by_page(request: Request) -> bool:
     """Return True if a web page sends this write from a browser."""
     if request.method in READS:
         return False
@@ -48,7 +49,7 @@ def is_by_page(request: web.Request) -> bool:
     return "Origin" in headers or headers.get("Sec-Fetch-Site", _NO_PAGE) != _NO_PAGE
 
 
-def page_of(request: web.Request) -> str:
+def page_of(request: Request) -> str:
     """Return the origin of the page that sends a write; empty: no page does."""
     if not is_by_page(request):
         return ""

@@ -3,17 +3,16 @@
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
-from aiohttp import web
-
 from registry.http.access.grants import EVERY, Right
+from registry.http.request import Request
 
 
-def none(_request: web.Request) -> Iterable[str]:
+def none(_request: Request) -> Iterable[str]:
     """Return no service: every token permits such a request."""
     return ()
 
 
-def every(_request: web.Request) -> Iterable[str]:
+def every(_request: Request) -> Iterable[str]:
     """Return the pattern for all services."""
     return (EVERY,)
 
@@ -24,7 +23,7 @@ class Rule:
 
     # None: no token is needed.
     right: Right | None = None
-    services: Callable[[web.Request], Iterable[str]] = none
+    services: Callable[[Request], Iterable[str]] = none
     # The path has a registration's id, and the right is needed for that service.
     is_by_id: bool = False
     # Without tokens, the request is only permitted from the replica's own machine.

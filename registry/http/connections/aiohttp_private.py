@@ -14,18 +14,15 @@ from aiohttp import web
 
 NEEDED = (
     "_buffer_paused",
-    "_close",
-    "_force_close",
-    "_keepalive_timeout",
+    "_current_request",
+    "_message_tail",
     "_messages",
     "_next_keepalive_close_time",
-    "_payload_parser",
     "_paused",
     "_reading_paused",
     "_request_count",
     "_request_in_progress",
     "_task_handler",
-    "_upgraded",
     "_waiter",
 )
 

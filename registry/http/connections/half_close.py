@@ -11,6 +11,9 @@ from typing import Any, cast
 
 # What handlers ask a transport to learn which client they have.
 _EXTRA_INFO = ("peername", "sockname", "socket", "ssl_object", "sslcontext")
+# No read returns more than one record of TLS.
+_RECORD_BYTES = 16 * 1024
+_read = ssl.SSLObject.read
 
 
 class DiscardingTransport(asyncio.Transport):
@@ -58,7 +61,8 @@ class HalfClosingTls(ssl.SSLObject):
 
     def read(self, len: int = 1024, buffer: Any = None) -> bytes:
         """Like the original, but the end of the input looks like a pause."""
-        data = super().read(len, buffer)
+        # The loop asks for 256 KiB, which malloc would map and unmap for each request.
+        data = _read(self, min(len, _RECORD_BYTES), buffer)
         if data or self.on_close_notify is None:
             return data
         self.on_close_notify()

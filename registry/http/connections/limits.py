@@ -2,17 +2,17 @@
 
 import asyncio
 import time
+from abc import abstractmethod
 from collections.abc import Callable
 from contextlib import suppress
+from typing import cast
 from weakref import WeakSet
 
 import structlog
 
-from registry.http.connections.connection import (
-    ApiProtocol,
-    PendingConnection,
-    RefusedConnection,
-)
+from registry.http.connections import sockets
+from registry.http.connections.half_close import allow_half_close
+from registry.telemetry.counters import Counters
 
 # A connection is checked this many times within the time for which it may be stuck.
 CHECKS_PER_LIMIT = 3
@@ -23,6 +23,8 @@ NEARLY_ALL = 0.9
 # replica.
 MAX_SPARE = 32
 SPARE_SHARE = 1 / 16
+# Many connections serve one request. Only those that last this long get a timer.
+YOUNG_S = 0.05
 REFUSALS_LOGGED_EVERY_S = 10.0
 # How often to look whether clients still keep connections, when the replica stops.
 LOOK_EVERY_S = 0.05
@@ -35,17 +37,120 @@ CLIENT_CLOSES_WITHIN_S = 1.0
 _log = structlog.stdlib.get_logger()
 
 
+class Connection(asyncio.Protocol):
+    """An open connection, as far as its limits and its end are concerned."""
+
+    transport: asyncio.Transport
+    # It takes no further request.
+    is_stopped = False
+    # The socket has gone, but requests that arrived are still carried out.
+    is_lost = False
+    _unsent_bytes = _acked_bytes = _stuck_checks = 0
+
+    @property
+    @abstractmethod
+    def is_kept(self) -> bool:
+        """True if the client may send another request."""
+
+    @property
+    @abstractmethod
+    def is_answering(self) -> bool:
+        """True during a request that aiohttp does not know of."""
+
+    @abstractmethod
+    def close_when_idle(self) -> None:
+        """From now on, close after too long a time without a whole request."""
+
+    @abstractmethod
+    def end_input(self) -> None:
+        """Close as soon as all requests are answered."""
+
+    @abstractmethod
+    def end_soon(self) -> None:
+        """Close after the next answer, which announces that."""
+
+    @abstractmethod
+    def stop(self) -> None:
+        """Close after the request in progress. aiohttp stops its own connections."""
+
+    @abstractmethod
+    def cut_off(self) -> None:
+        """End the connection and its request at once. Unsent answers are lost."""
+
+    @property
+    def has_unsent(self) -> bool:
+        """True if the client has not received all that was written."""
+        transport = self.transport
+        return not self.is_lost and bool(
+            transport.get_write_buffer_size() or sockets.kernel_unsent_bytes(transport)
+        )
+
+    def is_stuck(self) -> bool:
+        """Check once more; True if the client has read nothing in the last checks.
+
+        Counted in checks, not in time, so that a paused process cuts off no client when
+        it continues. The amount to be sent may stay the same while the client reads: a
+        long answer is sent in pieces, each as soon as there is room.
+        """
+        if self.is_lost:
+            return False
+        unsent_bytes, acked_bytes = self.transport.get_write_buffer_size(), 0
+        if unsent_bytes:
+            unsent_bytes += sockets.kernel_unsent_bytes(self.transport)
+            acked_bytes = sockets.acked_bytes(self.transport)
+        is_less = not 0 < self._unsent_bytes <= unsent_bytes
+        has_read = is_less or acked_bytes != self._acked_bytes
+        self._stuck_checks = 0 if has_read else self._stuck_checks + 1
+        self._unsent_bytes, self._acked_bytes = unsent_bytes, acked_bytes
+        return self._stuck_checks >= CHECKS_PER_LIMIT
+
+
+class RefusedConnection(asyncio.Protocol):
+    """A connection beyond the limit."""
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Close it without an answer, because sending one could block."""
+        cast(asyncio.Transport, transport).abort()
+
+
+class PendingConnection(asyncio.Protocol):
+    """A connection whose TLS handshake is not finished, and may never be.
+
+    A failed handshake is not reported, so this object must disappear with its last
+    reference.
+    """
+
+    def __init__(
+        self,
+        ready: Callable[["PendingConnection"], Connection | RefusedConnection],
+    ) -> None:
+        """``ready`` makes the protocol for the time after the handshake."""
+        self._ready = ready
+        # With TLS: the transport below it.
+        self.tcp: asyncio.Transport | None = None
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Hand over to the protocol that speaks HTTP."""
+        protocol = self._ready(self)
+        transport.set_protocol(protocol)
+        if self.tcp is not None and isinstance(protocol, Connection):
+            allow_half_close(self.tcp, transport, protocol.end_input)
+        protocol.connection_made(transport)
+
+
 class Connections:
     """Admits connections up to a limit, and closes those that are stuck."""
 
     def __init__(
-        self, *, max_connections: int, stuck_s: float, on_refused: Callable[[], None]
+        self, *, max_connections: int, stuck_s: float, counters: Counters
     ) -> None:
         self._max_connections = max_connections
         self._spare = min(MAX_SPARE, int(max_connections * SPARE_SHARE))
         self._stuck_s = stuck_s
-        self._on_refused = on_refused
-        self._open: set[ApiProtocol] = set()
+        self._counters = counters
+        self._loop = asyncio.get_running_loop()
+        self._young: list[Connection] = []
+        self._open: set[Connection] = set()
         self._pending: WeakSet[PendingConnection] = WeakSet()
         self._none_open = asyncio.Event()
         self._none_open.set()
@@ -69,7 +174,7 @@ class Connections:
         )
 
     def admit(
-        self, make: Callable[[], ApiProtocol]
+        self, make: Callable[[], Connection]
     ) -> PendingConnection | RefusedConnection:
         """Return the protocol of a new connection.
 
@@ -82,7 +187,7 @@ class Connections:
             self._refuse()
             return RefusedConnection()
 
-        def ready(pending: PendingConnection) -> ApiProtocol | RefusedConnection:
+        def ready(pending: PendingConnection) -> Connection | RefusedConnection:
             self._pending.discard(pending)
             if self._is_stopping:  # Only connections that were open then are ended.
                 return RefusedConnection()
@@ -91,8 +196,11 @@ class Connections:
                 connection.end_soon()
             if self._are_ending:
                 connection.end_soon()
-                now_s = asyncio.get_running_loop().time()
+                now_s = self._loop.time()
                 self._more_until_s = now_s + MORE_FOLLOW_S
+            if not self._young:
+                self._loop.call_later(YOUNG_S, self._time_young)
+            self._young.append(connection)
             self._open.add(connection)
             self._none_open.clear()
             return connection
@@ -101,7 +209,12 @@ class Connections:
         self._pending.add(pending)
         return pending
 
-    def remove(self, connection: ApiProtocol) -> None:
+    def _time_young(self) -> None:
+        young, self._young = self._young, []
+        for connection in self._open.intersection(young):
+            connection.close_when_idle()
+
+    def remove(self, connection: Connection) -> None:
         """Forget a connection that has ended."""
         self._open.discard(connection)
         if not self._open:
@@ -112,8 +225,10 @@ class Connections:
         if self._timer is not None:
             self._timer.cancel()
         for connection in list(self._open):
-            connection.cut_off_if_stuck(CHECKS_PER_LIMIT)
-        self._timer = asyncio.get_running_loop().call_later(
+            if connection.is_stuck():
+                self._counters.observe_cut_off()
+                connection.cut_off()
+        self._timer = self._loop.call_later(
             self._stuck_s / CHECKS_PER_LIMIT, self.watch
         )
 
@@ -128,7 +243,7 @@ class Connections:
 
         It ends at ``until_s`` in the loop's time, and when ``hurry`` is set.
         """
-        loop = asyncio.get_running_loop()
+        loop = self._loop
         if (kept := self._kept()) and loop.time() < until_s:
             _log.info(
                 "Waiting for the last requests of clients",
@@ -146,9 +261,11 @@ class Connections:
         return len(self._pending) + sum([c.is_kept for c in self._open])
 
     def begin_stop(self, *, stuck_s: float) -> None:
-        """Refuse pending connections, and shorten the wait for stuck clients."""
+        """Close idle and pending connections, and wait less long for stuck clients."""
         self._is_stopping, self._stuck_s = True, stuck_s
         self.watch()
+        for connection in list(self._open):
+            connection.stop()
 
     async def all_closed(self) -> None:
         """Wait until no connection is open.
@@ -156,6 +273,8 @@ class Connections:
         Clients with TLS close theirs only when they use it again, so those that have
         received everything are not awaited for long.
         """
+        while any(one.is_answering for one in self._open):
+            await asyncio.sleep(LOOK_EVERY_S)
         with suppress(TimeoutError):
             async with asyncio.timeout(CLIENT_CLOSES_WITHIN_S):
                 await self._none_open.wait()
@@ -172,7 +291,7 @@ class Connections:
             connection.cut_off()
 
     def _refuse(self) -> None:
-        self._on_refused()
+        self._counters.observe_connection_refused()
         now_s = time.monotonic()
         if now_s >= self._next_log_s:
             self._next_log_s = now_s + REFUSALS_LOGGED_EVERY_S

@@ -1,115 +1,203 @@
-"""What all connections share to answer requests without aiohttp.
+"""Answers plain requests without aiohttp, for each route that ``is_fast``.
 
-Everything that has arrived on all connections is handled in one turn of the event loop.
-Each answer takes microseconds, but ten thousand of them would make the turn so long
-that the followers miss their leader. So after some hundreds a connection keeps what it
-receives, and a `TurnQueue` lets it continue in one of the next turns. Below that number
-this costs one comparison per chunk.
+    a GET that was answered before --> cached bytes
+    any other request --> queue --> guard --> the route's handler --> bytes
+                                      ^                  \\--> Held: it waits, without
+                                      \\---- a change <-------/      a task
+
+These are the same queues, guard and handlers as in aiohttp (`app.py`). The handlers of
+one turn run in a row, and then their answers are sent: a system call between two of
+them would empty the processor's caches.
+
+Each answer takes microseconds, but ten thousand of them would make a turn of the event
+loop so long that the followers miss their leader. So after some hundreds a connection
+keeps what it receives, and a `TurnQueue` lets it continue in one of the next turns.
 """
 
 import asyncio
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Sequence
+from functools import partial
 from math import inf
-from typing import Any, Protocol
+from time import perf_counter
+from typing import Protocol
 
-from aiohttp import web
-
-from registry.http.access.grants import Grant
+from registry.http.answers import Held, Reply
+from registry.http.app import completed, refused
+from registry.http.connections.request_queue import Priority
 from registry.http.connections.turn_queue import Share, TurnQueue
-from registry.http.fast.parser import PlainRequest
-from registry.http.fast.tokens import KnownTokens
+from registry.http.context import ServerContext
+from registry.http.fast.cached_answers import CachedAnswers
+from registry.http.fast.encoding import Encoder
+from registry.http.fast.jobs import Job, Jobs
+from registry.http.fast.parser import Parser
+from registry.http.fast.routes import FastRoute, Router
+from registry.http.guard import TOKEN_HEADER, Guard, judged_grant
+from registry.http.mounts import Mount, Route
+from registry.http.problems import unexpected
+from registry.http.request import Client, PlainRequest, Sent
+from registry.http.warnings import NOTED
 
-# Answers in a turn: about 10 ms.
+# Cached answers in a turn: about 10 ms. The following costs are counted in those.
 SHARE = Share(512, 1, inf)
-# What aiohttp does with a request before it can wait in a queue, counted in answers.
-AIOHTTP_COSTS = 8
+# A read that its handler answers, or a chunk that goes to aiohttp.
+HANDLER_COSTS = 8
+# A write costs this, and 1 for each so many bytes of its body.
+WRITE_COSTS, BODY_BYTES = 2, 64
+# An answer costs 1 more for each so many bytes.
+SENT_BYTES = 16 * 1024
+# Up to this size a body uses only a part of a start in its queue, and is no batch.
+SMALL_BYTES = 1024
 
 
-class Caller(Protocol):
-    """A connection with a write in progress."""
+class Answered(Client, Protocol):
+    """The connection of a request in progress."""
 
-    # None once it has ended.
-    transport: asyncio.Transport | None
+    # What the connection proves of its client.
+    identity: str
+    # Gives up the request.
+    abandon: Callable[[], None] | None
+    is_watching: bool
+    has_input_ended: bool
 
-    @property
-    def peername(self) -> Any:
-        """The client's address."""
+    def answer(self, sent: Sent, data: bytes, more: Sequence[bytes] = ()) -> None:
+        """Send the answer."""
 
-    def has_given_up(self, since_s: float) -> bool:
-        """True if the client left after it had waited for a leader from ``since_s``."""
-
-    def answer_write(self, answer: bytes | None) -> None:
-        """Called once for each write. None closes the connection."""
-
-
-class Gets(Protocol):
-    """Answers GETs of one route from memory. ``now_s`` is the event loop's time."""
-
-    def knows(self, target: bytes) -> bool:
-        """Return True if ``answer`` will probably have an answer."""
-
-    def answer(
-        self, target: bytes, condition: bytes | None, now_s: float
-    ) -> bytes | None:
-        """Return the whole answer; None: the ordinary handler must answer."""
+    def close(self) -> None:
+        """End without an answer."""
 
 
-class Posts(Protocol):
-    """Answers requests with a body that need not wait for the log."""
-
-    def knows(self, request: PlainRequest) -> bool:
-        """Return True if ``answer`` will probably have an answer."""
-
-    def answer(self, request: PlainRequest, peer: object, now_s: float) -> bytes | None:
-        """Return the whole answer; None: nothing was done, and aiohttp must answer."""
-
-
-class Writes(Protocol):
-    """Takes requests that wait for the log."""
-
-    def knows(self, request: PlainRequest) -> bool:
-        """Return True if ``begin`` takes this request."""
-
-    def begin(self, request: PlainRequest, caller: Caller) -> None:
-        """Begin a write. The caller gets its answer in a later turn."""
-
-    def abandon(self) -> None:
-        """Give up all writes in progress: the server stops, and has waited for them."""
-
-
-@dataclass(slots=True)
 class FastPath:
-    """The routes that a protocol answers without aiohttp."""
+    """What all connections of a server share."""
 
-    # They are asked in this order.
-    gets: Sequence[Gets]
-    posts: Posts
-    writes: Writes
-    # None: requests need no token.
-    tokens: KnownTokens | None
-    queue: TurnQueue
-    # The number of answers that were given without aiohttp since the start.
-    answers: int = 0
+    def __init__(
+        self, context: ServerContext, mounts: Sequence[Mount], guard: Guard
+    ) -> None:
+        self._context = context
+        self._loop = asyncio.get_running_loop()
+        self._guard = guard
+        self._jobs = Jobs(after=self._send)
+        self._unsent: list[tuple[Answered, Sent, bytes, Sequence[bytes]]] = []
+        self._router = Router(mounts)
+        self._encoder = Encoder(context.node_id)
+        self.gate = context.gate
+        self.cached = CachedAnswers(context, self._encoder)
+        varying = [name for mount in mounts for name in mount.varying]
+        self.parser = Parser(["Authorization", TOKEN_HEADER, *varying])
+        self.queue = TurnQueue(SHARE, context.clock, on_refused=lambda: None)
+        for route in self._router.routes:
+            context.metrics.register_settling(partial(route.settle, context.metrics))
 
-    def know_all(self, requests: Iterable[PlainRequest]) -> bool:
-        """Return True if all of these will probably be answered here."""
-        for request in requests:
-            if request.method == b"GET":
-                if request.body or not any(g.knows(request.target) for g in self.gets):
-                    return False
-            elif not (self.writes.knows(request) or self.posts.knows(request)):
-                return False
-        return True
+    def routed(
+        self, sent: Sent, connection: Answered
+    ) -> tuple[PlainRequest, FastRoute] | None:
+        """Return a request and its route; None: aiohttp must answer."""
+        found = self._router.find(sent.method, sent.target)
+        if found is None:
+            return None
+        request = PlainRequest()
+        route, request.match_info = found
+        request.sent, request.protocol, request.url = sent, connection, None
+        request.template, target = route.template, sent.target
+        if not route.route.is_fast or (
+            (sent.method == "GET" or "?" in target or "%" in target)
+            and route.mount.needs_hints(request)
+        ):
+            return None
+        return request, route
 
-    def answer(self, request: PlainRequest, now_s: float) -> bytes | None:
-        """Return the whole answer to a GET; None: the ordinary handler must answer."""
-        for gets in self.gets:
-            if answer := gets.answer(request.target, request.condition, now_s):
-                return answer
-        return None
+    def begin(
+        self, request: PlainRequest, route: FastRoute, connection: Answered
+    ) -> None:
+        """Run the handler in the next turn, and answer or close the connection."""
+        sent = request.sent
+        costs = HANDLER_COSTS if sent.method == "GET" else WRITE_COSTS
+        self.queue.room -= costs + len(sent.body) // BODY_BYTES
+        job = Job(self._serve(request, route, connection))
+        connection.abandon = job.cancel
+        self._jobs.add(job)
 
-    def learn_token(self, request: web.Request, grant: Grant) -> None:
-        """Remember a read that the guard has permitted."""
-        if self.tokens is not None:
-            self.tokens.learn(request, grant)
+    async def _serve(
+        self, request: PlainRequest, fast: FastRoute, connection: Answered
+    ) -> None:
+        began_s, route, sent = perf_counter(), fast.route, request.sent
+        tokens, context = self.gate.tokens, self._context
+        try:
+            if route.priority is not _FIRST and (turn := self._turn(route, sent)):
+                await turn
+            if tokens is None and not route.rule.is_local:
+                answer = await route.handler(request)
+            else:
+                answer = await self._guard.run(
+                    request, route, fast.mount, route.handler
+                )
+            if isinstance(answer, Held):
+                self._hold(request, fast, connection, answer)
+                return
+        except asyncio.CancelledError:
+            connection.close()
+            return
+        except Exception as error:
+            answer = refused(context, fast.mount, request, error)
+        try:
+            if type(answer) is not Reply or NOTED in request:
+                answer = Reply.of(completed(context, request, answer))
+            is_timed = "?" not in sent.target or "index" not in request.query
+            if is_timed:
+                fast.latencies.observe(perf_counter() - began_s)
+            if answer.source is not None and tokens is self.gate.tokens:
+                grant, identity = judged_grant(request), connection.identity
+                limit = None if grant is None else grant.rate_limit
+                self.cached.learn(sent, identity, fast, answer.source, limit, is_timed)
+            status, body = answer.status, answer.body
+            fast.statuses[status] += 1
+            if isinstance(body, bytes):
+                head = self._encoder.head(status, answer.headers, len(body))
+                self._unsent.append((connection, sent, head + body, ()))
+            else:
+                size = sum(map(len, body))
+                self.queue.room -= size // SENT_BYTES
+                head = self._encoder.head(status, answer.headers, size)
+                self._unsent.append((connection, sent, head, body))
+        except Exception as defect:
+            unexpected(defect, sent.method, sent.target)
+            connection.close()
+
+    def _send(self) -> None:
+        unsent, self._unsent = self._unsent, []
+        for connection, sent, data, more in unsent:
+            try:
+                connection.answer(sent, data, more)
+            except Exception as defect:  # The others still get their answers.
+                unexpected(defect, sent.method, sent.target)
+                connection.close()
+
+    def _turn(self, route: Route, sent: Sent) -> "asyncio.Future[None] | None":
+        """Return what a request must wait for in the queue of its priority."""
+        is_small = len(sent.body) <= SMALL_BYTES
+        if is_small and route.priority is _BATCH:
+            return None
+        queue = self._context.queues[route.priority]
+        return None if queue.enter(is_small=is_small) else queue.wait()
+
+    def _hold(
+        self, request: PlainRequest, route: FastRoute, connection: Answered, held: Held
+    ) -> None:
+        def ask_again() -> None:
+            if not connection.is_watching:
+                return  # The client has gone meanwhile.
+            connection.is_watching = False
+            sent, identity, now_s = request.sent, connection.identity, self._loop.time()
+            if data := self.cached.answer(sent, identity, now_s, is_new=False):
+                connection.answer(sent, data)
+            else:
+                self.begin(request, route, connection)
+
+        wake = partial(self.queue.call, ask_again)
+        connection.abandon = self._context.watchers.park(request, held, wake)
+        connection.is_watching = True
+        if connection.has_input_ended:
+            connection.close()
+
+
+# Looking up a member of an enum takes long.
+_FIRST, _BATCH = Priority.FIRST, Priority.BATCH

@@ -1,330 +1,372 @@
-"""Connections that answer frequent requests from bytes, and leave others to aiohttp.
+"""One connection. Either the fast path or aiohttp has it, so answers keep their order.
 
-    chunk --parser--> whole plain requests --known--> answered here, in order
-                 \\                          \\
-                  anything else              an unknown one
-                   \\--> aiohttp, unchanged <--/
+    a whole plain request for a fast route --> the fast path
+    any other chunk --> aiohttp, whose objects are made only now
 
-Requests are answered here only while aiohttp waits for a request on this connection, so
-answers keep their order. What arrives during a write waits until it is answered. When
-the replica stops, aiohttp answers everything but the writes in progress.
+The fast path takes the connection back with a request of its own that finds aiohttp
+idle. When the replica stops, aiohttp answers all but the requests in progress.
+
+A client may stop sending, or close the connection, without waiting for its answers.
+Requests that arrived whole are carried out all the same, and answered if it still
+reads. Only streams and blocking queries end with the input.
 """
 
 import asyncio
 from collections import deque
+from collections.abc import Callable, Sequence
+from functools import cached_property
+from math import inf
+from typing import cast
 
-from aiohttp import web
-
-from registry.http.connections.connection import ApiProtocol, ConnectionSettings
+from registry.http.access.certificates import caller_at
+from registry.http.connections import sockets
+from registry.http.connections.connection import (
+    GIVES_UP_AFTER_S,
+    ApiProtocol,
+    ConnectionSettings,
+)
+from registry.http.connections.half_close import DiscardingTransport
+from registry.http.connections.limits import Connection
 from registry.http.fast import encoding
-from registry.http.fast.fast_path import AIOHTTP_COSTS, FastPath
-from registry.http.fast.parser import PlainRequest, RequestParser, rest_of
+from registry.http.fast.fast_path import HANDLER_COSTS, SENT_BYTES, FastPath
+from registry.http.fast.parser import Borders
+from registry.http.request import Caller, Sent
 
-# What may arrive during a write. Beyond it reading pauses.
+# What may arrive during a request. Beyond it reading pauses.
 MAX_HELD_BYTES = 64 * 1024
-# The answers to one chunk. aiohttp sends the rest, because it waits for slow readers.
-MAX_AT_ONCE_BYTES = 256 * 1024
+# A chunk up to this size is not parsed again if the next one is the same.
+MAX_REPEATED_BYTES = 1024
 # After an answer, aiohttp needs some turns of the loop until it waits for a request.
 MAX_TURNS = 4
 
 
-class FastProtocol(ApiProtocol):
-    """Invariants: every byte reaches the parser once, and in order. While ``_is_busy``
-    all that arrives is kept in ``_held``.
-    """
+class FastProtocol(Connection):
+    """Invariant: while ``_is_busy`` or ``_is_paused``, all that arrives is held."""
 
-    __slots__ = (
-        "_fast",
-        "_held",
-        "_held_bytes",
-        "_http_parser",
-        "_is_busy",
-        "_is_reading_paused",
-        "_queue",
-        "_write",
-        "_write_ended",
-    )
-
-    def __init__(
-        self,
-        manager: web.Server,
-        *,
-        loop: asyncio.AbstractEventLoop,
-        settings: ConnectionSettings,
-        fast_path: FastPath,
-    ) -> None:
-        super().__init__(manager, loop=loop, settings=settings)
+    def __init__(self, settings: ConnectionSettings, fast_path: FastPath) -> None:
+        self._settings = settings
         self._fast = fast_path
         self._queue = fast_path.queue
-        self._http_parser = RequestParser()
-        # A write is in progress, or a chunk waits for its turn.
+        self._loop = settings.loop
+        self._aiohttp: ApiProtocol | None = None
+        self._borders: Borders | None = None
+        # A request is in progress, or a chunk waits for its turn.
         self._is_busy = False
-        # What has arrived meanwhile.
-        self._held: deque[bytes] = deque()
+        # The client must read first.
+        self._is_paused = False
+        self._held: deque[bytes] | None = None
         self._held_bytes = 0
         self._is_reading_paused = False
-        # The write in progress: the requests of its chunk, the chunk, and its number.
-        self._write: tuple[list[PlainRequest], bytes, int] | None = None
-        # Only while ``shutdown`` waits for it.
-        self._write_ended: asyncio.Event | None = None
+        self._turns_left = MAX_TURNS
+        # The last chunk, and the last request.
+        self._last = b""
+        self._sent: Sent | None = None
+        # The beginning of a request whose body is expected, and the end of that wait.
+        self._begun: tuple[bytes, asyncio.TimerHandle] | None = None
+        self._timer: asyncio.TimerHandle | None = None
+        # When it was opened, and when the last answer was sent, in the loop's time.
+        self._opened_s = self._loop.time()
+        self._answered_s = -inf
+        self._is_ending = False
+        self._left_without_leader_s = -inf
+        self.identity = ""
+        self.abandon: Callable[[], None] | None = None
+        self.is_watching = False
+        self.has_input_ended = False
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self.transport = cast(asyncio.Transport, transport)
+        if self._fast.gate.tokens is not None:
+            self.identity = repr((self.caller.is_by_socket, self.caller.names))
+
+    @cached_property
+    def caller(self) -> Caller:
+        return caller_at(self.transport)
+
+    @cached_property
+    def remote(self) -> str:
+        peer = self.transport.get_extra_info("peername")
+        return str(peer[0]) if isinstance(peer, tuple) else ""
 
     # -- requests
 
     def data_received(self, data: bytes) -> None:
-        """Take the next bytes. With none, aiohttp continues with what it has."""
-        if not data:
-            super().data_received(data)
-        elif self._is_busy:
+        if self._is_busy or self._is_paused:
             self._hold(data)
         elif self._queue.room > 0 or self._queue.renew():
             self._take(data)
         else:
-            self._is_busy = True
             self._hold(data)
-            self._queue.call(self._release)
-
-    def _take(self, data: bytes) -> None:
-        requests = self._http_parser.scan(data)
-        tokens = self._fast.tokens
-        if requests is None or (tokens is not None and not tokens.permit(requests)):
-            self._pass_on(data)
-        elif self._is_awaiting():
-            if len(requests) == 1 and self._take_one(requests, data):
-                return  # nearly always
-            if self._fast.know_all(requests):
-                self._answer(requests, data)
-            else:
-                self._pass_on(data)
-        elif self._is_between() and self._fast.know_all(requests):
-            self._is_busy = True
-            self._loop.call_soon(self._try_again, requests, data, MAX_TURNS)
-        else:
-            self._pass_on(data)
-
-    def _pass_on(self, data: bytes) -> None:
-        """Leave a chunk to aiohttp."""
-        self._queue.room -= AIOHTTP_COSTS
-        super().data_received(data)
-
-    def _take_one(self, requests: list[PlainRequest], data: bytes) -> bool:
-        """Answer or begin the only request of a chunk; False if aiohttp must."""
-        request, fast, transport = requests[0], self._fast, self.transport
-        if transport is None:
-            return False
-        now_s = self._loop.time()
-        if request.method != b"GET":
-            if fast.writes.knows(request):
-                self._begin(requests, data, 0)
-                return True
-            answer = fast.posts.answer(request, self.peername, now_s)
-        elif request.body:
-            return False
-        else:
-            answer = None
-            for (
-                gets
-            ) in fast.gets:  # As ``fast.answer``, which would cost one more call.
-                if answer := gets.answer(request.target, request.condition, now_s):
-                    break
-        if answer is None:
-            return False
-        self._request_count += 1
-        fast.answers += 1
-        self._queue.room -= 1
-        self._next_keepalive_close_time = now_s + self._keepalive_timeout
-        transport.write(answer)
-        return True
-
-    def _try_again(self, requests: list[PlainRequest], data: bytes, turns: int) -> None:
-        """Take a chunk that came while aiohttp was finishing the request before it."""
-        if turns and self._is_between():
-            self._loop.call_soon(self._try_again, requests, data, turns - 1)
-            return
-        self._continue(requests, data)
-
-    def _continue(
-        self, requests: list[PlainRequest], data: bytes, first: int = 0
-    ) -> None:
-        """Answer what waited, then take what has arrived meanwhile."""
-        if first < len(requests):
-            if self._is_awaiting() and not self._is_ending:
-                self._answer(requests, data, first)
-            else:
-                super().data_received(rest_of(requests, data, first))
-        if self._write is None:
             self._release()
 
-    def _is_awaiting(self) -> bool:
-        """Return True if aiohttp waits for a request and does nothing else."""
-        waiter = self._waiter
-        return (
-            waiter is not None
-            and not waiter.done()
-            and not self._messages
-            and not self._paused
-            and not self._upgraded
-            and self._payload_parser is None
-        )
-
-    def _is_between(self) -> bool:
-        """Return True if aiohttp has just started or answered, and will soon wait."""
-        return (
-            self._waiter is None
-            and self._task_handler is not None
-            and not self._messages
-            and not self._request_in_progress
-            and not self._close
-            and not self._force_close
-        )
-
-    # -- answers
-
-    def _answer(
-        self, requests: list[PlainRequest], data: bytes, first: int = 0
-    ) -> None:
-        """Answer from the request number ``first`` on."""
-        fast, now_s = self._fast, self._loop.time()
-        self._next_keepalive_close_time = now_s + self._keepalive_timeout
-        answers: list[bytes] = []
-        size = 0
-        for number in range(first, len(requests)):
-            request = requests[number]
-            is_read = request.method == b"GET"
-            if not is_read and fast.writes.knows(request):
-                self._send(answers)
-                self._begin(requests, data, number)
-                return
-            if size >= MAX_AT_ONCE_BYTES:
-                answer = None
-            elif is_read:
-                answer = fast.answer(request, now_s)
-            else:
-                answer = fast.posts.answer(request, self.peername, now_s)
-            if answer is None:  # no longer known, or enough is sent
-                self._send(answers)
-                super().data_received(rest_of(requests, data, number))
-                return
-            answers.append(answer)
-            size += len(answer)
-        self._send(answers)
-
-    def _send(self, answers: list[bytes]) -> None:
-        if not answers or self.transport is None:
+    def _take(self, data: bytes) -> None:
+        if self._aiohttp is not None and not self._take_back(self._aiohttp, data):
             return
-        self._request_count += len(answers)
-        self._fast.answers += len(answers)
-        self._queue.room -= len(answers)
-        self.transport.write(answers[0] if len(answers) == 1 else b"".join(answers))
-
-    def _stay_open(self) -> None:
-        self._next_keepalive_close_time = self._loop.time() + self._keepalive_timeout
-
-    # -- writes
-
-    def _begin(self, requests: list[PlainRequest], data: bytes, number: int) -> None:
+        fast, sent, begun = self._fast, self._sent, self._begun
+        if begun is not None:
+            data, self._begun = begun[0] + data, None
+            begun[1].cancel()
+        if self._is_ending:
+            self._pass_on(data)
+            return
+        if data != self._last or sent is None:
+            sent = fast.parser.parse(data)
+            if sent is None or len(sent.body) != sent.head.body_bytes:
+                self._take_unusual(data, sent, may_wait=begun is None)
+                return
+            self._last = data if len(data) <= MAX_REPEATED_BYTES else b""
+            self._sent = sent
+        if sent.method == "GET" and not sent.body:
+            now_s = self._loop.time()
+            if answer := fast.cached.answer(sent, self.identity, now_s):
+                if sent.head.closes:
+                    self.answer(sent, answer)
+                    return
+                self._queue.room -= 1 + len(answer) // SENT_BYTES
+                self._answered_s = now_s
+                self.transport.write(answer)
+                return
+        if (routed := fast.routed(sent, self)) is None:
+            self._pass_on(data)
+            return
         self._is_busy = True
-        self._queue.room -= 1
-        self._write = (requests, data, number)
-        self._fast.writes.begin(requests[number], self)
+        fast.begin(routed[0], routed[1], self)
 
-    def answer_write(self, answer: bytes | None) -> None:
-        """Send the answer to the write in progress, and take what has waited for it.
-
-        None closes the connection instead.
-        """
-        write, self._write = self._write, None
-        if self._write_ended is not None:
-            self._write_ended.set()
-        transport = self.transport
-        if write is None or transport is None:
-            return
-        if answer is None:
-            self.force_close()
-            return
-        requests, data, number = write
-        is_last = number + 1 == len(requests)
-        self._request_count += 1
-        self._fast.answers += 1
-        self._queue.room -= 1
-        self._next_keepalive_close_time = self._loop.time() + self._keepalive_timeout
-        if self._is_ending and is_last and not self._has_more():
-            self._is_busy = False
-            transport.write(encoding.last(answer))
-            self._hang_up()
-            return
-        transport.write(answer)
-        if self._force_close or self._close:
-            return
-        if is_last and not self._held:
-            self._is_busy = False  # nearly always
+    def _take_unusual(self, data: bytes, sent: Sent | None, *, may_wait: bool) -> None:
+        """Take a chunk that is not exactly one plain request."""
+        wait_s = self._settings.body_follows_s if may_wait else 0
+        if sent is None or not self._fast.routed(sent, self):
+            self._pass_on(data)
+        elif len(sent.body) < sent.head.body_bytes and wait_s:
+            self._begun = (data, self._loop.call_later(wait_s, self._pass_on_begun))
+        elif chunks := self._fast.parser.split(data):
+            self._queue.room -= len(chunks) / 8
+            self._put_back(chunks)
         else:
-            self._continue(requests, data, number + 1)
+            self._pass_on(data)
+
+    def answer(self, sent: Sent, data: bytes, more: Sequence[bytes] = ()) -> None:
+        """Send the answer to the request in progress, and take what has waited."""
+        self.abandon, transport = None, self.transport
+        self._queue.room -= 1 + len(data) // SENT_BYTES
+        self._answered_s = self._loop.time()
+        is_last = sent.head.closes or (self._is_ending and not self._has_more())
+        if transport.is_closing():
+            return  # ``connection_lost`` continues.
+        transport.write(encoding.last(data) if is_last else data)
+        for piece in more:
+            transport.write(piece)
+        if sent.head.closes or self.is_stopped:
+            self.close()
+        elif is_last:
+            self.is_stopped = True
+            sockets.hang_up(transport, self._loop)
+        elif self._held or self.has_input_ended:
+            self._loop.call_soon(self._release)
+        else:
+            self._is_busy = False
+
+    def _has_more(self) -> bool:
+        has_more = bool(self._held) or sockets.has_unread(self.transport)
+        return has_more and not self.is_stopped
+
+    # -- chunks that wait
 
     def _hold(self, data: bytes) -> None:
+        if self.is_stopped:
+            return
+        self._held = self._held or deque()
         self._held.append(data)
         self._held_bytes += len(data)
-        if self._held_bytes < MAX_HELD_BYTES or self._is_reading_paused:
-            return
-        if self._open_transport is not None and not self._open_transport.is_closing():
+        if self._held_bytes >= MAX_HELD_BYTES and not self.transport.is_closing():
             self._is_reading_paused = True
-            self._open_transport.pause_reading()
+            self.transport.pause_reading()
+
+    def _put_back(self, chunks: list[bytes]) -> None:
+        """Take these chunks first, in a later turn."""
+        self._held = self._held or deque()
+        self._held.extendleft(reversed(chunks))
+        self._held_bytes += sum(map(len, chunks))
+        self._is_busy = True
+        self._loop.call_soon(self._queue.call, self._release)
 
     def _release(self) -> None:
         """Take what has arrived meanwhile, until a chunk must wait again."""
+        if self.is_stopped or self.abandon is not None:
+            return
         self._is_busy = False
-        while self._held and not self._is_busy:
-            data = self._held.popleft()
-            self._held_bytes -= len(data)
-            self._take(data)
-        if self._is_reading_paused and not self._is_busy:
+        while self._held and not self._is_busy and not self._is_paused:
+            if self.transport.is_closing():
+                return  # ``connection_lost`` continues.
+            if self._queue.room > 0:
+                data = self._held.popleft()
+                self._held_bytes -= len(data)
+                self._take(data)
+            else:
+                self._is_busy = True
+                self._queue.call(self._release)
+        if self._held:
+            return
+        if self._is_reading_paused and not self.has_input_ended:
             self._is_reading_paused = False
-            if (
-                self._open_transport is not None
-                and not self._open_transport.is_closing()
-                and not self._buffer_paused
-                and not self._reading_paused
-            ):
-                self._open_transport.resume_reading()
+            is_full = self._aiohttp is not None and self._aiohttp.is_full
+            if not is_full and not self.transport.is_closing():
+                self.transport.resume_reading()
+        if self.has_input_ended and not self._is_busy:
+            self._pass_on_begun()
+            if self._aiohttp is None:
+                self.close()
+            else:
+                self._aiohttp.end_input()
+
+    def pause_writing(self) -> None:
+        if self._aiohttp is None:
+            self._is_paused = True
+        else:
+            self._aiohttp.pause_writing()
+
+    def resume_writing(self) -> None:
+        if self._aiohttp is not None:
+            self._aiohttp.resume_writing()
+            return
+        self._is_paused, self._answered_s = False, self._loop.time()
+        if not self._is_busy:
+            self._put_back([])
+
+    # -- aiohttp
+
+    def _pass_on(self, data: bytes) -> None:
+        if self._aiohttp is None or self._borders is None:
+            self._aiohttp = ApiProtocol(self._settings, self._forget)
+            self._aiohttp.connection_made(self.transport)
+            self._borders = Borders()
+            if self._is_ending:
+                self._aiohttp.end_soon()
+            if self._is_paused:
+                self._is_paused = False
+                self._aiohttp.pause_writing()
+        self._queue.room -= HANDLER_COSTS
+        self._turns_left = MAX_TURNS
+        self._borders.feed(data)
+        self._aiohttp.data_received(data)
+
+    def _pass_on_begun(self) -> None:
+        if self._begun is not None:
+            (data, timer), self._begun = self._begun, None
+            timer.cancel()
+            self._pass_on(data)
+
+    def _take_back(self, aiohttp: ApiProtocol, data: bytes) -> bool:
+        """Return True if the fast path has the connection now. Else take the chunk."""
+        assert self._borders is not None
+        is_free = self._borders.is_at_border and not self._is_ending
+        sent = self._fast.parser.parse(data) if is_free else None
+        if sent is not None and self._fast.routed(sent, self):
+            if aiohttp.is_idle:
+                self._answered_s = aiohttp.leave()
+                self._aiohttp = self._borders = None
+                return True
+            if aiohttp.is_finishing and self._turns_left:
+                self._turns_left -= 1
+                self._put_back([data])
+                return False
+        self._pass_on(data)
+        return False
 
     # -- ends
 
+    @property
+    def is_answering(self) -> bool:
+        return self.abandon is not None
+
+    @property
+    def is_kept(self) -> bool:
+        if self._aiohttp is not None and self._aiohttp.transport is None:
+            return False
+        return not self.is_stopped and not self.transport.is_closing()
+
+    def has_given_up(self, since_s: float) -> bool:
+        return self._left_without_leader_s - since_s > GIVES_UP_AFTER_S
+
+    def eof_received(self) -> bool:
+        is_idle = not (self._is_busy or self._held or self._begun or self._aiohttp)
+        if is_idle or (self.is_stopped and not self.is_answering):
+            return False
+        self.end_input()
+        return True
+
+    def end_input(self) -> None:
+        if not self.has_input_ended and not self._settings.has_leader():
+            self._left_without_leader_s = self._settings.now_s()
+        self.has_input_ended = True
+        if self.is_watching:
+            self.close()
+        elif not self._is_busy:
+            self._release()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        is_read = self._sent is None or self._sent.method == "GET"
+        has_work = self._held or (self.abandon is not None and not is_read)
+        if self._aiohttp is not None:
+            while self._held:
+                self._pass_on(self._held.popleft())
+            self.is_stopped = self.is_lost = True
+            self._aiohttp.connection_lost(exc)
+        elif has_work and not (self.is_stopped or self._is_paused):
+            self.transport = DiscardingTransport(self.transport, self)
+            self.end_input()
+            self._release()
+        else:
+            self._give_up()
+            self._forget()
+
+    def _forget(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._settings.on_closed(self)
+
+    def close_when_idle(self) -> None:
+        keep_alive_s, now_s = self._settings.keep_alive_s, self._loop.time()
+        is_aiohttps = self._aiohttp is not None and self._aiohttp.has_had_request
+        left_s = max(self._opened_s, self._answered_s) + keep_alive_s - now_s
+        if is_aiohttps or self._is_busy or self._is_paused or self._begun:
+            left_s = keep_alive_s
+        if left_s > 0:
+            self._timer = self._loop.call_later(left_s, self.close_when_idle)
+            return
+        if self._answered_s == -inf:
+            self._settings.observer.observe_cut_off()
+        self.close()
+
     def end_soon(self) -> None:
-        """See ``ApiProtocol``. From now on aiohttp answers, as it can announce it."""
-        super().end_soon()
-        self._http_parser.give_up()
+        self._is_ending = True
+        if self._aiohttp is not None:
+            self._aiohttp.end_soon()
 
-    def _has_more(self, *, has_whole_body: bool = True) -> bool:
-        return bool(self._held) or super()._has_more(has_whole_body=has_whole_body)
+    def stop(self) -> None:
+        self._pass_on_begun()
+        if self._aiohttp is None:
+            self.is_stopped = True
+            if not self.is_answering:
+                self.close()
 
-    def _holds_input(self) -> bool:
-        return self._is_busy
-
-    def _process_keepalive(self) -> None:
-        if self._write is not None:
-            self._stay_open()
-        super()._process_keepalive()
-
-    def _close_if_silent(self) -> None:
-        if self._write is None:
-            super()._close_if_silent()
-
-    async def shutdown(
-        self,
-        timeout: float | None = 15.0,  # noqa: ASYNC109  # aiohttp's signature
-    ) -> None:
-        """Answer a write in progress, then end like any other connection."""
-        if self._write is not None:
-            self._force_close = True
-            self._write_ended = asyncio.Event()
-            try:
-                async with asyncio.timeout(timeout):
-                    await self._write_ended.wait()
-            except TimeoutError:  # For all connections at once.
-                self._write = None
-                self._fast.writes.abandon()
-        await super().shutdown(timeout)
+    def close(self) -> None:
+        """End the connection and its request, once the answers so far are sent."""
+        self._give_up()
+        self.transport.close()
 
     def cut_off(self) -> None:
-        """End it at once, with a write in progress."""
-        self.answer_write(None)
-        super().cut_off()
+        self._give_up()
+        if self._aiohttp is None:
+            self.transport.abort()
+        else:
+            self._aiohttp.cut_off()
+
+    def _give_up(self) -> None:
+        abandon, self.abandon, self._held = self.abandon, None, None
+        self.is_stopped, self._is_busy, self.is_watching = True, True, False
+        if self._begun is not None:
+            self._begun[1].cancel()
+            self._begun = None
+        if abandon is not None:
+            abandon()

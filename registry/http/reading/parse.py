@@ -17,6 +17,7 @@ from registry.fields import STRING, Field
 from registry.http.problems import body_too_large
 from registry.http.reading.json_body import parse_json
 from registry.http.reading.known_fields import KnownFields
+from registry.http.request import PlainRequest, Request
 from registry.http.warnings import ignore
 
 # Where a request keeps its body, for the log of refusals.
@@ -37,11 +38,14 @@ _SUBJECT = KnownFields(
 _PLAIN = frozenset(("", "identity", "none", "utf-8", "utf8"))
 
 
-async def read_body(request: web.Request, *, within_s: float) -> bytes:
+async def read_body(request: Request, *, within_s: float) -> bytes:
     """Read the whole body.
 
     Raises BodyTooLarge, BodyTimeout, MalformedRequest or EncodedBody.
     """
+    if isinstance(request, PlainRequest):
+        body = request[BODY] = request.sent.body
+        return body
     try:
         async with asyncio.timeout(within_s):
             body = await request.read()
@@ -58,10 +62,12 @@ async def read_body(request: web.Request, *, within_s: float) -> bytes:
     return body
 
 
-def subject_of(request: web.Request) -> dict[str, str]:
+def subject_of(request: Request) -> dict[str, str]:
     """Return what a request is about, for the audit log and the log of refusals."""
     known = request.get(SUBJECT, {})
-    return {**claimed(request.get(BODY, b"")), **request.match_info, **known}
+    is_whole = "name" in known and "service_id" in known and "host" in known
+    body = b"" if is_whole else request.get(BODY, b"")
+    return {**claimed(body), **request.match_info, **known}
 
 
 def claimed(body: bytes) -> dict[str, str]:

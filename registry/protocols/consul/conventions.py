@@ -17,7 +17,9 @@ from registry.errors import (
 )
 from registry.http import answers
 from registry.http.access.pages import READS
+from registry.http.answers import Answer
 from registry.http.mounts import Route
+from registry.http.request import Request
 from registry.ports import ClusterView
 from registry.protocols.plain_errors import plain_error, shown
 from registry.replication.readiness import is_leader_silent
@@ -41,7 +43,7 @@ _NOT_OFFERED = {
 }
 
 
-def authorization(request: web.Request) -> str | None:
+def authorization(request: Request) -> str | None:
     """Return the token from the first of Consul's three places that is not empty."""
     headers = request.headers
     for token in (request.query.get("token", ""), headers.get(TOKEN_HEADER, "")):
@@ -54,8 +56,9 @@ def authorization(request: web.Request) -> str | None:
 def in_datacenter(route: Route, datacenter: str) -> Route:
     """Return a route that refuses other datacenters, namespaces and partitions."""
 
-    async def handle(request: web.Request) -> web.StreamResponse:
-        query = request.query
+    async def handle(request: Request) -> Answer:
+        if not (query := request.query):
+            return await route.handler(request)
         for option in ("dc", "datacenter"):
             if (asked := query.get(option, "")).lower() not in ("", datacenter):
                 raise InvalidField(
@@ -86,14 +89,14 @@ def query_headers(index: int, view: ClusterView) -> dict[str, str]:
     }
 
 
-def json_response(request: web.Request, document: object) -> web.Response:
+def json_response(request: Request, document: object) -> web.Response:
     """Return a 200 with a small document, indented if the client asks for that."""
     option = orjson.OPT_INDENT_2 if "pretty" in request.query else 0
     return answers.json_response(orjson.dumps(document, option=option))
 
 
 def error_response(
-    request: web.Request, error: RegistryError, view: ClusterView
+    request: Request, error: RegistryError, view: ClusterView
 ) -> web.Response:
     """Return an error as Consul does: one line of plain text."""
     status, text = error.status, error.detail or error.title

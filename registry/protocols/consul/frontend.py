@@ -43,5 +43,5 @@ class ConsulFrontend(Frontend):
             error_response=lambda request, error: conventions.error_response(
                 request, error, context.view()
             ),
-            end_watches=catalog.end_watches,
+            varying=(conventions.TOKEN_HEADER,),
         )

@@ -13,10 +13,13 @@ from aiohttp import web
 
 from registry.errors import NotFound, NotOffered, Unauthenticated
 from registry.http.access.rules import OPEN
+from registry.http.answers import Answer, Held
 from registry.http.connections.request_queue import Priority
 from registry.http.guard import grant_of
 from registry.http.mounts import Route
+from registry.http.request import Request
 from registry.http.warnings import warn
+from registry.http.watchers import HAS_WAITED
 from registry.protocols.consul import conventions
 from registry.protocols.consul.reading import options
 from registry.protocols.consul.reading.live_query import FIRST_INDEX
@@ -67,7 +70,7 @@ class MissingFeatures:
     def without_peers(self, route: Route) -> Route:
         """Return a route that finds no instance in a peered cluster, as Consul does."""
 
-        async def handle(request: web.Request) -> web.StreamResponse:
+        async def handle(request: Request) -> Answer:
             if not request.query.get("peer"):
                 return await route.handler(request)
             warn(request, "the list is empty, as this registry has no peered clusters")
@@ -76,33 +79,31 @@ class MissingFeatures:
         is_list = route.path.startswith(_OF_PEERS)
         return replace(route, handler=handle) if is_list else route
 
-    async def _find_nothing(self, request: web.Request) -> web.Response:
-        await self._wait(request)
+    async def _find_nothing(self, request: Request) -> Answer:
+        if held := await self._held(request):
+            return held
         raise NotFound
 
-    async def _list_nothing(self, request: web.Request) -> web.Response:
-        await self._wait(request)
+    async def _list_nothing(self, request: Request) -> Answer:
+        if held := await self._held(request):
+            return held
         headers = conventions.query_headers(FIRST_INDEX, self._context.view())
         return web.json_response([], headers=headers)
 
-    async def _wait(self, request: web.Request) -> None:
+    async def _held(self, request: Request) -> Held | None:
+        """Watch for a change that never comes: that ends when the replica stops."""
         context, blocking = self._context, options.blocking(request)
-        if not blocking.index:
-            return
+        if not blocking.index or HAS_WAITED in request:
+            return None
         try:
             grant_of(request, context.gate, conventions.authorization(request))
         except Unauthenticated:
-            await self._sleep(min(blocking.wait_s, STRANGERS_WAIT_S))
-        else:
-            waiting = asyncio.ensure_future(self._sleep(blocking.wait_s))
-            await context.watchers.hold(request, waiting)
+            until_s = context.clock.now_s() + min(blocking.wait_s, STRANGERS_WAIT_S)
+            await context.watch.wait("/", sys.maxsize, deadline_s=until_s)
+            return None
+        return Held(self, asyncio.Future, blocking.wait_s)
 
-    async def _sleep(self, wait_s: float) -> None:
-        """Watch for a change that never comes: that ends when the replica stops."""
-        deadline_s = self._context.clock.now_s() + wait_s
-        await self._context.watch.wait("/", sys.maxsize, deadline_s=deadline_s)
-
-    async def _refuse(self, request: web.Request) -> web.Response:
+    async def _refuse(self, request: Request) -> Answer:
         context, feature = self._context, conventions.missing_feature(request.path)
         trouble = ClientTrouble(
             NOT_OFFERED, origin_of(request, context.config), feature

@@ -7,9 +7,9 @@ from heapq import nsmallest
 from random import randrange
 from sys import getsizeof
 
+from registry.cache import Cache
 from registry.catalog.views import Catalog
 from registry.model import Instance, Registration
-from registry.protocols.cache import Cache
 from registry.protocols.dns.records import AAAA, ANY, SRV, A, RecordSet, Renderer
 from registry.protocols.host_addresses import Addresses, HostAddresses, packed_address
 

@@ -15,6 +15,7 @@ from registry.errors import (
     Unauthenticated,
 )
 from registry.http.mounts import Route
+from registry.http.request import Request
 from registry.http.warnings import bounded
 from registry.protocols.plain_errors import plain_error
 from registry.services.discovery import Discovery
@@ -38,14 +39,16 @@ def in_all_spellings(routes: Iterable[Route]) -> list[Route]:
     """Put routes such as ``/apps/{app}`` under each base, also with a final slash."""
     return [
         # aiohttp's own pattern refuses braces, as in a placeholder that was not filled.
-        replace(route, path=base + _PART.sub(r"{\1:[^/]+}", route.path) + end)
+        replace(
+            route, path=base + _PART.sub(r"{\1:[^/]+}", route.path) + end, is_fast=True
+        )
         for route in routes
         for base in _BASES
         for end in ("", "/")
     ]
 
 
-def authorization(request: web.Request) -> str | None:
+def authorization(request: Request) -> str | None:
     """Return the header with the token: after Bearer, or as the password of Basic."""
     return request.headers.get("Authorization") or None
 
@@ -59,7 +62,7 @@ def refuse_if_cut_off(discovery: Discovery, longest_s: float) -> None:
         )
 
 
-def error_response(_request: web.Request, error: RegistryError) -> web.Response:
+def error_response(_request: Request, error: RegistryError) -> web.Response:
     """Return an error as one line of plain text."""
     status, text = error.status, error.detail or error.title
     if isinstance(error, NotFound) and not error.detail:

@@ -22,4 +22,5 @@ class EurekaFrontend(Frontend):
             routes=conventions.in_all_spellings(routes),
             authorization=conventions.authorization,
             error_response=conventions.error_response,
+            varying=("Accept", "Accept-Encoding", "User-Agent"),
         )

@@ -1,4 +1,4 @@
-"""Wires the parts of our own API: handlers, hints, the console and the fast path."""
+"""Wires the parts of our own API: handlers, hints and the console."""
 
 from aiohttp.typedefs import Handler
 
@@ -22,14 +22,19 @@ from registry.protocols.native.endpoints.services import ServicesApi
 from registry.protocols.native.endpoints.snapshot import SnapshotApi
 from registry.protocols.native.endpoints.status import StatusApi
 from registry.protocols.native.endpoints.upgrade import UpgradeApi
-from registry.protocols.native.fast.wiring import fast_path
-from registry.protocols.native.hints.advice import advise
+from registry.protocols.native.hints.advice import advise, needs_hints
 from registry.protocols.native.hints.nearly_right import (
     corrected,
     leave_out_wrong_values,
 )
 from registry.protocols.native.openapi.serving import DocsApi
-from registry.protocols.native.rules import METRICS, PRIORITIES, RULES, WITHOUT_HEAD
+from registry.protocols.native.rules import (
+    FAST,
+    METRICS,
+    PRIORITIES,
+    RULES,
+    WITHOUT_HEAD,
+)
 from registry.protocols.native.stream.endpoint import EventsApi
 
 # The groups of handlers that no other part needs to know.
@@ -44,6 +49,8 @@ _GROUPS = (
     PolicyApi,
     PrometheusApi,
     ReportApi,
+    RouteApi,
+    ServicesApi,
     SnapshotApi,
     StatusApi,
     UpgradeApi,
@@ -53,9 +60,8 @@ _GROUPS = (
 class NativeFrontend(Frontend):
     def mount(self) -> Mount:
         context = self._context
-        services, picks = ServicesApi(context), RouteApi(context)
         events = EventsApi(context)
-        groups = (services, picks, events, *(make(context) for make in _GROUPS))
+        groups = (events, *(make(context) for make in _GROUPS))
         handlers = [h for group in groups for h in group.handlers().items()]
         handlers += Console().handlers().items()
 
@@ -72,7 +78,7 @@ class NativeFrontend(Frontend):
             before_routing=corrected,
             before_guard=leave_out_wrong_values,
             before_handler=advise,
-            fast_path=fast_path(context, services, picks),
+            needs_hints=needs_hints,
         )
 
     def _route(self, operation: str, handler: Handler) -> Route:
@@ -82,5 +88,11 @@ class NativeFrontend(Frontend):
             rule = OPEN
         priority = PRIORITIES.get(operation, Priority.FIRST)
         return Route(
-            method, path, handler, rule, priority, operation not in WITHOUT_HEAD
+            method,
+            path,
+            handler,
+            rule,
+            priority,
+            operation not in WITHOUT_HEAD,
+            operation in FAST,
         )

@@ -5,26 +5,25 @@ Only administrators may use a path that is missing here. A test fails for such a
 
 from collections.abc import Iterable
 
-from aiohttp import web
-
 from registry.http.access.grants import EVERY, Right
 from registry.http.access.rules import ADMIN, KNOWN, OPEN, Rule, every
 from registry.http.connections.request_queue import Priority
+from registry.http.request import Request
 from registry.protocols.native.messages import options, parameters
 
 
-def named(request: web.Request) -> Iterable[str]:
+def named(request: Request) -> Iterable[str]:
     """The service in the path. Raises InvalidField if the name is not valid."""
     return (parameters.NAME.read(request),)
 
 
-def watched(request: web.Request) -> Iterable[str]:
+def watched(request: Request) -> Iterable[str]:
     """The services in the query; without any: all."""
     names = options.WATCHED.read(request.query)
     return (EVERY,) if names is None else names
 
 
-def filtered(request: web.Request) -> Iterable[str]:
+def filtered(request: Request) -> Iterable[str]:
     """The service in the query; without one: all."""
     return (options.ONE_SERVICE.read(request.query) or EVERY,)
 
@@ -122,3 +121,13 @@ PRIORITIES: dict[str, Priority] = {
 
 # All other GETs answer HEAD, too. These would use up a pick, or never end.
 WITHOUT_HEAD = ("GET /events", "GET /route/{service_name}", "GET /snapshot")
+
+FAST = (
+    "POST /register",
+    "POST /heartbeat/{service_id}",
+    "DELETE /deregister/{service_id}",
+    "GET /services",
+    "GET /services/{service_name}",
+    "GET /route/{service_name}",
+    "POST /report",
+)

@@ -13,8 +13,8 @@ from dataclasses import dataclass, replace
 from hashlib import sha256
 from itertools import count
 
+from registry.cache import Cache
 from registry.http.access.grants import EVERY
-from registry.protocols.cache import Cache
 from registry.protocols.frontend import Context
 from registry.protocols.xds import clusters, routes
 from registry.protocols.xds.changes import Changes, OnChange

@@ -17,6 +17,7 @@ from registry.http.connections.request_queue import Priority
 from registry.http.guard import judged_grant, permit
 from registry.http.mounts import Mount, Route
 from registry.http.problems import error_response
+from registry.http.request import Request
 from registry.http.watchers import WAS_HELD
 from registry.protocols.frontend import Context
 from registry.protocols.xds import rest_requests
@@ -203,7 +204,7 @@ def _held_s(request: web.Request) -> float:
     return min(MAX_HELD_S, float(text) / 1000 * HELD_SHARE)
 
 
-def _error_response(request: web.Request, error: RegistryError) -> web.Response:
+def _error_response(request: Request, error: RegistryError) -> web.Response:
     if isinstance(error, NotFound) and not error.detail:
         error = NotFound(f"REST discovery has these paths: {', '.join(_PATHS)}")
     return error_response(request, error)

@@ -11,9 +11,9 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from itertools import chain
 
+from registry.cache import Cache
 from registry.catalog.policy import Policy
 from registry.http.access.grants import EVERY, Grant, Right
-from registry.protocols.cache import Cache
 from registry.protocols.xds.resource_cache import ResourceCache
 from registry.protocols.xds.resources import (
     END,

@@ -68,14 +68,13 @@ async def separate(
         ServiceName(name), host, 5432, ttl_seconds=0, is_separate=True, **fields
     )
     for start in range(0, len(ids), 200):
-        group = [
-            registrar.prepare(replace(request, service_id=ServiceId(one)))
-            for one in ids[start : start + 200]
+        named = [
+            replace(request, service_id=ServiceId(i)) for i in ids[start : start + 200]
         ]
-        _, failed = await registrar.register_all(
-            group, lambda: (), deadline_s=harness.context.deadline_s()
+        until_s = harness.context.deadline_s()
+        await asyncio.gather(
+            *(registrar.register(r, deadline_s=until_s) for r in named)
         )
-        assert not failed
 
 
 async def describe(

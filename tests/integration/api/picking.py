@@ -30,7 +30,6 @@ class Routes:
         self.cases = cases
         self._session = session
         self._url = url
-        self.learned: list[tuple[bytes, str]] = []
 
     async def get(self, path: str) -> Answer:
         """Send a GET."""
@@ -92,7 +91,6 @@ async def picking(
     try:
         async with ClientSession(timeout=ClientTimeout(total=20.0)) as session:
             routes = Routes(cases, session, f"http://{LOOPBACK}:{_port(runner)}")
-            api.learn = lambda target, name: routes.learned.append((target, name))
             yield routes
     finally:
         await runner.cleanup()

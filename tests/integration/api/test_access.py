@@ -8,9 +8,9 @@ import pytest
 from aiohttp import ClientSession, UnixConnector, web
 from aiohttp.test_utils import make_mocked_request
 
-from registry.http.access.gate import Caller
 from registry.http.access.rules import OPEN
 from registry.http.guard import caller_of
+from registry.http.request import Caller
 from registry.ports import PartlyReachable
 from registry.protocols.native.rules import RULES
 from tests.integration.api.routes import paths
@@ -250,10 +250,10 @@ async def _is_fast(
 ) -> bool:
     """Ask twice; return whether the second answer was given without aiohttp."""
     for _ in range(2):
-        before = harness.server.fast_answers
+        before = harness.cases.fast_answers
         answer = await harness.request(method, path, headers=by(client))
         assert answer.status == 200, answer.body
-    return harness.server.fast_answers > before
+    return harness.cases.fast_answers > before
 
 
 async def test_permitted_requests_take_the_fast_path() -> None:

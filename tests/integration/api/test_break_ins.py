@@ -143,10 +143,10 @@ async def test_heartbeats_with_a_token_take_the_fast_path() -> None:
     async with running(gate=gate_of("shop")) as harness:
         await ask(harness, "shop", "POST", "/register", SHOP)
         await ask(harness, "shop", "POST", "/heartbeat/shop-1")
-        before = harness.server.fast_answers
+        before = harness.cases.fast_answers
         await ask(harness, "shop", "POST", "/heartbeat/shop-1")
 
-        assert harness.server.fast_answers == before + 1
+        assert harness.cases.fast_answers == before + 1
 
 
 async def test_only_the_owner_may_use_the_admin_socket(

@@ -16,7 +16,8 @@ from structlog.testing import capture_logs
 
 from registry.errors import NoLeader, OutcomeUnknown, Overloaded, Stopping
 from registry.http.connections.connection import MAX_HEADERS, MAX_LINE_BYTES
-from tests.support.api.differential import Manner, Side, both
+from registry.http.fast import parser
+from tests.support.api.differential import Manner, Settings, Side, both
 from tests.support.api.http_bytes import (
     bytewise,
     chunked,
@@ -32,7 +33,8 @@ from tests.support.api.random_requests import manners, places, streams
 from tests.support.examples import examples
 
 WEB = "/services/web"
-GONE = get("/services/gone")
+# aiohttp answers it.
+GONE = get("/services/gone/")
 # Of ``web`` at the start of a test.
 ETAG = 'W/"cafe-3"'
 TOP = b"GET /services/web HTTP/1.1\r\n"
@@ -62,23 +64,21 @@ FAST = {
         get(WEB, "Connection: KEEP-ALIVE", "user-agent: wrk", "Accept: */*"),
         get(WEB, "traceparent: 00-1-2-01", "X-Request-Id: 7", "Cookie: a=b"),
         get(WEB, "Content-Length: 0"),
-        get(WEB, "X-Tab:\ta\tb\t"),
-        get(WEB, "X-Latin: \xe9"),
-        get(WEB, *_headers(MAX_HEADERS - 2)),
+        get(WEB, *_headers(parser.MAX_HEADERS - 1), *["b3: 1"] * parser.MAX_TRACING),
+        get(WEB, "X-Empty:", "X-Blank: ", "Keep-Alive: timeout=5"),
         get(WEB, "Content-Type: application/json"),
         TOP + b"host: y\r\n\r\n",
         heartbeat("web-1", "Content-Type: application/json"),
         request("POST", "/heartbeat/web-1"),
         register(80, "Content-Type: text/plain", "Accept: */*"),
     ],
-    # From the second time on.
     "targets": [
         get(f"{WEB}{options}")
         for options in (
             *("?status=all", "?status=unhealthy", "?status=all&tag=blue", "?tag=blue"),
             *("?tag=blue&tag=red", "?tag=red&tag=blue", "?tag=none", "?zone=north"),
             *("?metadata.a=b", "?unknown=1&unknown=2", "?stale=0&consistent=false"),
-            *("?", "?tag=%62lue", "#fragment", "?status=all#fragment"),
+            *("?", "?tag=%62lue"),
         )
     ],
     "escaped targets": [get("/services/%77eb"), get("/services/w%65b?status=all")],
@@ -131,17 +131,19 @@ SLOW = {
         get(WEB, "Expect: 100-continue"),
         get(WEB, "Expect: nothing"),
         _post("/register", BODY, "Expect: 100-continue"),
-        get(WEB, "Connection: close"),
-        get(WEB, "Connection: CLOSE"),
         get(WEB, "connection: keep-alive, close"),
         get(WEB, "Connection: keep-alive", "Connection: close"),
-        heartbeat("web-1", "Connection: close"),
-        register(80, "connection: Close"),
         get(WEB, "Connection: Upgrade", "Upgrade: websocket"),
         get(WEB, "Connection: Upgrade, HTTP2-Settings", "Upgrade: h2c"),
         get(WEB, "Upgrade: h2c"),
         get(WEB, "Sec-WebSocket-Key1: x"),
         _post("/register", BODY, "Content-Encoding: gzip"),
+    ],
+    "other characters": [
+        get(WEB, "X-Tab:\ta\tb\t"),
+        get(WEB, "X-Latin: \xe9"),
+        get(WEB, "X: y "),
+        get(f"{WEB}#fragment"),
     ],
     "headers twice": [
         TOP + b"Host: x\r\nHost: x\r\n\r\n",
@@ -162,6 +164,7 @@ SLOW = {
         get(WEB, "X: " + "y" * MAX_LINE_BYTES),
         get(WEB, "X" * MAX_LINE_BYTES + ": y"),
         get(f"{WEB}?x=" + "y" * MAX_LINE_BYTES),
+        *(get(WEB, *["b3: 1"] * n) for n in range(18, 80, 15)),
         *(get(WEB, *_headers(n)) for n in (MAX_HEADERS - 1, MAX_HEADERS, 500)),
     ],
     "line ends": [
@@ -194,7 +197,6 @@ SLOW = {
         get(WEB, "Content-Length: 18446744073709551616"),
         POST + b"Content-Length: 34\r\nContent-Length: 34\r\n\r\n" + BODY,
         POST + b"Content-Length: 34\r\ncontent-length: 2\r\n\r\n" + BODY,
-        POST + b"\r\n",
     ],
     "chunked bodies": [
         POST + b"Content-Length: 5\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
@@ -205,6 +207,16 @@ SLOW = {
         chunked("POST", "/register", BODY),
         chunked("POST", "/register", BODY[:9], BODY[9:]),
         chunked("POST", "/heartbeat/web-1"),
+    ],
+}
+# The fast path takes some of these.
+UNUSUAL = {
+    "last requests": [
+        get(WEB, "Connection: close"),
+        get(WEB, "Connection: CLOSE"),
+        heartbeat("web-1", "Connection: close"),
+        register(80, "connection: Close"),
+        POST + b"\r\n",
     ],
     "other paths": [
         get(path)
@@ -260,13 +272,13 @@ SLOW = {
 }
 
 
-@pytest.mark.parametrize("kind", SLOW)
+@pytest.mark.parametrize("kind", SLOW | UNUSUAL)
 @pytest.mark.slow
-async def test_all_other_requests_are_left_to_aiohttp(kind: str) -> None:
+async def test_unusual_requests_get_the_answers_of_aiohttp(kind: str) -> None:
     async with both() as sides:
-        for sent in SLOW[kind]:
-            await sides.agree([sent], fast=0)
-            await sides.agree([sent], fast=0)  # It has learned nothing.
+        for sent in (SLOW | UNUSUAL)[kind]:
+            for _ in range(2):
+                await sides.agree([sent], fast=0 if kind in SLOW else None)
             await sides.agree([get() + sent + get()])
             await sides.agree([heartbeat(), sent, get(), heartbeat()])
 
@@ -295,7 +307,7 @@ async def test_conditional_reads(condition: str, status: int) -> None:
         for sent in (conditional, lower, conditional + get()):
             answered = await sides.agree([sent])
             assert answered.answers.startswith(b"HTTP/1.1 %d " % status)
-        if condition:
+        if condition.isascii() and condition == condition.strip():
             await sides.agree([conditional + lower], fast=2)
 
 
@@ -308,19 +320,6 @@ async def test_each_filter_has_its_own_etag() -> None:
                 [get(target, f"If-None-Match: {etag.decode()}")], fast=1
             )
             assert same.answers.startswith(b"HTTP/1.1 304 ")
-
-
-async def test_a_head_request_teaches_the_target_of_its_get() -> None:
-    target = f"{WEB}?tag=red"
-    async with both() as sides:
-        await sides.agree([request("HEAD", target), get(target)], fast=1)
-
-
-async def test_a_service_forgets_its_oldest_targets() -> None:
-    targets = [get(f"{WEB}?tag={number}") for number in range(40)]
-    async with both() as sides:
-        await sides.agree(targets, fast=0)
-        await sides.agree([*targets, *targets[-3:], get()])
 
 
 @pytest.mark.parametrize(
@@ -414,8 +413,8 @@ TOO_LONG = get(WEB, "X: " + "y" * 9_000)
         ([register(), register(81), get(), heartbeat("id-1"), get()], 5),
         ([get(), heartbeat("unknown"), get()], 3),
         ([get(), report(), heartbeat(), report(), get("/services/api")], 5),
-        ([get(), GONE, get()], 0),
-        ([heartbeat(), GONE, heartbeat("web-2"), get()], 0),
+        ([get(), GONE, get()], 1),
+        ([heartbeat(), GONE, heartbeat("web-2"), get()], 1),
         ([GONE, get(), get()], 0),
     ],
 )
@@ -541,6 +540,15 @@ async def test_requests_after_a_cut_one_take_the_fast_path_again() -> None:
         await sides.agree([get()[:20], get()[20:], get(), get()], fast=2)
         await sides.agree([get() + get()[:20], get()[20:], get()], fast=1)
         await sides.agree([register()[:-5], register()[-5:], heartbeat()], fast=1)
+
+
+@pytest.mark.parametrize("manner", MANNERS[:4])
+async def test_a_body_may_follow_its_head(manner: Manner) -> None:
+    head, end, body = register().partition(b"\r\n\r\n")
+    async with both(Settings(body_follows_s=60)) as sides:
+        await sides.agree([head + end, body, get()], manner, fast=2)
+        await sides.agree([head + end, body + get()], manner, fast=2)
+        await sides.agree([head + end, body[:5], body[5:]], manner, fast=0)
 
 
 @hypothesis.settings(max_examples=examples(40))

@@ -14,7 +14,7 @@ from tests.support.api.differential_sockets import (
 from tests.support.api.http_bytes import cut, get, heartbeat, register, request
 from tests.support.oracles.alike import effects, masked
 
-GONE = get("/services/gone")
+GONE = get("/services/gone/")
 EVERY = get("/services/web?status=all")
 MANY = [get(), EVERY, get() + heartbeat() + get(), register(), GONE, get() * 5]
 
@@ -32,23 +32,23 @@ async def test_a_long_stream_in_pieces_of_any_size(piece_bytes: int) -> None:
 
 
 async def _one_after_the_other(replica: Replica, count: int) -> int:
-    before = replica.server.fast_answers
+    before = replica.cases.fast_answers
     async with Client.of(replica) as client:
         for number in range(count):
             await client.send(GONE if number == 0 else get())
             await client.answers(1)
-    return replica.server.fast_answers - before
+    return replica.cases.fast_answers - before
 
 
 async def test_frequent_requests_take_the_fast_path() -> None:
     async with replicas() as (plain, fast):
         pieces = [get(), get() * 3, heartbeat() + get(), register()]
-        before = fast.server.fast_answers
+        before = fast.cases.fast_answers
         expected = await plain.exchange(pieces)
 
         assert await fast.exchange(pieces) == expected
-        assert fast.server.fast_answers == before + 7
-        assert plain.server.fast_answers == 0
+        assert fast.cases.fast_answers == before + 7
+        assert plain.cases.fast_answers == 0
         assert await _one_after_the_other(fast, 50) == 49
 
 
@@ -143,7 +143,10 @@ async def test_a_stop_during_a_write_answers_it(sent: bytes) -> None:
                 await stop
                 received.append(masked(await client.rest()))
 
-    assert received[0] == received[1]
+    # Only the fast path knows that it will not answer what follows.
+    assert received[1] == received[0].replace(
+        b"\r\n\r\n", b"\r\nConnection: close\r\n\r\n"
+    )
     assert received[0].count(b"HTTP/1.1 200 ") == 1
 
 

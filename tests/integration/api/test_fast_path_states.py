@@ -6,6 +6,7 @@ without. The ends of connections are compared in virtual time, to the instant.
 
 import asyncio
 from collections import deque
+from dataclasses import replace
 from typing import NoReturn
 
 import hypothesis
@@ -14,7 +15,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from registry.catalog.commands import Deregister
-from registry.http.fast.cache_period import CHECK_EVERY_S
+from registry.http.fast.cached_answers import CHECK_EVERY_S
 from registry.http.fast.fast_path import SHARE
 from registry.model import MetadataValue, ServiceId, Status
 from tests.support.api.differential import USUAL, Both, Manner, Settings, Side, both
@@ -44,7 +45,8 @@ from tests.support.examples import examples
 from tests.support.fakes.recording_wire import Wire
 from tests.support.oracles.alike import masked
 
-GONE = get("/services/gone")
+# aiohttp answers it.
+GONE = get("/services/gone/")
 READS = [get(target) for target in WARM]
 # With this header aiohttp answers.
 SLOW = "TE: trailers"
@@ -65,7 +67,7 @@ async def _next_second(sides: Both) -> None:
 
 
 async def _grow(side: Side, count: int = 250) -> None:
-    """Let ``web`` have so many instances. Up to 250, the fast path answers."""
+    """Let ``web`` have so many instances. Up to 250, answers are cached."""
     for port in range(4, count + 1):
         await side.cases.register(port=port, service_id=f"web-{port}")
 
@@ -101,10 +103,9 @@ async def test_a_read_shows_changes_by_other_replicas() -> None:
             await sides.each(change)
             await sides.agree(READS, fast=len(READS))
         await sides.each(leave)
-        answered = await sides.agree([get(), get()], fast=0)
+        answered = await sides.agree([get(), get()])
         assert answered.answers.count(b'"instances":[]') == 2
         await sides.each(tag)
-        await sides.agree([get()], fast=0)
         await sides.agree([get()], fast=1)
 
 
@@ -188,9 +189,9 @@ async def test_a_replica_that_is_behind_refuses_reads_and_reports() -> None:
         await sides.each(fall_behind)
         await _next_period(sides)
         for sent in (get(), report()):
-            answered = await sides.agree([sent], fast=0)
+            answered = await sides.agree([sent])
             assert b"not_caught_up" in answered.answers
-        await sides.agree([get("/services/web?stale=1"), GONE], fast=0)
+        await sides.agree([get("/services/web?stale=1"), GONE])
         await sides.each(catch_up)
         await _next_period(sides)
         answered = await sides.agree([get() * 3, get() + heartbeat() + get()])
@@ -344,6 +345,14 @@ def test_a_stop_closes_idle_connections_at_once(last: bytes) -> None:
     _, closed_at_s = agree([(0, last), (3, Stop()), (3, get())])
 
     assert closed_at_s == 3
+
+
+def test_a_body_that_never_comes_is_refused() -> None:
+    settings = replace(SHORT, body_follows_s=0.5)
+    ([(plain_s, plain)], _), (fast, _) = both_lives([(1, register()[:-1])], settings)
+
+    assert plain.startswith(b"HTTP/1.1 408 ")
+    assert fast == [(plain_s + 0.5, plain)]
 
 
 def _cancel_writes(side: Side) -> None:

@@ -208,7 +208,7 @@ def test_a_request_behind_the_last_answer_does_not_destroy_it(run: Run) -> None:
                 received = await asyncio.to_thread(_received, client)
 
         head, _, body = received.partition(b"\r\n\r\n")
-        assert CLOSE in head.lower()
+        assert CLOSE in head.lower() + b"\r\n"
         assert f"content-length: {len(body)}\r\n".encode() in head.lower()
 
     run(scenario())

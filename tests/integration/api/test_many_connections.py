@@ -254,8 +254,8 @@ async def _crowd_connects() -> None:
         for client in crowd:
             client.setblocking(False)
             client.connect_ex((LOOPBACK, harness.port))
-        before, turns = len(asyncio.all_tasks()), 0
-        while len(asyncio.all_tasks()) < before + CROWD:  # Each has one.
+        turns = 0
+        while len(harness.server._connections) < CROWD and turns <= CROWD:
             await asyncio.sleep(0)
             turns += 1
         for client in crowd:

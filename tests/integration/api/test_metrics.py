@@ -22,14 +22,13 @@ async def test_the_fast_path_is_timed() -> None:
         for _ in range(2):  # the first list teaches the fast path
             await harness.get("/services/web")
         path = f"/heartbeat/{answer.json['service_id']}"
+        await harness.request("POST", path)
+        await harness.get("/services/web/")  # aiohttp corrects this one
         timed = await _timed(harness)
-        while timed[BEAT] == 0:  # only one write in some milliseconds is timed
-            assert (await harness.request("POST", path)).status == 200
-            timed = await _timed(harness)
 
     assert timed[BEAT] == 1
-    assert timed["fast", *LIST] == 1
-    assert timed["request", *LIST] == 1
+    assert timed["fast", *LIST] == 2
+    assert timed["request", *LIST] == 3
 
 
 async def test_blocking_queries_do_not_count_as_slow_requests() -> None:

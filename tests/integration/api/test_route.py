@@ -43,7 +43,6 @@ async def test_a_pick_names_one_instance() -> None:
     assert answer.headers["X-Registry-Index"] == "1"
     assert answer.headers["X-Registry-Node"] == "a"
     assert answer.headers["Cache-Control"] == "no-store"
-    assert routes.learned == [(b"/route/web", "web")]
 
 
 async def test_a_pick_with_a_lease_has_an_id_and_an_address_for_reports() -> None:
@@ -66,7 +65,6 @@ async def test_a_pick_with_a_lease_has_an_id_and_an_address_for_reports() -> Non
     assert isinstance(inflight, dict)
     assert inflight["inflight"] == 4
     assert "pick" not in plain.json
-    assert routes.learned == [], "none of these can be answered from bytes"
 
 
 async def test_every_option_reaches_the_pick() -> None:
@@ -133,7 +131,6 @@ async def test_an_unknown_service_is_404_and_an_unavailable_one_503() -> None:
     assert refused.json["reasons"] == {"forced_open": 1}
     assert refused.json["retry_safe"] is True
     assert refused.headers["Retry-After"] == "1"
-    assert routes.learned == []
 
 
 async def test_a_trial_call_is_marked() -> None:

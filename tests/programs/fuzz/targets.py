@@ -28,9 +28,10 @@ from registry.config.load import load
 from registry.config.settings import ConfigMistakes
 from registry.errors import RegistryError, Unauthenticated
 from registry.http.access import token_file
-from registry.http.access.gate import Caller, Gate
+from registry.http.access.gate import Gate
 from registry.http.access.grants import Right
 from registry.http.reading.json_body import json_object
+from registry.http.request import Caller
 from registry.model import ServiceName
 from registry.protocols.native.messages import heartbeat, report_rules, route_options
 from registry.protocols.registrations import registration

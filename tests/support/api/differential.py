@@ -13,13 +13,9 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, replace
 
-from aiohttp import web
-
-from registry.http.app import refusing_as_problems
-from registry.http.connections.connection import ApiProtocol, ConnectionSettings
-from registry.http.fast.protocol import FastProtocol
+from registry.protocols.frontend import Frontend
 from tests.support.api.http_bytes import WARM, get
-from tests.support.api.surface import Api, context_of
+from tests.support.api.surface import context_of, server_of
 from tests.support.api.use_cases import UseCases
 from tests.support.fakes.recording_wire import Wire
 from tests.support.oracles.alike import SteadyClock, Told, effects, fill, masked, writes
@@ -52,6 +48,10 @@ class Settings:
     keep_alive_s: float = 75.0
     body_within_s: float = 10.0
     stop_within_s: float = 4.0
+    # With more, a request whose body never comes is answered later than by aiohttp.
+    body_follows_s: float = 0.0
+    # The protocols beside our own.
+    frontends: Sequence[type[Frontend]] = ()
 
 
 USUAL = Settings()
@@ -61,27 +61,32 @@ class Side:
     """One replica's HTTP surface without sockets."""
 
     def __init__(self, *, is_plain: bool, settings: Settings) -> None:
-        self._is_plain = is_plain
-        self._settings = settings
         self.clock = SteadyClock()
         self.cases = UseCases(clock=self.clock, gathers=settings.gathers)
-        context = context_of(self.cases, body_within_s=settings.body_within_s)
-        self._api = Api(context)
-        self._runner = web.AppRunner(
-            self._api.app, shutdown_timeout=settings.stop_within_s
+        self.context = context_of(
+            self.cases,
+            body_within_s=settings.body_within_s,
+            body_follows_s=settings.body_follows_s,
+            keep_alive_s=settings.keep_alive_s,
         )
-        self._manager: web.Server | None = None
+        others = [make(self.context) for make in settings.frontends]
+        self._tasks = [asyncio.create_task(other.run()) for other in others]
+        self._server = server_of(
+            self.context,
+            others,
+            host="",
+            port=0,
+            stop_within_s=settings.stop_within_s,
+            plain=is_plain,
+            max_connections=10_000,
+        )
+        # What the transport of a new connection tells.
+        self.peer: dict[str, object] = {}
         self._open: list[Wire] = []
 
     async def start(self) -> None:
         """Make ready for connections, over a small catalog that is known already."""
-        await self._runner.setup()
-        manager = self._manager = self._runner.server
-        assert manager is not None
-        outermost = self._api.app.middlewares[0]
-        manager.request_handler = refusing_as_problems(
-            manager.request_handler, outermost, self._api.mounts
-        )
+        self._make = await self._server.protocols()
         await fill(self.cases)
         for target in WARM:
             told = await self.exchange([get(target)])
@@ -91,40 +96,24 @@ class Side:
         """End all connections at once."""
         for wire in self._open:
             wire.abort()
+        for task in self._tasks:
+            task.cancel()
         await asyncio.sleep(0)
         await self.stop_gently()
 
     async def stop_gently(self) -> None:
         """Answer what is under way, then end all connections."""
-        await self._runner.cleanup()
+        await self._server.end_connections()
 
     @property
     def fast_answers(self) -> int:
         """How many answers were given without aiohttp."""
-        return self._api.fast_path.answers
+        return self.cases.fast_answers
 
     def connect(self) -> Wire:
         """Open a connection."""
-        manager, loop = self._manager, asyncio.get_running_loop()
-        assert manager is not None
-        settings = ConnectionSettings(
-            node_id="a",
-            observer=self.cases.metrics,
-            keep_alive_s=self._settings.keep_alive_s,
-            on_closed=lambda _: None,
-            now_s=self.cases.clock.now_s,
-            has_leader=self.cases.registrar.has_leader,
-        )
-        protocol: ApiProtocol
-        if self._is_plain:
-            protocol = ApiProtocol(manager, loop=loop, settings=settings)
-        else:
-            fast_path = self._api.fast_path
-            protocol = FastProtocol(
-                manager, loop=loop, settings=settings, fast_path=fast_path
-            )
-        wire = Wire()
-        wire.connect(protocol)
+        wire = Wire(**self.peer)
+        wire.connect(self._make())
         self._open.append(wire)
         return wire
 

@@ -18,7 +18,7 @@ DEADLINE_S = 20.0
 # So many turns of the loop until what was sent is read by the other end.
 TURNS = 6
 # Ends a connection, so that all its answers can be awaited.
-LAST = get("/services/gone", "Connection: close")
+LAST = get("/services/gone/", "Connection: close")
 
 
 @dataclass(frozen=True, slots=True)

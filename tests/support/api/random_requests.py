@@ -108,7 +108,7 @@ frequent = st.sampled_from(
 # What it must know well enough to leave alone.
 fixed = st.sampled_from(
     (
-        get("/services/gone"),
+        get("/services/gone/"),
         heartbeat("nobody"),
         register(0),
         request("POST", "/register", body=b"{"),

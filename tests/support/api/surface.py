@@ -10,6 +10,7 @@ from registry.config.settings import Config
 from registry.http.access.gate import Gate
 from registry.http.access.rules import OPEN
 from registry.http.app import create_app
+from registry.http.guard import Guard
 from registry.http.mounts import Mount, Mounts, Route
 from registry.http.problems import error_response
 from registry.http.server import ApiServer
@@ -75,10 +76,8 @@ class Api:
 
     def __init__(self, context: Context) -> None:
         mount = NativeFrontend(context).mount()
-        assert mount.fast_path is not None
         self.mounts = Mounts([mount])
-        self.app: web.Application = create_app(context, self.mounts)
-        self.fast_path = mount.fast_path
+        self.app: web.Application = create_app(context, self.mounts, Guard(context))
 
 
 def app_of(context: Context, *groups: Endpoints) -> web.Application:
@@ -91,4 +90,4 @@ def app_of(context: Context, *groups: Endpoints) -> web.Application:
         for operation, handler in group.handlers().items()
     ]
     mount = Mount("", routes, lambda _: None, error_response)
-    return create_app(context, Mounts([mount]))
+    return create_app(context, Mounts([mount]), Guard(context))

@@ -29,7 +29,6 @@ from registry.services.refusals import Refusals
 from registry.services.registration import (
     CheckRules,
     Registrar,
-    Renewal,
     Settings,
     StatusReport,
 )
@@ -54,7 +53,7 @@ class DirectRenewer:
         self._proposals = proposals
         self._clock = clock
 
-    def renew(self, service_id: ServiceId, *, deadline_s: float) -> Renewal:
+    def renew(self, service_id: ServiceId, *, deadline_s: float) -> asyncio.Future:
         """Propose one renewal."""
         return asyncio.ensure_future(self._renew(service_id, deadline_s))
 
@@ -141,6 +140,12 @@ class UseCases:
     def now_s(self) -> float:
         """A deadline that has come: what would wait fails at once."""
         return self.clock.now_s()
+
+    @property
+    def fast_answers(self) -> int:
+        """How many answers were given without aiohttp."""
+        self.metrics.settle()
+        return self.metrics.counts["registry_fast_answers_total"][()]
 
     async def register(
         self,

@@ -9,8 +9,8 @@ HIGH_WATER_BYTES = 64 * 1024
 class Wire(asyncio.Transport):
     """One connection's transport. Its client takes all at once, until it stalls."""
 
-    def __init__(self) -> None:
-        super().__init__({"peername": ("127.0.0.1", 50_000)})
+    def __init__(self, **extra: object) -> None:
+        super().__init__({"peername": ("127.0.0.1", 50_000)} | extra)
         # All that was written so far, taken by the client or not.
         self.sent = bytearray()
         # What was written, and when in the loop's time.
@@ -28,6 +28,14 @@ class Wire(asyncio.Transport):
         """Be the transport of this protocol."""
         self._protocol = protocol
         protocol.connection_made(self)
+
+    def set_protocol(self, protocol) -> None:
+        """Change to another protocol."""
+        self._protocol = protocol
+
+    def can_write_eof(self) -> bool:
+        """Like TLS."""
+        return False
 
     def feed(self, data: bytes) -> None:
         """Let a chunk arrive."""

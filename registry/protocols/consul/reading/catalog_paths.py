@@ -1,22 +1,30 @@
 """`GET /v1/catalog/…` and `GET /v1/health/…`: the reads that can wait for a change."""
 
-import asyncio
 import re
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from functools import partial
+from math import inf
 
 import orjson
-from aiohttp import web
 from msgspec import structs
 
 from registry.catalog.indexes import host_value
 from registry.errors import IndexUnknownHistory, InvalidField
 from registry.http.access.grants import Right
 from registry.http.access.rules import KNOWN, Rule
-from registry.http.answers import pieces_response
+from registry.http.answers import (
+    JSON_TYPE,
+    Answer,
+    Held,
+    Reply,
+    Source,
+    body_of,
+)
 from registry.http.connections.request_queue import Priority
 from registry.http.mounts import Route
+from registry.http.request import Request
+from registry.http.watchers import HAS_WAITED
 from registry.protocols.consul import nodes
 from registry.protocols.consul.conventions import query_headers
 from registry.protocols.consul.reading import options, queries
@@ -33,14 +41,14 @@ from registry.protocols.consul.reading.query_cache import QueryCache
 from registry.protocols.consul.writing.origin import client_of
 from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
+from registry.replication.readiness import SILENT_AFTER_S
 from registry.services.discovery import Consistency
-from registry.services.watch import LATE_WAIT_S
 
 # A share of the wait, so that clients that came together do not return together.
 JITTER = 1 / 16
 
 
-def _named(request: web.Request) -> Iterable[str]:
+def _named(request: Request) -> Iterable[str]:
     """Accept any text: a name that no service can have gets an empty list."""
     return (request.match_info["service_name"],)
 
@@ -75,7 +83,6 @@ class CatalogPaths:
         self._context = context
         self._catalog = context.catalog
         self._cache = cache
-        self._is_stopping = False
 
     def routes(self) -> list[Route]:
         """Return the paths of these handlers."""
@@ -84,37 +91,45 @@ class CatalogPaths:
             is_named = "{service_name}" in path
             # Lists of all services are cached, and gateways need them: none is refused.
             access = (NAMED, Priority.FIRST) if is_named else (KNOWN, Priority.WATCH)
-            routes.append(Route("GET", path, partial(self._read, listing), *access))
+            read = partial(self._read, listing)
+            routes.append(Route("GET", path, read, *access, is_fast=True))
         return routes
 
-    def end_watches(self) -> None:
-        """Answer all requests that wait, as this replica stops."""
-        self._is_stopping = True
-        for watcher in self._cache.watchers():
-            _wake(watcher)
-
-    async def _read(self, listing: Listing, request: web.Request) -> web.Response:
+    async def _read(self, listing: Listing, request: Request) -> Answer:
         query, blocking = self._query(listing, request), options.blocking(request)
-        is_consistent = await self._reach(request)
+        max_stale_s = options.duration_s(request, "max_stale") or inf
+        is_consistent = await self._reach(request, max_stale_s)
         known = await self._confirmed(blocking.index)
         with self._cache.using(query) as live:
             answer = await self._cache.answer(live)
             if answer.index <= known <= answer.ceiling:
-                del answer  # The body may be large, and the wait may take minutes.
-                await self._wait(request, live, known, blocking.wait_s)
-                await self._reach(request)
-                answer = await self._cache.answer(live)
-                answer = replace(answer, index=max(answer.index, known))
+                if HAS_WAITED not in request:
+                    wait_s = blocking.wait_s * (1 + JITTER * self._context.random())
+                    change = partial(self._cache.change, live, known)
+                    return Held((live, known), change, wait_s)
+                answer = replace(answer, index=known)
             if listing is queries.NODES:
                 answer = self._with_own_node(request, live, answer)
-        return self._response(answer, is_consistent=is_consistent)
+        reply = self._reply(answer, "consistent" if is_consistent else "stale")
+        # Nodes depend on the client's address, and on the members of the cluster.
+        is_common = listing is not queries.NODES and not query.node
+        is_local = not is_consistent and max_stale_s > 2 * SILENT_AFTER_S
+        if is_common and is_local and blocking.index < answer.index:
+            query = live.query  # The same object is found sooner.
+            version = partial(self._cache.version, query)
+            reply.source = Source(query, version, partial(self._reply_now, query))
+        return reply
 
-    def _own_node(self, request: web.Request) -> str:
+    def _reply_now(self, query: Query) -> Reply | None:
+        answer = self._cache.answer_now(query)
+        return None if answer is None else self._reply(answer, "stale")
+
+    def _own_node(self, request: Request) -> str:
         """Return the node of the client's own agent; empty if it has none."""
         client = client_of(request, self._context.config)
         return client.machine if client.has_own_agent else ""
 
-    def _of_node(self, query: Query, request: web.Request) -> Query:
+    def _of_node(self, query: Query, request: Request) -> Query:
         """Aim a query at the node in the path, which `agent/self` may have named."""
         node, own = request.match_info["node"].lower(), self._own_node(request)
         agents = tuple(
@@ -132,7 +147,7 @@ class CatalogPaths:
         return structs.replace(query, is_by_id=bool(is_id))
 
     def _with_own_node(
-        self, request: web.Request, live: LiveQuery, answer: QueryResult
+        self, request: Request, live: LiveQuery, answer: QueryResult
     ) -> QueryResult:
         """Add the client's node here, so that all clients still share one query."""
         own = self._own_node(request)
@@ -144,7 +159,7 @@ class CatalogPaths:
             return replace(answer, pieces=[first, *rest])
         return answer
 
-    def _query(self, listing: Listing, request: web.Request) -> Query:
+    def _query(self, listing: Listing, request: Request) -> Query:
         path = request.match_info
         state = path.get("state", "any")
         if state not in _STATES:
@@ -169,11 +184,9 @@ class CatalogPaths:
         )
         return self._of_node(query, request) if "node" in path else query
 
-    async def _reach(self, request: web.Request) -> bool:
+    async def _reach(self, request: Request, max_stale_s: float) -> bool:
         """Wait until this replica may answer (I10); True if the read is consistent."""
-        discovery = self._context.discovery
-        max_stale_s = options.duration_s(request, "max_stale")
-        is_too_old = 0 < max_stale_s < discovery.silent_ms() / 1000
+        is_too_old = max_stale_s < self._context.discovery.silent_ms() / 1000
         wanted = Consistency(consistent=options.is_consistent(request) or is_too_old)
         await self._context.reach(wanted)
         return wanted.consistent
@@ -189,31 +202,7 @@ class CatalogPaths:
                 return 0
         return index
 
-    async def _wait(
-        self, request: web.Request, live: LiveQuery, index: int, wait_s: float
-    ) -> None:
-        if live.has_passed(index) or live.is_dropped:
-            return
-        wait_s += wait_s * JITTER * self._context.random()
-        if self._is_stopping:
-            wait_s = min(wait_s, LATE_WAIT_S)
-        loop = asyncio.get_running_loop()
-        watcher: asyncio.Future[None] = loop.create_future()
-        live.watchers[watcher] = index
-        timer = loop.call_later(wait_s, _wake, watcher)
-        try:
-            await self._context.watchers.hold(request, watcher)
-        finally:
-            timer.cancel()
-            del live.watchers[watcher]
-
-    def _response(self, answer: QueryResult, *, is_consistent: bool) -> web.Response:
+    def _reply(self, answer: QueryResult, consistency: str) -> Reply:
         headers = query_headers(answer.index, self._context.view())
-        level = "consistent" if is_consistent else "stale"
-        headers["X-Consul-Effective-Consistency"] = level
-        return pieces_response(answer.pieces, headers)
-
-
-def _wake(watcher: asyncio.Future[None]) -> None:
-    if not watcher.done():
-        watcher.set_result(None)
+        headers["X-Consul-Effective-Consistency"] = consistency
+        return Reply(200, (*headers.items(), JSON_TYPE), body_of(answer.pieces))

@@ -100,6 +100,8 @@ class LiveQuery:
         self._outputs_at = (0, 0.0)
         # The last index that the watchers were told about.
         self._woken_at = 0
+        # Replaced with each change that it hears of.
+        self.revision = object()
         self.is_loaded = False
         # True once the cache has dropped this query, which then gets no more changes.
         self.is_dropped = False
@@ -129,7 +131,7 @@ class LiveQuery:
 
     def note(self, index: int, changes: Sequence[Change]) -> None:
         """Take the changes of one entry of the log, to apply them later."""
-        self._ceiling = max(self._ceiling, index)
+        self._ceiling, self.revision = max(self._ceiling, index), object()
         self._pending.append((index, changes))
         self._pending_count += len(changes)
         if self._pending_count > MAX_PENDING:
@@ -137,7 +139,7 @@ class LiveQuery:
 
     def reload(self, names: Sequence[str] | None) -> None:
         """Begin again, as changes were lost or other services are meant now."""
-        self.names = names
+        self.names, self.revision = names, object()
         self._pending.clear()
         self._pending_count = 0
         self._round = None

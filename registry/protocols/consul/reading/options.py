@@ -3,11 +3,10 @@
 import re
 from dataclasses import dataclass
 
-from aiohttp import web
-
 from registry.errors import InvalidField
 from registry.http.access.grants import EVERY, Right
 from registry.http.guard import judged_grant
+from registry.http.request import Request
 from registry.protocols.consul.reading.filtering.expressions import Filter, parse_filter
 from registry.protocols.consul.reading.filtering.selectors import Fields
 from registry.protocols.consul.writing.document import go_seconds
@@ -30,7 +29,7 @@ class Blocking:
     wait_s: float
 
 
-def blocking(request: web.Request) -> Blocking:
+def blocking(request: Request) -> Blocking:
     """Read ``index`` and ``wait``. Raises InvalidField."""
     index = request.query.get("index") or "0"
     if not _INDEX.fullmatch(index):
@@ -39,7 +38,7 @@ def blocking(request: web.Request) -> Blocking:
     return Blocking(int(index), min(wait_s, MAX_WAIT_S))
 
 
-def duration_s(request: web.Request, option: str) -> float:
+def duration_s(request: Request, option: str) -> float:
     """Read one of Go's durations; 0 if it is missing. Raises InvalidField."""
     text = request.query.get(option, "")
     found_s = go_seconds(text or "0")
@@ -51,7 +50,7 @@ def duration_s(request: web.Request, option: str) -> float:
     return max(0.0, found_s)
 
 
-def is_consistent(request: web.Request) -> bool:
+def is_consistent(request: Request) -> bool:
     """Read ``consistent``. ``stale`` and ``cached`` ask for what we do by default."""
     query = request.query
     if "consistent" not in query:
@@ -65,7 +64,7 @@ def is_consistent(request: web.Request) -> bool:
     return True
 
 
-def flag(request: web.Request, option: str) -> bool:
+def flag(request: Request, option: str) -> bool:
     """Read an option that is true without a value. Raises InvalidField."""
     text = request.query.get(option, "false") or "true"
     if text.lower() not in _FLAGS:
@@ -73,18 +72,18 @@ def flag(request: web.Request, option: str) -> bool:
     return _FLAGS[text.lower()]
 
 
-def tags(request: web.Request) -> frozenset[str]:
+def tags(request: Request) -> frozenset[str]:
     """Read the tags, in lower case. An empty one is a setting that was left empty."""
     return frozenset(tag.lower() for tag in request.query.getall("tag", ()) if tag)
 
 
-def node_meta(request: web.Request) -> frozenset[tuple[str, str]]:
+def node_meta(request: Request) -> frozenset[tuple[str, str]]:
     """Read the pairs ``key:value``."""
     pairs = (p.partition(":") for p in request.query.getall("node-meta", ()) if p)
     return frozenset((key, value) for key, _, value in pairs)
 
 
-def filter_of(request: web.Request, fields: Fields) -> Filter | None:
+def filter_of(request: Request, fields: Fields) -> Filter | None:
     """Read ``filter``. Raises InvalidField."""
     texts = [text for text in request.query.getall("filter", ()) if text.strip()]
     if len(texts) > 1:
@@ -92,7 +91,7 @@ def filter_of(request: web.Request, fields: Fields) -> Filter | None:
     return parse_filter(texts[0], fields) if texts else None
 
 
-def readable(request: web.Request) -> tuple[str, ...] | None:
+def readable(request: Request) -> tuple[str, ...] | None:
     """Return the names and prefixes that the client may discover; None: all."""
     grant = judged_grant(request)
     if grant is None or grant.allows(Right.DISCOVER, EVERY):

@@ -6,17 +6,17 @@ and rendered later, by a paced task.
 
 import asyncio
 from collections import OrderedDict
-from collections.abc import Callable, Iterable
-from contextlib import AbstractContextManager
+from collections.abc import Callable, Hashable, Iterable
+from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass
 
+from registry.cache import Cache
 from registry.catalog.commands import InstanceKey
 from registry.catalog.machine import Listener
 from registry.catalog.views import Catalog
 from registry.errors import Overloaded
 from registry.pacer import Pacer
 from registry.ports import Clock
-from registry.protocols.cache import Cache
 from registry.protocols.consul import annotations
 from registry.protocols.consul.reading.entries import entry_at, keys_on
 from registry.protocols.consul.reading.live_query import (
@@ -131,13 +131,7 @@ class QueryCache(Listener):
         """Return an answer with all that is applied by now. Raises Overloaded."""
         if live.is_dropped:
             raise _too_large()
-        if self._separates != self._catalog.separates:
-            self.restored()
-        reader: asyncio.Future[QueryResult] = asyncio.get_running_loop().create_future()
-        live.readers[reader] = None
-        if len(live.readers) == 1:
-            self._work_on(live, self._lane.grace())
-        self._schedule(live)
+        reader = self._read(live)
         if reader.done():
             return reader.result()
         try:
@@ -148,6 +142,43 @@ class QueryCache(Listener):
             raise Overloaded(detail) from None
         finally:
             live.readers.pop(reader, None)
+
+    def answer_now(self, query: Query) -> QueryResult | None:
+        """Like ``answer`` for a known query; None if that would have to wait."""
+        if (live := self._queries.get(query)) is None:
+            return None
+        with self.using(query):
+            reader = self._read(live)
+        live.readers.pop(reader, None)
+        return reader.result() if reader.done() else None
+
+    def _read(self, live: LiveQuery) -> asyncio.Future[QueryResult]:
+        if self._separates != self._catalog.separates:
+            self.restored()
+        reader: asyncio.Future[QueryResult] = asyncio.get_running_loop().create_future()
+        live.readers[reader] = None
+        if len(live.readers) == 1:
+            self._work_on(live, self._lane.grace())
+        self._schedule(live)
+        return reader
+
+    def version(self, query: Query) -> Hashable:
+        """Return a value that changes with a query's answer; None: it is not known."""
+        live, catalog = self._queries.get(query), self._catalog
+        return live and (live.revision, catalog.quiet_outputs, catalog.separates)
+
+    def change(self, live: LiveQuery, index: int) -> asyncio.Future[None]:
+        """Return a future that is done once a query's index is beyond this one."""
+        watcher: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        if live.has_passed(index) or live.is_dropped:
+            watcher.set_result(None)
+            return watcher
+        watching = ExitStack()
+        watching.enter_context(self.using(live.query))
+        live.watchers[watcher] = index
+        watching.callback(live.watchers.pop, watcher)
+        watcher.add_done_callback(lambda _: watching.close())
+        return watcher
 
     def instances_changed(self, keys: list[InstanceKey]) -> None:
         self._covered.changed(key[0] for key in keys if key[0])
@@ -219,10 +250,6 @@ class QueryCache(Listener):
             "registry_consul_queries": len(self),
             "registry_consul_query_bytes": self._queries.size,
         }
-
-    def watchers(self) -> list[asyncio.Future[None]]:
-        """Return the futures of all requests that wait for a change."""
-        return [each for live in self._queries.values() for each in live.watchers]
 
     async def run(self) -> None:
         """Drop the queries that are no longer asked."""

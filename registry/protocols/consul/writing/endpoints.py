@@ -4,16 +4,15 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 
-from aiohttp import web
-from aiohttp.typedefs import Handler
-
 from registry.catalog import limits
 from registry.errors import UnknownCheck, UnknownServiceId
 from registry.fields import FLAG
 from registry.http.access.rules import Rule
+from registry.http.answers import Answer, Reply
 from registry.http.connections.request_queue import Priority
-from registry.http.mounts import Route
+from registry.http.mounts import Route, RouteHandler
 from registry.http.reading import parse
+from registry.http.request import Request
 from registry.http.warnings import warn
 from registry.model import CheckState, Finding, NamedCheck, Registration
 from registry.protocols.consul.conventions import PREFIX
@@ -38,6 +37,8 @@ _STATE_OF_PATH = {
 
 # The options of the URL that every write accepts.
 _OPTIONS = frozenset(("token", "dc", "datacenter", "ns", "partition", "pretty"))
+
+_TRUE = Reply(200, (("Content-Type", "application/json; charset=utf-8"),), b"true")
 
 _Judge = Callable[[Document], None]
 
@@ -82,7 +83,7 @@ class Writes:
             _put("catalog/deregister", self._deregister_in_catalog, priority=queued),
         ]
 
-    async def _register(self, request: web.Request) -> web.Response:
+    async def _register(self, request: Request) -> Reply:
         body = await self._body(request, spelling.judge_service)
         service = services.of_agent(body, default_host(request, self._context.config))
         _describe(request, service)
@@ -92,23 +93,23 @@ class Writes:
         if replaces is None:
             warn(request, "replace-existing-checks must be true or false: it is false")
         await self._writer(request).register(service, keeps_checks=not replaces)
-        return web.Response()
+        return Reply()
 
-    async def _deregister(self, request: web.Request) -> web.Response:
+    async def _deregister(self, request: Request) -> Reply:
         await self._writer(request).deregister(request.match_info["service_id"])
-        return web.Response()
+        return Reply()
 
-    async def _set_maintenance(self, request: web.Request) -> web.Response:
+    async def _set_maintenance(self, request: Request) -> Reply:
         consul_id = request.match_info["service_id"]
         await self._writer(request).set_maintenance(consul_id, *_maintenance(request))
-        return web.Response()
+        return Reply()
 
-    async def _set_node_maintenance(self, request: web.Request) -> web.Response:
+    async def _set_node_maintenance(self, request: Request) -> Reply:
         request[parse.SUBJECT] = {"node": self._client(request).machine}
         await self._writer(request).set_node_maintenance(*_maintenance(request))
-        return web.Response()
+        return Reply()
 
-    async def _add_check(self, request: web.Request) -> web.Response:
+    async def _add_check(self, request: Request) -> Reply:
         definition = await self._body(request, spelling.judge_check)
         check_id = checks.own_id(definition)
         consul_id = services.checked_service(definition)
@@ -124,11 +125,11 @@ class Writes:
 
         await self._writer(request).change_checks(consul_id, add)
         self._warn_of_unread(definition)
-        return web.Response()
+        return Reply()
 
     async def _add_node_check(
-        self, request: web.Request, definition: Document, check_id: str
-    ) -> web.Response:
+        self, request: Request, definition: Document, check_id: str
+    ) -> Reply:
         node = self._client(request).machine
         request[parse.SUBJECT] = {"node": node, "check_id": check_id}
         await self._writer(request).add_node_check(
@@ -136,28 +137,28 @@ class Writes:
             partial(checks.of_node, definition, check_id),
         )
         self._warn_of_unread(definition)
-        return web.Response()
+        return Reply()
 
-    async def _remove_check(self, request: web.Request) -> web.Response:
+    async def _remove_check(self, request: Request) -> Reply:
         await self._writer(request).remove_check(request.match_info["check_id"])
-        return web.Response()
+        return Reply()
 
-    async def _set(self, state: CheckState, request: web.Request) -> web.Response:
+    async def _set(self, state: CheckState, request: Request) -> Reply:
         note = _text_option(request, "note", limits.MAX_OUTPUT_LENGTH)
         finding = Finding(request.match_info["check_id"], state, note)
         await self._writer(request).report(finding)
-        return web.Response()
+        return Reply()
 
-    async def _update(self, request: web.Request) -> web.Response:
+    async def _update(self, request: Request) -> Reply:
         body = await self._body(request, spelling.judge_check)
         if not body.get("Status"):
             raise body.invalid("Status", "is missing")
         finding = checks.finding(body, request.match_info["check_id"])
         self._warn_of_unread(body)
         await self._writer(request).report(finding)
-        return web.Response()
+        return Reply()
 
-    async def _register_in_catalog(self, request: web.Request) -> web.Response:
+    async def _register_in_catalog(self, request: Request) -> Reply:
         body = await self._catalog_body(request, spelling.judge_entry)
         node = services.node_of(body)
         request[parse.SUBJECT] = {"node": node}
@@ -170,9 +171,9 @@ class Writes:
             return entry
 
         await self._writer(request, node).register_entry(read)
-        return web.json_response(True)
+        return _TRUE
 
-    async def _deregister_in_catalog(self, request: web.Request) -> web.Response:
+    async def _deregister_in_catalog(self, request: Request) -> Reply:
         body = await self._catalog_body(request, spelling.judge_removal)
         node = services.node_of(body)
         # Never take a wrong id, such as 0, for none: that means the whole node.
@@ -197,9 +198,9 @@ class Writes:
                 else:
                     await writer.deregister_node()
                 break
-        return web.json_response(True)
+        return _TRUE
 
-    async def _catalog_body(self, request: web.Request, judge: _Judge) -> Document:
+    async def _catalog_body(self, request: Request, judge: _Judge) -> Document:
         body = await self._body(request, judge)
         own = self._context.config.consul.datacenter
         if (asked := body.free_text("Datacenter")).lower() not in ("", own):
@@ -212,15 +213,15 @@ class Writes:
             each.skip_if("Datacenter", self._context.config.consul.datacenter)
         body.warn_of_unread()
 
-    def _client(self, request: web.Request) -> Client:
+    def _client(self, request: Request) -> Client:
         return client_of(request, self._context.config)
 
-    def _writer(self, request: web.Request, node: str = "") -> Writer:
+    def _writer(self, request: Request, node: str = "") -> Writer:
         """Call this after the body has arrived, because the deadline begins now."""
         client = Client(node=node) if node else self._client(request)
         return Writer(self._context, client, Rights(request), partial(warn, request))
 
-    async def _body(self, request: web.Request, judge: _Judge) -> Document:
+    async def _body(self, request: Request, judge: _Judge) -> Document:
         sent = await self._context.read_body(request)
         body = Document.of_body(sent, partial(warn, request))
         judge(body)
@@ -229,7 +230,7 @@ class Writes:
 
 def _put(
     path: str,
-    handler: Handler,
+    handler: RouteHandler,
     *options: str,
     rule: Rule = WRITE,
     priority: Priority = Priority.FIRST,
@@ -237,27 +238,27 @@ def _put(
     """``options``: those of the URL that the handler reads."""
     known = _OPTIONS.union(options)
 
-    async def handle(request: web.Request) -> web.StreamResponse:
+    async def handle(request: Request) -> Answer:
         for option in request.query:
             if option not in known:
                 warn(request, f"the option {shown(option)} has no effect here")
         return await handler(request)
 
-    return Route("PUT", PREFIX + path, handle, rule, priority)
+    return Route("PUT", PREFIX + path, handle, rule, priority, is_fast=True)
 
 
-def _text_option(request: web.Request, option: str, max_length: int) -> str:
+def _text_option(request: Request, option: str, max_length: int) -> str:
     text = request.query.get(option, "")
     return text and kept_text(text, option, max_length, partial(warn, request))
 
 
-def _maintenance(request: web.Request) -> tuple[bool, str]:
+def _maintenance(request: Request) -> tuple[bool, str]:
     """Read whether a maintenance is to be on, and its reason."""
     is_on = FLAG.check(request.query.get("enable", ""), "enable", None)
     return is_on, _text_option(request, "reason", limits.MAX_REASON_LENGTH)
 
 
-def _describe(request: web.Request, service: services.Service) -> None:
+def _describe(request: Request, service: services.Service) -> None:
     """Tell the audit log and the log of refusals what a request is about."""
     request[parse.SUBJECT] = {
         "name": service.request.name,

@@ -7,21 +7,22 @@ registrations that it may change anyway, or a host that it could send as ``Addre
 
 import ipaddress
 import re
+from functools import lru_cache
 from urllib.parse import urlsplit
-
-from aiohttp import web
 
 from registry.addresses import canonical_host, is_loopback, is_wildcard, split_host_port
 from registry.catalog.limits import MAX_HOST_LENGTH
-from registry.config.settings import Config
+from registry.config.settings import Address, Config
+from registry.http.guard import is_forwarded
 from registry.http.reading.hosts import is_host
+from registry.http.request import Request
 from registry.protocols.consul.annotations import SOCKET, machine_at
 from registry.protocols.consul.writing.ids import Client
 
 _FOR = re.compile(r'\bfor="?([^",;]+)', re.IGNORECASE)
 
 
-def client_of(request: web.Request, config: Config) -> Client:
+def client_of(request: Request, config: Config) -> Client:
     """Return the client of a request to the agent's paths."""
     origin = origin_of(request, config)
     if config.consul.agent_per_machine:
@@ -29,7 +30,7 @@ def client_of(request: web.Request, config: Config) -> Client:
     return Client(origin)
 
 
-def origin_of(request: web.Request, config: Config) -> str:
+def origin_of(request: Request, config: Config) -> str:
     """Return the address that tells a client from other clients.
 
     Each machine may call a replica of its own, so loopback stands for that machine.
@@ -41,8 +42,10 @@ def origin_of(request: web.Request, config: Config) -> str:
     return canonical_host(own) if own else address
 
 
-def _address_of(request: web.Request) -> str:
+def _address_of(request: Request) -> str:
     """Return the address of the client: the first that a proxy names, or its own."""
+    if not is_forwarded(request):
+        return _peer_of(request) or SOCKET
     headers = request.headers
     forwarded = _FOR.search(headers.get("Forwarded", ""))
     for named in (
@@ -55,7 +58,7 @@ def _address_of(request: web.Request) -> str:
     return _peer_of(request) or SOCKET
 
 
-def default_host(request: web.Request, config: Config) -> str:
+def default_host(request: Request, config: Config) -> str:
     """Return the host of a service without ``Address``: the machine of the client."""
     origin, peer = _address_of(request), _peer_of(request)
     # If a proxy names a loopback address, the client is on the proxy's machine.
@@ -72,16 +75,22 @@ def _own_host(config: Config) -> str:
     """Return the host at which other machines reach this replica; empty if unknown."""
     cluster = config.cluster
     peer = cluster.peers.get(cluster.node_id)
-    hosts = [at.host for at in (peer, cluster.raft_bind, config.bind_address) if at]
-    advertised = urlsplit(cluster.advertise).hostname or ""
-    return next(filter(_is_for_others, (advertised, *hosts)), "")
+    return _first_for_others(
+        cluster.advertise, peer, cluster.raft_bind, config.bind_address
+    )
+
+
+@lru_cache(8)
+def _first_for_others(url: str, *addresses: Address | None) -> str:
+    hosts = (urlsplit(url).hostname or "", *(at.host for at in addresses if at))
+    return next(filter(_is_for_others, hosts), "")
 
 
 def _is_for_others(host: str) -> bool:
     return is_host(host) and not is_loopback(host) and not is_wildcard(host)
 
 
-def _peer_of(request: web.Request) -> str:
+def _peer_of(request: Request) -> str:
     """Return the address of the connection; empty for a Unix socket."""
     return canonical_host(request.remote or "")
 

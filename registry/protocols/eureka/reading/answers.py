@@ -6,11 +6,11 @@ from collections.abc import Callable, Hashable, Iterator
 from dataclasses import dataclass
 from functools import cache
 
+from registry.cache import Cache
 from registry.errors import Overloaded
 from registry.http.access.grants import Grant, Right
 from registry.pacer import Pacer
 from registry.ports import Clock
-from registry.protocols.cache import Cache
 from registry.protocols.eureka.reading import documents
 from registry.protocols.eureka.reading.documents import Format
 from registry.protocols.eureka.reading.lists import Listing, MayRead, Steps
@@ -95,6 +95,15 @@ class Answers:
                 return answer
         # This rendering began after the request.
         return await asyncio.shield(self._renderings.get(query) or self._begin(query))
+
+    def version(self, query: Query) -> Hashable:
+        """Return a value that changes with an answer; None: the mirror is behind."""
+        return self._stamp(query) if self._mirror.is_settled() else None
+
+    def current(self, query: Query) -> RenderedList | None:
+        """Return the answer as of now, if it is rendered already."""
+        answer = self._kept.get(query)
+        return answer if answer and answer.stamp == self.version(query) else None
 
     def close(self) -> None:
         """End the renderings, as this replica stops."""

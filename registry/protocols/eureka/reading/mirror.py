@@ -98,6 +98,7 @@ class Mirror(Listener):
         self._reserves_due: set[InstanceKey] = set()
         self._has_work = asyncio.Event()
         self._is_settled = asyncio.Event()
+        self.is_settled = self._is_settled.is_set
         # Changes before this time may be unknown.
         self._known_since_s = inf
         # The index of the last change of an instance: the same on every replica.

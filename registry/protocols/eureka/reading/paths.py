@@ -6,16 +6,15 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from functools import partial
 
-from aiohttp import web
-
 from registry.catalog.records import instance_key
 from registry.errors import NotFound, Overloaded
 from registry.http.access.grants import EVERY, Right
 from registry.http.access.rules import KNOWN
-from registry.http.answers import pieces_response
+from registry.http.answers import Headers, Reply, Source, body_of
 from registry.http.connections.request_queue import Priority
 from registry.http.guard import judged_grant, may
 from registry.http.mounts import Route
+from registry.http.request import Request
 from registry.protocols.eureka.conventions import refuse_if_cut_off
 from registry.protocols.eureka.reading import documents, lists
 from registry.protocols.eureka.reading.answers import Answers, Query
@@ -30,7 +29,7 @@ ANSWER_WITHIN_S = 30.0
 DELTAS_WITHOUT_LEADER_S = 30.0
 _GZIP = re.compile(r"gzip(?!\s*;\s*q=0(?:\.0*)?\s*(?:,|$))", re.IGNORECASE)
 
-Handler = Callable[[web.Request], Awaitable[web.Response]]
+Handler = Callable[[Request], Awaitable[Reply]]
 
 
 class Reads:
@@ -66,7 +65,7 @@ class Reads:
         finally:
             self._answers.close()
 
-    async def id_behind(self, request: web.Request, app: str, alias: str) -> str | None:
+    async def id_behind(self, request: Request, app: str, alias: str) -> str | None:
         """Return the id of the only instance that a write with this alias can mean.
 
         Of several at one address it is the newest, as the others are its earlier runs.
@@ -87,23 +86,20 @@ class Reads:
         newest = max(found, key=lambda e: e.sighting.instance.registration.generation)
         return newest.names.identity[1] if newest.names.alias == alias else None
 
-    async def _read(self, handler: Handler, request: web.Request) -> web.Response:
+    async def _read(self, handler: Handler, request: Request) -> Reply:
         context = self._context
         await context.reach()
         try:
             async with asyncio.timeout(ANSWER_WITHIN_S):
-                response = await handler(request)
+                return await handler(request)
         except TimeoutError:
             detail = f"the answer was not ready within {ANSWER_WITHIN_S:g} s"
             raise Overloaded(detail) from None
-        response.headers["Content-Type"] = _form(request).content_type
-        response.headers["Vary"] = "Accept, Accept-Encoding"
-        return response
 
-    async def _all(self, request: web.Request) -> web.Response:
+    async def _all(self, request: Request) -> Reply:
         return await self._list(_query(request))
 
-    async def _delta(self, request: web.Request) -> web.Response:
+    async def _delta(self, request: Request) -> Reply:
         # Java's clients poll one server until it fails, wherever their heartbeats go.
         # A client that asks for a delta has a list, and keeps it if all servers fail.
         refuse_if_cut_off(self._context.discovery, DELTAS_WITHOUT_LEADER_S)
@@ -113,20 +109,25 @@ class Reads:
         select = lists.replacing_delta if is_js else lists.delta
         return await self._list(replace(query, select=select, is_delta=True))
 
-    async def _some(self, by: By, part: str, request: web.Request) -> web.Response:
+    async def _some(self, by: By, part: str, request: Request) -> Reply:
         term = term_of(by, request.match_info[part])
         return await self._list(
             replace(_query(request), term=term), request.match_info[part]
         )
 
-    async def _list(self, query: Query, name: str = "") -> web.Response:
+    async def _list(self, query: Query, name: str = "") -> Reply:
         answer = await self._answers.get(query)
         if answer.pieces is None:
             raise _not_found(By.APP, name)
-        headers = {"Content-Encoding": "gzip"} if query.is_gzip else {}
-        return pieces_response(answer.pieces, headers)
+        reply, version = _reply(query, answer.pieces), self._answers.version
+        reply.source = Source(query, partial(version, query), partial(self._now, query))
+        return reply
 
-    async def _instance(self, request: web.Request) -> web.Response:
+    def _now(self, query: Query) -> Reply | None:
+        answer = self._answers.current(query)
+        return _reply(query, answer.pieces) if answer and answer.pieces else None
+
+    async def _instance(self, request: Request) -> Reply:
         await self._mirror.settle()
         wanted = request.match_info["id"].strip()
         app = request.match_info.get("app", "")
@@ -145,14 +146,23 @@ class Reads:
         now = self._context.catalog.instance_at(key)
         assert now is not None
         body = documents.instance_document(_form(request), entry, now.last_heartbeat_ms)
-        return web.Response(body=body)
+        return Reply(200, _headers(_form(request)), body)
 
 
-def _form(request: web.Request) -> Format:
+def _reply(query: Query, pieces: list[bytes]) -> Reply:
+    packed = (("Content-Encoding", "gzip"),) if query.is_gzip else ()
+    return Reply(200, packed + _headers(query.form), body_of(pieces))
+
+
+def _headers(form: Format) -> Headers:
+    return ("Content-Type", form.content_type), ("Vary", "Accept, Accept-Encoding")
+
+
+def _form(request: Request) -> Format:
     return JSON if "json" in request.headers.get("Accept", "").lower() else XML
 
 
-def _query(request: web.Request) -> Query:
+def _query(request: Request) -> Query:
     grant, readable = judged_grant(request), None
     if grant is not None and not grant.allows(Right.DISCOVER, EVERY):
         readable = grant.services.get(Right.DISCOVER, ())

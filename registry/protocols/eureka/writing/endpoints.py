@@ -6,9 +6,11 @@ from functools import partial
 from aiohttp import web
 
 from registry.errors import EncodedBody, UnknownServiceId
+from registry.http.answers import Reply
 from registry.http.connections.request_queue import Priority
 from registry.http.mounts import Route
 from registry.http.reading import parse
+from registry.http.request import Request
 from registry.http.warnings import warn
 from registry.protocols.eureka import stored
 from registry.protocols.eureka.conventions import refuse_if_cut_off
@@ -25,7 +27,7 @@ _INSTANCE = "/apps/{app}/{instance_id}"
 _REPEATED = ("lastDirtyTimestamp", "overriddenstatus", "status")
 
 # Takes an application and an alias, and returns the id of that instance.
-IdBehind = Callable[[web.Request, str, str], Awaitable[str | None]]
+IdBehind = Callable[[Request, str, str], Awaitable[str | None]]
 
 
 class Writes:
@@ -47,7 +49,7 @@ class Writes:
             Route("PUT", f"{_INSTANCE}/metadata", self._add_metadata, WRITE, queued),
         ]
 
-    async def _register(self, request: web.Request) -> web.Response:
+    async def _register(self, request: Request) -> Reply:
         app = request.match_info["app"]
         # For the audit log and `registry why`, also if the body is refused.
         subject = request[parse.SUBJECT] = {"name": str(stored.service_name_of(app))}
@@ -64,9 +66,9 @@ class Writes:
         peer = request.remote or ""
         by_our_rule("host", wanted.host, "hostName", noted, peer)
         await self._writer(request, sent.original.instance_id).register(sent, wanted)
-        return web.Response(status=web.HTTPNoContent.status_code)
+        return Reply(status=web.HTTPNoContent.status_code)
 
-    async def _renew(self, request: web.Request) -> web.Response:
+    async def _renew(self, request: Request) -> Reply:
         _warn_of_options(request, *_REPEATED)
         query = request.query
         dirty_ms = instances.timestamp_ms(
@@ -77,11 +79,11 @@ class Writes:
             request, lambda writer: writer.renew(dirty_ms, says_down=says_down)
         )
 
-    async def _cancel(self, request: web.Request) -> web.Response:
+    async def _cancel(self, request: Request) -> Reply:
         _warn_of_options(request)
         return await self._write(request, Writer.cancel)
 
-    async def _set_override(self, request: web.Request) -> web.Response:
+    async def _set_override(self, request: Request) -> Reply:
         _warn_of_options(request, "value", *_REPEATED)
 
         async def override(writer: Writer) -> None:
@@ -91,22 +93,22 @@ class Writes:
 
         return await self._write(request, override)
 
-    async def _remove_override(self, request: web.Request) -> web.Response:
+    async def _remove_override(self, request: Request) -> Reply:
         _warn_of_options(request, "value", *_REPEATED)
         word = request.query.get("value") or EurekaStatus.UNKNOWN
         status = instances.status_of(word, "value")
         given = None if status is EurekaStatus.UNKNOWN else status
         return await self._write(request, lambda writer: writer.remove_override(given))
 
-    async def _add_metadata(self, request: web.Request) -> web.Response:
+    async def _add_metadata(self, request: Request) -> Reply:
         pairs = {key: request.query[key] for key in request.query if key != "@class"}
         if len(pairs) < len(request.query):
             warn(request, "only the first value of each key is kept, and no @class")
         return await self._write(request, lambda writer: writer.add_metadata(pairs))
 
     async def _write(
-        self, request: web.Request, write: Callable[[Writer], Awaitable[None]]
-    ) -> web.Response:
+        self, request: Request, write: Callable[[Writer], Awaitable[None]]
+    ) -> Reply:
         """Write to the instance that the path names by its id, or else by its alias."""
         # The id of a registration loses its spaces, too.
         named = request.match_info["instance_id"].strip()
@@ -117,9 +119,9 @@ class Writes:
             if meant is None:
                 raise
             await write(self._writer(request, meant))
-        return web.Response()
+        return Reply()
 
-    def _writer(self, request: web.Request, instance_id: str) -> Writer:
+    def _writer(self, request: Request, instance_id: str) -> Writer:
         """Call this after the body has arrived, because the deadline begins now."""
         app = request.match_info["app"]
         subject = request.setdefault(parse.SUBJECT, {})
@@ -132,7 +134,7 @@ class Writes:
             context, app, instance_id, Rights(request), partial(warn, request)
         )
 
-    async def _body(self, request: web.Request) -> bytes:
+    async def _body(self, request: Request) -> bytes:
         try:
             return await self._context.read_body(request)
         except EncodedBody:
@@ -141,6 +143,6 @@ class Writes:
             )
 
 
-def _warn_of_options(request: web.Request, *known: str) -> None:
+def _warn_of_options(request: Request, *known: str) -> None:
     if unknown := [key for key in request.query if key not in known]:
         instances.warn_of_unknown("options", unknown, partial(warn, request))

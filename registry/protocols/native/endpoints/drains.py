@@ -11,7 +11,7 @@ import orjson
 from aiohttp import web
 
 from registry.errors import IndexNotReached, NotCaughtUp, NotReplicated
-from registry.http.answers import INDEX_HEADER, json_response
+from registry.http.answers import INDEX_HEADER, Reply, json_response
 from registry.http.guard import judged_service
 from registry.http.warnings import warn
 from registry.protocols.native.endpoints import Endpoints, handles
@@ -27,7 +27,7 @@ class DrainingApi(Endpoints):
     """Handlers for drains."""
 
     @handles("POST /instances/{service_id}/drain")
-    async def drain(self, request: web.Request) -> web.Response:
+    async def drain(self, request: web.Request) -> Reply:
         """The body is optional."""
         service_id = parameters.ID.read(request)
         wanted = await self._request(request)
@@ -38,10 +38,10 @@ class DrainingApi(Endpoints):
         if others := self._context.drains.others_at(service_id):
             text = "a drain belongs to the address, so it drains all instances of this"
             warn(request, f"{text} service there: {others + 1}")
-        return render.written_response(service_id, "draining", index)
+        return render.written(service_id, "draining", index)
 
     @handles("POST /instances/{service_id}/undrain")
-    async def undrain(self, request: web.Request) -> web.Response:
+    async def undrain(self, request: web.Request) -> Reply:
         service_id = parameters.ID.read(request)
         deadline_s = await self._caught_up()
         index = await self._context.drains.undrain(
@@ -49,7 +49,7 @@ class DrainingApi(Endpoints):
         )
         for text in self._context.drains.still_held(service_id):
             warn(request, text)
-        return render.written_response(service_id, "undrained", index)
+        return render.written(service_id, "undrained", index)
 
     @handles("POST /hosts/{host}/drain")
     async def drain_host(self, request: web.Request) -> web.Response:

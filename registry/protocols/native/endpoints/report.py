@@ -9,22 +9,23 @@ from functools import partial
 from itertools import compress
 
 import orjson
-from aiohttp import web
 
-from registry.errors import NotPermitted
+from registry.errors import InvalidField, NotPermitted
 from registry.fields import NAME
 from registry.http.access.grants import EVERY, Right
-from registry.http.guard import may, permit
+from registry.http.answers import JSON_TYPE, Reply
+from registry.http.guard import judged_grant, may, permit
 from registry.http.reading import parse
+from registry.http.request import Request
 from registry.http.warnings import warn
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import report_rules
-from registry.protocols.native.messages.render import reported_response
 from registry.protocols.native.messages.report_rules import reporter_of
 from registry.routing.outcomes.reports import Report, ReportAnswer
 
 # Larger than for other requests, so that a thousand reports fit.
 MAX_BODY_BYTES = 256 * 1024
+MAX_SINGLE_BYTES = 4 * 1024
 _TOO_LARGE = f"reports may have at most {MAX_BODY_BYTES} bytes at once"
 
 
@@ -32,7 +33,7 @@ class ReportApi(Endpoints):
     """The handler for reports of calls."""
 
     @handles("POST /report")
-    async def report(self, request: web.Request) -> web.Response:
+    async def report(self, request: Request) -> Reply:
         """Takes all reports of a body, or none if one is invalid.
 
         Reports that the client may not send are ignored. Raises NotPermitted if it may
@@ -40,13 +41,24 @@ class ReportApi(Endpoints):
         """
         body = await self._context.read_large_body(request, MAX_BODY_BYTES, _TOO_LARGE)
         request[parse.BODY] = body  # The log of refusals looks there for the service.
-        found = report_rules.documents(body, request.content_type)
+        reporter, taken = reporter_of(request.remote), self._context.reports
+        if (
+            (one := _single(body)) is not None
+            and self._context.discovery.is_fresh()
+            and (
+                not judged_grant(request)
+                or _is_permitted(request, taken.service_of(one))
+            )
+        ):
+            return _reported(taken.report((one,), reporter=reporter))
+        content_type = request.headers.get("Content-Type", "").partition(";")[0]
+        found = report_rules.documents(body, content_type.strip().lower())
         reports: list[Report] = []
         refused: set[str] = set()
         checked = report_rules.parsed(found, partial(warn, request))
         lane = self._context.pacer.lane("reports")
         async for part in lane.slices(checked):
-            concerned = [self._context.reports.service_of(each) for each in part]
+            concerned = [taken.service_of(each) for each in part]
             permitted = {of: _is_permitted(request, of) for of in set(concerned)}
             refused |= {of for of in permitted if of and not permitted[of]}
             reports += compress(part, (permitted[of] for of in concerned))
@@ -57,14 +69,33 @@ class ReportApi(Endpoints):
                 raise
             warn(request, f"some reports were ignored: {error.detail}")
         await self._context.reach()
-        reporter = reporter_of(request.remote)
         answer = ReportAnswer(ignored=len(found) - len(reports))
         async for part in lane.slices(reports):
-            answer += self._context.reports.report(part, reporter=reporter)
-        return reported_response(orjson.dumps(answer))
+            answer += taken.report(part, reporter=reporter)
+        return _reported(answer)
 
 
-def _is_permitted(request: web.Request, service: str | None) -> bool:
+def _single(body: bytes) -> Report | None:
+    """Return the report if the body is exactly one, and valid: clients send many.
+
+    An object in one line means the same in JSON and in NDJSON.
+    """
+    if len(body) > MAX_SINGLE_BYTES or b"\n" in body or b"\r" in body:
+        return None
+    try:
+        document = orjson.loads(body)
+        if not isinstance(document, dict) or not document.keys() <= report_rules.FIELDS:
+            return None  # Also for other spellings, which may cause warnings.
+        return report_rules.report("", document)
+    except (orjson.JSONDecodeError, InvalidField):
+        return None
+
+
+def _reported(answer: ReportAnswer) -> Reply:
+    return Reply(202, (JSON_TYPE,), orjson.dumps(answer))
+
+
+def _is_permitted(request: Request, service: str | None) -> bool:
     """``service``: see ``Reports.service_of``."""
     if service is None:
         return may(request, Right.REPORT, EVERY)

@@ -4,19 +4,30 @@ The same request gets another instance each time. So caches must not store the a
 and there is no HEAD.
 """
 
-from collections.abc import Callable
-from dataclasses import replace
+import zlib
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
 from functools import partial
 
 import orjson
 from aiohttp import web
 from msgspec.structs import asdict
 
+from registry.cache import Cache
 from registry.errors import RegistryError
 from registry.http.access.grants import Right
-from registry.http.answers import INDEX_HEADER, age_headers, json_response
+from registry.http.answers import (
+    INDEX_HEADER,
+    JSON_TYPE,
+    Answer,
+    Reply,
+    Source,
+    age_headers,
+    json_response,
+)
 from registry.http.guard import permit
 from registry.http.problems import problem_document, problem_response
+from registry.http.request import Request
 from registry.http.warnings import warn
 from registry.labels import (
     labels_of,
@@ -25,11 +36,28 @@ from registry.model import BreakerState, Instance
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options, parameters, route_options
+from registry.routing.picks.pools import ROUND_ROBIN
 from registry.routing.picks.request import Picked, PickRequest, Verdict
 from registry.services.discovery import EVERY, PLAIN, Consistency
 
 PICK_HEADER = "X-Registry-Pick"
 NO_STORE = {"Cache-Control": "no-store"}
+# For the rendered plain picks of all services, and what each costs beside its body.
+MAX_ROTAS_BYTES, PICK_BYTES = 32 * 1024 * 1024, 400
+# Instances are skipped, or get trial calls, without a change of their service's index.
+PLAIN_FOR_S = 0.1
+
+
+@dataclass(slots=True)
+class _Rota:
+    """The plain picks of a service at one index. Each is rendered at its first turn."""
+
+    index: int
+    instances: Sequence[Instance]
+    turn: int
+    replies: dict[int, Reply] = field(default_factory=dict)
+    size_bytes: int = PICK_BYTES
+    until_s: float = 0.0
 
 
 class RouteApi(Endpoints):
@@ -37,11 +65,12 @@ class RouteApi(Endpoints):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        # Called with each target of a plain pick, and its service.
-        self.learn: Callable[[bytes, str], None] = lambda *_: None
+        self._rotas: Cache[str, _Rota] = Cache(MAX_ROTAS_BYTES, keeps_newest=True)
+        # The first instance to pick must not be the same on all replicas.
+        self._first = zlib.crc32(context.node_id.encode())
 
     @handles("GET /route/{service_name}")
-    async def route(self, request: web.Request) -> web.Response:
+    async def route(self, request: Request) -> Answer:
         name = parameters.NAME.read(request)
         query = request.rel_url.query
         wanted = route_options.by_query(name, query)
@@ -54,19 +83,21 @@ class RouteApi(Endpoints):
             picked = self._context.picker.pick(wanted)
         except RegistryError as error:
             return problem_response(error, age)
-        headers = self.headers(picked.index) | age
+        headers, source = _headers(picked.index) | age, None
         if picked.lease is not None:
             headers[PICK_HEADER] = picked.lease.pick
         if query:
             known = self._context.discovery.candidates(name, EVERY).instances
             options.doubt_filters(query, known, partial(warn, request))
         else:
-            target = request.raw_path.encode("utf-8", "surrogateescape")
-            self.learn(target, name)
-        return json_response(orjson.dumps(self._document(picked)), headers)
+            source = Source(
+                (self, name), lambda: None, partial(self._pick_plainly, name)
+            )
+        body = orjson.dumps(self._document(picked))
+        return Reply(200, (*headers.items(), JSON_TYPE), body, source)
 
     @handles("POST /route")
-    async def route_many(self, request: web.Request) -> web.Response:
+    async def route_many(self, request: Request) -> web.Response:
         """Several picks. Each succeeds or fails by itself."""
         body = await self._context.read_body(request)
         wanted = route_options.many(body, partial(warn, request))
@@ -80,20 +111,29 @@ class RouteApi(Endpoints):
         headers = NO_STORE | age_headers(provenance)
         return json_response(orjson.dumps({"picks": answers}), headers)
 
-    def headers(self, index: int) -> dict[str, str]:
-        """Return the headers of a pick.
-
-        ``index`` is that of the service's last change.
-        """
-        return {INDEX_HEADER: str(index), **NO_STORE}
-
-    def plain_body(self, name: str, index: int, instance: Instance) -> bytes:
-        """Return the body of a plain pick that chose this instance.
-
-        ``index`` is that of the service's last change.
-        """
-        picked = self._context.picker.picked_plainly(name, index, instance)
-        return orjson.dumps(self._document(picked))
+    def _pick_plainly(self, name: str) -> Reply | None:
+        """Return the next instance in turn; None if the picker must decide more."""
+        context, rota = self._context, self._rotas.get(name)
+        index, now_s = context.discovery.service_index(name), context.clock.now_s()
+        if rota is None or rota.index != index or now_s >= rota.until_s:
+            pool = context.picker.plain(name)
+            if pool is None or pool.index != index:
+                return None
+            if rota is None or rota.index != index:
+                rota = _Rota(index, pool.instances, rota.turn if rota else self._first)
+                self._rotas.put(name, rota, rota.size_bytes)
+            rota.until_s = now_s + PLAIN_FOR_S
+        turn = rota.turn = (rota.turn + 1) % len(rota.instances)
+        context.metrics.observe_pick(name, ROUND_ROBIN)
+        if turn not in rota.replies:
+            picked = context.picker.picked_plainly(name, index, rota.instances[turn])
+            # A copy, since orjson's bytes keep its whole buffer.
+            body = bytes(memoryview(orjson.dumps(self._document(picked))))
+            rota.replies[turn] = Reply(200, (*_headers(index).items(), JSON_TYPE), body)
+            rota.size_bytes += len(body) + PICK_BYTES
+            self._rotas.touch(name)  # Otherwise its growth could evict it.
+            self._rotas.resize(name, rota.size_bytes)
+        return rota.replies[turn]
 
     def _answer(
         self, wanted: PickRequest | RegistryError, *, is_fresh: bool
@@ -135,7 +175,11 @@ class RouteApi(Endpoints):
         return document
 
 
-def _consistency(request: web.Request) -> Consistency:
+def _headers(index: int) -> dict[str, str]:
+    return {INDEX_HEADER: str(index), **NO_STORE}
+
+
+def _consistency(request: Request) -> Consistency:
     return options.service_options(request.rel_url)[1]
 
 
@@ -182,7 +226,7 @@ def _verdict(verdict: Verdict) -> dict[str, object]:
 
 
 def _permitted(
-    request: web.Request, wanted: PickRequest | RegistryError
+    request: Request, wanted: PickRequest | RegistryError
 ) -> PickRequest | RegistryError:
     """Return the pick, or an error if the client may not discover the service."""
     if isinstance(wanted, RegistryError):

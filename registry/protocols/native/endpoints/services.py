@@ -2,25 +2,34 @@
 
 import asyncio
 import zlib
-from collections.abc import Callable
 from functools import partial
-from typing import cast
-
-from aiohttp import web
+from typing import Any
 
 from registry.errors import Overloaded
 from registry.http.access.grants import EVERY, Right
 from registry.http.answers import (
     INDEX_HEADER,
+    JSON_TYPE,
+    Answer,
+    Held,
+    Reply,
+    Source,
     age_headers,
+    body_of,
     is_unchanged,
     json_response,
-    pieces_response,
     read_headers,
 )
-from registry.http.connections.connection import ApiProtocol
-from registry.http.guard import judged_service, may, permit, permit_found
-from registry.http.warnings import warn, warnings_of
+from registry.http.guard import (
+    judged_grant,
+    judged_service,
+    origin_of,
+    permit,
+    permit_found,
+)
+from registry.http.request import Request
+from registry.http.warnings import warn
+from registry.http.watchers import HAS_WAITED
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import (
@@ -30,7 +39,7 @@ from registry.protocols.native.messages import (
     render,
     service_lists,
 )
-from registry.protocols.native.messages.render import written_response
+from registry.protocols.native.messages.render import written
 from registry.protocols.registrations import registration
 from registry.protocols.registrations.registration import Terms
 from registry.protocols.writes import Rights
@@ -43,114 +52,137 @@ class ServicesApi(Endpoints):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self.bodies = service_lists.ServiceBodies(context)
-        # Called with each target of a plain read, its service and its filter.
-        self.learn: Callable[[bytes, str, InstanceFilter], None] = lambda *_: None
+        self._bodies = service_lists.ServiceBodies(context)
 
     @handles("POST /register")
-    async def register(self, request: web.Request) -> web.Response:
-        body = await self._context.read_body(request)
-        registrar, peer = self._context.registrar, request.remote or ""
-        may_replace = may(request, Right.REGISTER, EVERY)
-        terms = Terms(registrar.settings, registrar.separates(), may_replace)
-        wanted = registration.parse(body, partial(warn, request), peer, terms)
-        if wanted.health_endpoint or wanted.check or wanted.checks:
-            wanted = Rights(request).confined(wanted)
-        permit(request, Right.REGISTER, wanted.name)
-        permit_found(request, Right.REGISTER, *self._former(wanted.service_id))
-        connection = cast(ApiProtocol, request.protocol)
+    async def register(self, request: Request) -> Answer:
+        context, registrar = self._context, self._context.registrar
+        body, grant = await context.read_body(request), judged_grant(request)
+        may_replace = grant is None or grant.allows(Right.REGISTER, EVERY)
+        wanted = registration.parse_typical(body, origin_of(request))
+        if wanted is None:
+            terms = Terms(registrar.settings, registrar.separates(), may_replace)
+            noted, peer = partial(warn, request), request.remote or ""
+            wanted = Rights(request).confined(
+                registration.parse(body, noted, peer, terms)
+            )
+        if not may_replace:
+            permit(request, Right.REGISTER, wanted.name)
+            permit_found(request, Right.REGISTER, *self._former(wanted.service_id))
+        connection: Any = request.protocol
         service_id, index = await registrar.register(
             wanted,
-            deadline_s=self._context.deadline_s(),
+            deadline_s=context.deadline_s(),
             may_replace=may_replace,
-            is_abandoned=partial(connection.has_given_up, self._context.clock.now_s()),
+            # Its client could never learn the id, and would register again.
+            is_abandoned=partial(connection.has_given_up, context.clock.now_s()),
         )
-        return written_response(service_id, "registered", index)
+        return written(service_id, "registered", index)
 
     @handles("DELETE /deregister/{service_id}")
-    async def deregister(self, request: web.Request) -> web.Response:
+    async def deregister(self, request: Request) -> Answer:
         service_id = parameters.ID.read(request)
         index = await self._context.registrar.deregister(
             service_id,
             deadline_s=self._context.deadline_s(),
             name=judged_service(request),
         )
-        return written_response(service_id, "deregistered", index)
+        return written(service_id, "deregistered", index)
 
     @handles("POST /heartbeat/{service_id}")
-    async def heartbeat(self, request: web.Request) -> web.Response:
+    async def heartbeat(self, request: Request) -> Answer:
         """The body is optional."""
-        service_id = parameters.ID.read(request)
-        within_s = self._context.body_within_s
+        service_id, context = parameters.ID.read(request), self._context
+        renew = context.registrar.heartbeat
+        if not request.body_exists:
+            index = await renew(service_id, deadline_s=context.deadline_s())
+            return written(service_id, "ok", index)
+        within_s = context.body_within_s
         report = await heartbeat.read_status_report(request, within_s=within_s)
-        index = await self._context.registrar.heartbeat(
+        index = await renew(
             service_id,
-            deadline_s=self._context.deadline_s(),
+            deadline_s=context.deadline_s(),
             report=report,
             warn=partial(warn, request),
             name=judged_service(request),
         )
-        return written_response(service_id, "ok", index)
+        return written(service_id, "ok", index)
 
     @handles("GET /services/{service_name}")
-    async def service(self, request: web.Request) -> web.Response:
+    async def service(self, request: Request) -> Answer:
         name = parameters.NAME.read(request)
         wanted, consistency = options.service_options(request.rel_url)
         blocking = options.blocking_options(request.rel_url)
-        if blocking is not None:
-            await self._wait_for_change(request, name, blocking)
+        if blocking and (held := await self._held(request, name, blocking)):
+            return held
         deadline_s = self._context.deadline_s()
         provenance = await self._context.discovery.reach(
             consistency, deadline_s=deadline_s
         )
         index = self._context.discovery.service_index(name)
-        headers = self.service_headers(wanted, index, blocking)
+        headers = self._headers(wanted, index, blocking)
         headers |= age_headers(provenance)
         if request.rel_url.raw_query_string:
             known = self._context.discovery.candidates(name, EVERY_INSTANCE).instances
             options.doubt_filters(request.rel_url.query, known, partial(warn, request))
-        is_plain = consistency is PLAIN and blocking is None
-        if is_plain and not warnings_of(request):
-            target = request.raw_path.encode("utf-8", "surrogateescape")
-            self.learn(target, name, wanted)
+        source = self._source(name, wanted, blocking) if consistency is PLAIN else None
         condition = request.headers.get("If-None-Match")
         if is_unchanged(condition, headers.get("ETag")):
-            return web.Response(status=304, headers=headers)
+            return Reply(304, tuple(headers.items()), b"", source)
         body = await self._service_body(name, wanted, deadline_s)
         if body.index != index:
-            headers |= self.service_headers(wanted, body.index, blocking)
-        return pieces_response(body.pieces, headers)
+            headers |= self._headers(wanted, body.index, blocking)
+        return Reply(200, (*headers.items(), JSON_TYPE), body_of(body.pieces), source)
+
+    def _source(
+        self, name: str, wanted: InstanceFilter, asked: options.Blocking | None
+    ) -> Source | None:
+        """A blocking query has a source once it can no longer wait."""
+        discovery, watch = self._context.discovery, self._context.watch
+        may_wait = asked is not None and not watch.has_changed(name, asked.index)
+        if may_wait or not discovery.is_known(name):
+            return None
+        version = partial(discovery.service_index, name)
+        return Source((name, wanted), version, partial(self._list_now, name, wanted))
+
+    def _list_now(self, name: str, wanted: InstanceFilter) -> Reply | None:
+        if (body := self._bodies.at_once(name, wanted)) is None:
+            return None
+        headers = self._headers(wanted, body.index)
+        return Reply(200, (*headers.items(), JSON_TYPE), body.pieces[0])
 
     @handles("GET /services")
-    async def services(self, request: web.Request) -> web.Response:
+    async def services(self, request: Request) -> Answer:
         page, consistency = options.services_options(request.rel_url)
         blocking = options.blocking_options(request.rel_url)
-        if blocking is not None:
-            await self._wait_for_change(request, None, blocking)
+        if blocking and (held := await self._held(request, None, blocking)):
+            return held
         provenance = await self._context.reach(consistency)
         answer = self._context.discovery.services(after=page.after, limit=page.limit)
         headers = read_headers(answer.index, provenance)
         return json_response(render.services_body(answer), headers)
 
-    async def _wait_for_change(
-        self, request: web.Request, name: str | None, asked: options.Blocking
-    ) -> None:
-        """Return when a blocking query must be answered; ``name`` None: all services.
+    async def _held(
+        self, request: Request, name: str | None, asked: options.Blocking
+    ) -> Held | None:
+        """Return None if a blocking query must be answered; no ``name``: all services.
 
-        Raises what ``Discovery.reach`` and ``Watch.confirm`` do, and TooManyWatchers.
+        Raises what ``Discovery.reach`` and ``Watch.confirm`` do.
         """
+        if HAS_WAITED in request:
+            return None
         context, watch = self._context, self._context.watch
-        until_s, deadline_s = context.clock.now_s() + asked.wait_s, context.deadline_s()
+        deadline_s = context.deadline_s()
         await context.discovery.reach(PLAIN, deadline_s=deadline_s)
         condition = request.headers.get("If-None-Match", "*")
         own_etag = f'"{context.discovery.cluster_id()[:8]}-'
         # If the client's list is from another cluster, then so is its index.
         if not asked.index or (condition != "*" and own_etag not in condition):
-            return
+            return None
         await watch.confirm(asked.index, deadline_s=deadline_s)
-        if not watch.has_changed(name, asked.index):
-            waiting = watch.wait(name, asked.index, deadline_s=until_s)
-            await context.watchers.hold(request, asyncio.ensure_future(waiting))
+        if watch.has_changed(name, asked.index):
+            return None
+        return Held((watch, name), partial(watch.next_change, name), asked.wait_s)
 
     def _former(self, service_id: str | None) -> tuple[str, ...]:
         """Return the service that holds an id: the client needs rights for it too."""
@@ -161,7 +193,7 @@ class ServicesApi(Endpoints):
         )
         return () if former is None else (former,)
 
-    def service_headers(
+    def _headers(
         self,
         wanted: InstanceFilter,
         index: int,
@@ -187,14 +219,14 @@ class ServicesApi(Endpoints):
     async def _service_body(
         self, name: str, wanted: InstanceFilter, deadline_s: float
     ) -> service_lists.Body:
-        kept = self.bodies.kept(name, wanted)
+        kept = self._bodies.kept(name, wanted)
         if kept is not None:
             return kept
         try:
             async with asyncio.timeout(
                 max(0.0, deadline_s - self._context.clock.now_s())
             ):
-                return await self.bodies.build(name, wanted)
+                return await self._bodies.build(name, wanted)
         except TimeoutError as error:
             raise Overloaded("the list could not be built in time") from error
 

@@ -9,8 +9,10 @@ from aiohttp.typedefs import Handler
 
 from registry.fields import unfilled
 from registry.http.reading.known_fields import MAX_SHOWN_CHARS
-from registry.http.warnings import warn
+from registry.http.request import PlainRequest, Request
+from registry.http.warnings import warn, warnings_of
 from registry.protocols.native.hints.known_options import ALL, BY_REQUEST, Options
+from registry.protocols.native.hints.nearly_right import is_right
 from registry.protocols.native.hints.wrong_paths import refusal
 from registry.texts.spelling import MAX_SEARCHED
 
@@ -42,6 +44,15 @@ async def advise(request: web.Request, handler: Handler) -> web.StreamResponse:
     return await handler(request)
 
 
+def needs_hints(request: PlainRequest) -> bool:
+    """True if a request would be corrected, or ``advise`` would warn of it."""
+    if request.match_info.get("service_name") in _NO_VALUES:
+        return True
+    warn_of_options(request, f"{request.method} {request.template}")
+    has_body = request.method == "GET" and request.body_exists
+    return has_body or bool(warnings_of(request)) or not is_right(request.rel_url)
+
+
 def _operation(request: web.Request) -> str:
     """Return the operation that will answer, as it is called in `operations.py`."""
     resource = request.match_info.route.resource
@@ -49,7 +60,7 @@ def _operation(request: web.Request) -> str:
     return "" if resource is None else f"{method} {resource.canonical}"
 
 
-def warn_of_options(request: web.Request, operation: str) -> None:
+def warn_of_options(request: Request, operation: str) -> None:
     """Warn of options that have no effect, and of values that look like mistakes."""
     options = BY_REQUEST.get(operation)
     if options is None:
@@ -77,7 +88,7 @@ def _doubt(value: str) -> str:
 
 
 def _warn_of_unknown(
-    request: web.Request, option: str, options: Options, operation: str
+    request: Request, option: str, options: Options, operation: str
 ) -> None:
     shown = option[:MAX_SHOWN_CHARS]
     if options.fields.meant(option):

@@ -55,6 +55,11 @@ def corrected(request: AnyRequest) -> AnyRequest:
     return changed
 
 
+def is_right(url: URL) -> bool:
+    """True if ``corrected`` would leave a request as it is."""
+    return _right(url.raw_path) == url.raw_path and _renamed(url.query) is None
+
+
 def _right(path: str) -> str:
     """Return the path without a slash, blanks and line breaks at its end.
 

@@ -2,8 +2,6 @@
 
 from functools import partial
 
-from aiohttp import web
-
 from registry.catalog.limits import MAX_CAUSE_LENGTH, MAX_CHECK_ID_LENGTH
 from registry.errors import BodyTimeout, BodyTooLarge, EncodedBody, InvalidJson
 from registry.fields import (
@@ -20,6 +18,7 @@ from registry.fields import (
 from registry.http.reading.json_body import optional_object
 from registry.http.reading.known_fields import KnownFields
 from registry.http.reading.parse import read_body
+from registry.http.request import Request
 from registry.http.warnings import Warn, ignore, warn
 from registry.model import CheckState, Status
 from registry.services.registration import StatusReport
@@ -98,14 +97,12 @@ _KNOWN = KnownFields(_FIELDS)
 
 
 async def read_status_report(
-    request: web.Request, *, within_s: float
+    request: Request, *, within_s: float
 ) -> StatusReport | None:
     """Read the optional body of a heartbeat.
 
     A wrong body only causes a warning: the service is alive, whatever it sends.
     """
-    if not request.body_exists:
-        return None
     try:
         body = await read_body(request, within_s=within_s)
     except (BodyTimeout, BodyTooLarge, EncodedBody) as error:

@@ -8,7 +8,6 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any, cast
 
-from aiohttp import web
 from multidict import MultiMapping
 
 from registry.catalog import limits
@@ -27,6 +26,7 @@ from registry.fields import (
     text,
 )
 from registry.http.reading.hosts import HOST_RULE, is_host
+from registry.http.request import Request
 from registry.model import ServiceId, ServiceName
 from registry.protocols.native.messages import report_rules
 from registry.routing.breakers.control import Action
@@ -44,7 +44,7 @@ class Header(Field[Value]):
 class InPath(Field[Value]):
     """A part of a path, under its name in the path's template."""
 
-    def read(self, request: web.Request) -> Value:
+    def read(self, request: Request) -> Value:
         """Return the checked value."""
         return self.kind.check(request.match_info[self.name], self.name, None)
 

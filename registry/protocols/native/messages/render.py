@@ -6,9 +6,8 @@ from functools import lru_cache
 
 import msgspec
 import orjson
-from aiohttp import web
 
-from registry.http.answers import INDEX_HEADER, json_response
+from registry.http.answers import INDEX_HEADER, JSON_TYPE, Headers, Reply
 from registry.labels import (
     labels_of,
 )
@@ -153,20 +152,15 @@ def _counts_fields(counts: ServiceCounts) -> dict[str, object]:
     }
 
 
-def written_body(service_id: str, status: str) -> bytes:
-    """Return the body for a successful write."""
-    return orjson.dumps({"service_id": service_id, "status": status})
-
-
-def written_response(service_id: str, status: str, index: int) -> web.Response:
+def written(service_id: str, status: str, index: int) -> Reply:
     """Return the answer to a write that took effect at this index."""
-    body = written_body(service_id, status)
-    return json_response(body, {INDEX_HEADER: str(index)})
+    body = orjson.dumps({"service_id": service_id, "status": status})
+    return Reply(200, _written_at(index), body)
 
 
-def reported_response(body: bytes) -> web.Response:
-    """Return the answer to reports of calls; ``body`` says what became of each."""
-    return web.Response(status=202, body=body, content_type="application/json")
+@lru_cache(4)
+def _written_at(index: int) -> Headers:
+    return ((INDEX_HEADER, str(index)), JSON_TYPE)
 
 
 def cluster_body(

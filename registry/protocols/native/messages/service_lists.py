@@ -28,10 +28,10 @@ from itertools import accumulate
 
 import orjson
 
+from registry.cache import Cache
 from registry.http.answers import JOINED_BYTES
 from registry.model import Instance, Status
 from registry.pacer import Lane
-from registry.protocols.cache import Cache
 from registry.protocols.frontend import Context
 from registry.protocols.native.messages import render
 from registry.services.discovery import (

@@ -8,10 +8,10 @@ clients need the same ones.
 import asyncio
 from collections.abc import Iterator, Sequence
 
+from registry.cache import Cache
 from registry.catalog.views import is_listed
 from registry.model import Instance
 from registry.pacer import Pacer
-from registry.protocols.cache import Cache
 from registry.protocols.native.stream.event_text import (
     gone_event,
     instance_event,

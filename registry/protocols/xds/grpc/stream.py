@@ -25,8 +25,9 @@ from registry.errors import (
     TooManyWatchers,
 )
 from registry.http.access.audit import Audit
-from registry.http.access.gate import Caller, Gate
+from registry.http.access.gate import Gate
 from registry.http.access.grants import EVERY, Grant, Right
+from registry.http.request import Caller
 from registry.protocols.frontend import Context
 from registry.protocols.xds import resources
 from registry.protocols.xds.endpoints import without_endpoints

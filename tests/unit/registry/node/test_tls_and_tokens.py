@@ -18,7 +18,7 @@ from registry.config.settings import (
 )
 from registry.errors import UnknownToken
 from registry.http.access import token_file
-from registry.http.access.gate import Caller
+from registry.http.request import Caller
 from registry.node.tls_and_tokens import TLS_INVALID, TOKENS_INVALID, Protection
 from tests.integration.links.certificates import DAY, Authority
 

@@ -5,7 +5,6 @@ import asyncio
 import pytest
 
 from registry.telemetry.activity import EVERY_S, MAX_SAMPLES, Activity, Sample
-from registry.telemetry.counters import SampledLatencies
 from tests.support.api.use_cases import UseCases
 from tests.support.fakes.clock import START_WALL_MS
 
@@ -66,24 +65,6 @@ def test_latencies_beyond_the_last_bucket_show_its_bound() -> None:
     world.metrics.observe_latency(*LIST, 60.0)
 
     assert world.after(EVERY_S)[0].p50_ms == 5000.0
-
-
-def test_a_timed_answer_of_the_fast_path_counts_for_all_its_requests() -> None:
-    world = World()
-    fast = SampledLatencies()
-    name = "registry_fast_duration_seconds"
-    world.metrics.register_histogram(name, lambda: {LIST: fast})
-    fast.observe(0.00005)
-    fast.answered = 900
-    for _ in range(100):
-        world.metrics.observe_latency("POST", "/route", 0.2)
-
-    (sample,) = world.after(EVERY_S)
-
-    assert sample.p50_ms is not None
-    assert sample.p50_ms < 0.1
-    assert sample.p99_ms is not None
-    assert sample.p99_ms > 100
 
 
 def test_a_pause_leaves_a_gap_and_no_peak() -> None:

@@ -6,8 +6,9 @@ import pytest
 
 from registry.errors import LocalOnly, NotPermitted, TokenRequired, UnknownToken
 from registry.http.access import token_file
-from registry.http.access.gate import LOCAL, Caller, Gate, demand, token_of
+from registry.http.access.gate import LOCAL, Gate, demand, token_of
 from registry.http.access.grants import Right
+from registry.http.request import Caller
 
 TOKEN, DIGEST = token_file.mint()
 FILE = f"""

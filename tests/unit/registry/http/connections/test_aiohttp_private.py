@@ -6,8 +6,7 @@ import inspect
 from aiohttp import web
 
 from registry.http.connections import aiohttp_private
-from registry.http.fast import protocol
-from registry.http.fast.protocol import FastProtocol
+from registry.http.connections.connection import ApiProtocol
 
 
 def test_the_installed_aiohttp_has_all_names() -> None:
@@ -15,7 +14,7 @@ def test_the_installed_aiohttp_has_all_names() -> None:
 
 
 def test_the_list_has_every_name_in_use() -> None:
-    tree = ast.parse(inspect.getsource(protocol))
+    tree = ast.parse(inspect.getsource(ApiProtocol))
     used = {
         node.attr
         for node in ast.walk(tree)
@@ -29,7 +28,7 @@ def test_the_list_has_every_name_in_use() -> None:
         for name in getattr(owner, "__slots__", ())
         if name.startswith("_")
     }
-    own = set(FastProtocol.__slots__)
+    own = set(ApiProtocol.__slots__)
 
     assert used & inherited - own - {"_loop"} <= set(aiohttp_private.NEEDED)
     assert set(aiohttp_private.NEEDED) <= used | {"_loop"}

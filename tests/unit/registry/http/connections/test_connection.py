@@ -3,15 +3,17 @@
 import asyncio
 import socket
 
-from aiohttp import web
-
 from registry.http.connections.connection import (
-    ApiProtocol,
     ConnectionSettings,
+)
+from registry.http.connections.limits import (
+    Connections,
     PendingConnection,
     RefusedConnection,
 )
-from registry.http.connections.limits import Connections
+from registry.http.fast.fast_path import FastPath
+from registry.http.fast.protocol import FastProtocol
+from tests.support.api.surface import context_of
 from tests.support.api.use_cases import UseCases
 
 LOOKS = 3
@@ -52,69 +54,67 @@ class Stage:
     """Connections without sockets."""
 
     def __init__(self, *, most: int = 10) -> None:
-        self.refused = 0
+        context = context_of(UseCases())
+        self.counts = context.metrics.counts
         self.connections = Connections(
-            max_connections=most, stuck_s=30.0, on_refused=self._count_refused
+            max_connections=most, stuck_s=30.0, counters=context.metrics
         )
         settings = ConnectionSettings(
             node_id="a",
-            observer=UseCases().metrics,
+            manager=None,
+            loop=asyncio.get_running_loop(),
+            observer=context.metrics,
+            body_follows_s=0.0,
             keep_alive_s=75.0,
             on_closed=self.connections.remove,
             now_s=asyncio.get_running_loop().time,
             has_leader=lambda: True,
         )
-        loop = asyncio.get_running_loop()
-
-        async def handle(request: web.BaseRequest) -> web.StreamResponse:
-            return web.Response()
-
-        self._server = web.Server(handle)
-        self._make = lambda: ApiProtocol(self._server, loop=loop, settings=settings)
+        self._make = lambda: FastProtocol(settings, FastPath(context, (), None))
 
     def admit(self) -> PendingConnection | RefusedConnection:
         """Let a client connect."""
         return self.connections.admit(self._make)
 
-    def connect(self) -> tuple[ApiProtocol, FakeTransport]:
+    def connect(self) -> tuple[FastProtocol, FakeTransport]:
         """Let a client connect that must get a place."""
         arriving = self.admit()
         assert isinstance(arriving, PendingConnection)
         transport = FakeTransport()
         arriving.connection_made(transport)
-        assert isinstance(transport.protocol, ApiProtocol)
+        assert isinstance(transport.protocol, FastProtocol)
         return transport.protocol, transport
-
-    def _count_refused(self) -> None:
-        self.refused += 1
 
 
 async def test_a_client_that_reads_nothing_is_cut_off() -> None:
-    connection, transport = Stage().connect()
+    stage = Stage()
+    connection, transport = stage.connect()
     transport.unsent_bytes = 100
 
     for _ in range(LOOKS):
-        connection.cut_off_if_stuck(LOOKS)
+        stage.connections.watch()
     assert transport.aborts == 0
-    connection.cut_off_if_stuck(LOOKS)
+    stage.connections.watch()
 
     assert transport.aborts == 1
     connection.connection_lost(None)
 
 
 async def test_a_slow_client_is_not_cut_off() -> None:
-    connection, transport = Stage().connect()
+    stage = Stage()
+    connection, transport = stage.connect()
 
     for unsent_bytes in (100, 100, 100, 99, 99, 99, 0, 99, 99, 99, 0, 0, 0, 0):
         transport.unsent_bytes = unsent_bytes
-        connection.cut_off_if_stuck(LOOKS)
+        stage.connections.watch()
 
     assert transport.aborts == 0
     connection.connection_lost(None)
 
 
 async def test_a_client_that_reads_is_not_cut_off_while_more_is_sent() -> None:
-    connection, transport = Stage().connect()
+    stage = Stage()
+    connection, transport = stage.connect()
     with (
         socket.create_server(("127.0.0.1", 0)) as listener,
         socket.create_connection(listener.getsockname()) as client,
@@ -127,23 +127,24 @@ async def test_a_client_that_reads_is_not_cut_off_while_more_is_sent() -> None:
                 ours.sendall(b"x")
                 client.sendall(client.recv(1))  # with it, that this has arrived
                 ours.recv(1)
-                connection.cut_off_if_stuck(LOOKS)
+                stage.connections.watch()
             assert transport.aborts == 0
             for _ in range(LOOKS):
-                connection.cut_off_if_stuck(LOOKS)
+                stage.connections.watch()
 
     assert transport.aborts == 1
     connection.connection_lost(None)
 
 
 async def test_a_closing_connection_is_checked_too() -> None:
-    connection, transport = Stage().connect()
+    stage = Stage()
+    connection, transport = stage.connect()
     transport.unsent_bytes = 100
-    connection.force_close()
+    connection.close()
     assert transport.closed
 
     for _ in range(LOOKS + 1):
-        connection.cut_off_if_stuck(LOOKS)
+        stage.connections.watch()
 
     assert transport.aborts == 1
     connection.connection_lost(None)
@@ -155,11 +156,10 @@ async def test_a_connection_counts_from_its_start_to_its_end() -> None:
     second = stage.admit()
 
     refused = stage.admit()
-    await asyncio.sleep(0)  # Now it waits for a request.
     first.connection_lost(None)
 
     assert isinstance(refused, RefusedConnection)
-    assert stage.refused == 1
+    assert stage.counts["registry_connections_refused_total"][()] == 1
     assert isinstance(stage.admit(), PendingConnection)
     assert second is not None
 

@@ -1,10 +1,14 @@
 """Which chunks are whole, plain requests, and which are left to aiohttp."""
 
+import asyncio
 from random import Random
+from unittest.mock import Mock
 
 import pytest
+from aiohttp.http import HttpRequestParser
 
-from registry.http.fast.parser import MAX_HEADERS, PlainRequest, RequestParser
+from registry.http.fast.parser import MAX_HEADERS, Borders, Parser
+from registry.http.request import url_of
 
 HOST = b"Host: r\r\n"
 GET = b"GET /services/web HTTP/1.1\r\n" + HOST + b"\r\n"
@@ -15,32 +19,25 @@ def _get(headers: bytes, target: bytes = b"/services/web") -> bytes:
     return b"GET " + target + b" HTTP/1.1\r\n" + headers + b"\r\n"
 
 
-def test_a_whole_get_is_plain() -> None:
-    traced = _get(HOST + b"traceparent: 00-1\r\nX-Odd: 1\r\n")
+def test_requests_that_differ_only_in_tracing_share_their_head() -> None:
+    parser = Parser(())
+    traced = _get(b"Traceparent: 00-1\r\n" + HOST + b"X-B3-SpanId: 1\r\n")
 
-    expected = [PlainRequest(b"GET", b"/services/web", None, b"")]
-    assert RequestParser().scan(GET) == expected
-    assert RequestParser().scan(traced) == expected
-
-
-def test_a_whole_post_has_its_body() -> None:
-    assert RequestParser().scan(POST) == [
-        PlainRequest(b"POST", b"/register", None, b"{\n}\n")
-    ]
+    assert parser.parse(traced).head is parser.parse(GET).head
 
 
 def test_several_requests_in_one_chunk() -> None:
-    requests = RequestParser().scan(GET + POST + GET)
-
-    assert requests is not None
-    assert [r.method for r in requests] == [b"GET", b"POST", b"GET"]
+    assert Parser(()).split(GET + POST + GET) == [GET, POST, GET]
 
 
-def test_if_none_match_is_found_in_any_case() -> None:
-    requests = RequestParser().scan(_get(HOST + b'iF-nOnE-mAtCh: W/"x-1"\r\n'))
+def test_known_heads_are_bounded(monkeypatch) -> None:
+    monkeypatch.setattr("registry.http.fast.parser.MAX_KNOWN_BYTES", 5_000)
+    parser = Parser(())
+    first = parser.parse(GET).head
+    for number in range(20):
+        parser.parse(_get(HOST + b"X: %d\r\n" % number))
 
-    assert requests is not None
-    assert requests[0].condition == b'W/"x-1"'
+    assert parser.parse(GET).head is not first
 
 
 @pytest.mark.parametrize(
@@ -67,79 +64,52 @@ def test_if_none_match_is_found_in_any_case() -> None:
     ],
 )
 def test_unusual_requests_are_not_plain(chunk: bytes) -> None:
-    assert RequestParser().scan(chunk) is None
+    assert Parser(()).split(chunk) == []
 
 
-@pytest.mark.parametrize("request_bytes", [GET, POST], ids=["get", "post"])
-def test_a_request_in_pieces_is_not_plain_but_the_next_one_is(
-    request_bytes: bytes,
-) -> None:
-    for at in range(1, len(request_bytes)):
-        parser = RequestParser()
-        assert parser.scan(request_bytes[:at]) is None
-        assert parser.scan(request_bytes[at:]) is None
-        assert parser.scan(GET) == [PlainRequest(b"GET", b"/services/web", None, b"")]
+def test_a_border_is_only_at_the_end_of_a_request() -> None:
+    borders, found = Borders(), []
+    for place, byte in enumerate(GET + POST, 1):
+        borders.feed(bytes([byte]))
+        found += [place] * borders.is_at_border
+
+    assert found == [len(GET), len(GET + POST)]
 
 
-def test_a_body_that_looks_like_a_request_is_a_body() -> None:
-    parser = RequestParser()
-    head = b"POST /register HTTP/1.1\r\n" + HOST
-    head += b"Content-Length: %d\r\n\r\n" % (2 * len(GET))
+def test_after_a_chunked_body_no_border_is_certain() -> None:
+    borders = Borders()
+    borders.feed(_get(HOST + b"Transfer-Encoding: chunked\r\n") + b"0\r\n\r\n" + GET)
 
-    assert parser.scan(head + GET) is None
-    assert parser.scan(GET) is None
-    assert parser.scan(GET) is not None
+    assert not borders.is_at_border
 
 
-def test_after_a_chunked_body_no_request_is_plain() -> None:
-    parser = RequestParser()
-    chunked = b"POST / HTTP/1.1\r\nHost: r\r\nTransfer-Encoding: chunked\r\n\r\n"
+@pytest.mark.parametrize("seed", range(2))
+async def test_aiohttp_reads_a_plain_request_in_the_same_way(seed: int) -> None:
+    random, parser, plain = Random(seed), Parser(()), 0
+    first = POST.replace(HOST, HOST + b"b3: 1\r\nAuthorization: Bearer t\r\n")
+    signs = (
+        b"",
+        b"\r\n",
+        b"%2F",
+        b"?a=",
+        HOST,
+        *(bytes([n]) for n in b"5a/%?#[: \t\r\n\0\xff"),
+    )
+    loop = asyncio.get_running_loop()
+    for _ in range(3_000):
+        data = first
+        for _ in range(random.randint(1, 2)):
+            at = random.randrange(len(data) + 1)
+            data = data[:at] + random.choice(signs) + data[at + random.randrange(2) :]
+        if parser.split(data) != [data]:
+            continue
+        plain, ours = plain + 1, parser.parse(data)
+        theirs = HttpRequestParser(Mock(), loop, 2**16)
+        ((message, body),), _, _ = theirs.feed_data(data)
+        assert (message.method, message.url) == (ours.method, url_of(ours.target))
+        headers = message.headers.copy()
+        headers.popall("b3", None)
+        assert headers == ours.head.headers, data
+        assert (body.is_eof(), body.read_nowait()) == (True, ours.body)
 
-    assert parser.scan(chunked + b"1\r\nx\r\n0\r\n\r\n") is None
-    assert parser.scan(GET) is None
-
-
-def test_a_long_body_is_not_remembered() -> None:
-    parser = RequestParser()
-    parser.scan(b"POST /x HTTP/1.1\r\nHost: r\r\nContent-Length: 1000000\r\n\r\n")
-    for _ in range(9):
-        parser.scan(b"x" * 100_000)
-
-    assert parser._parser.pieces == []
-
-
-def test_a_repeated_chunk_gives_the_same_requests() -> None:
-    parser = RequestParser()
-    first = parser.scan(GET)
-    assert parser.scan(GET) == first
-    head = b"POST /x HTTP/1.1\r\nHost: r\r\nContent-Length: %d\r\n\r\n" % len(GET)
-    assert parser.scan(head) is None
-    assert parser.scan(GET) is None
-    assert parser.scan(GET) == first
-    assert parser.scan(b"what is this\r\n\r\n") is None
-
-    assert parser.scan(GET) is None
-
-
-def test_a_stray_return_after_a_post_is_no_part_of_the_next_body() -> None:
-    parser = RequestParser()
-    parser.scan(POST + b"\r")
-
-    (request,) = parser.scan(POST.replace(b"{\n}\n", b"{ab}") + b"\r")
-    assert request.body == b"{ab}"
-
-
-@pytest.mark.parametrize("seed", range(4))
-def test_a_post_is_read_the_same_after_a_similar_one(seed: int) -> None:
-    """The second one may skip httptools."""
-    random = Random(seed)
-    first = POST.replace(HOST, HOST + b"Authorization: Bearer t\r\n" * (seed % 2))
-    signs = (b"", b"a", b"/", b"%", b"?", b" ", b"\r\n", b"\n", b"5", b"\xff", GET)
-    for _ in range(1_500):
-        at = random.randrange(len(first) + 1)
-        second = first[:at] + random.choice(signs) + first[at + random.randrange(2) :]
-        used, fresh = RequestParser(), RequestParser()
-        used.scan(first)
-
-        for chunk in (second, POST, GET):
-            assert used.scan(chunk) == fresh.scan(chunk), second
+    assert plain > 200

@@ -5,12 +5,17 @@ import asyncio
 import orjson
 import pytest
 
+from registry.catalog.commands import SEPARATE_INSTANCES
 from registry.errors import NoLeader, UpgradePending
 from registry.http.connections.request_queue import SHARES, Priority
 from registry.http.connections.turn_queue import Share
-from registry.http.fast.parser import PlainRequest
-from registry.protocols.native.fast.registrations import MAX_IN_GROUP
-from tests.support.api.surface import Api, context_of
+from registry.http.fast.fast_path import FastPath
+from registry.http.guard import Guard
+from registry.protocols.consul.frontend import ConsulFrontend
+from registry.protocols.native.frontend import NativeFrontend
+from registry.services.registration_queue import MAX_IN_GROUP
+from tests.support.api.http_bytes import request
+from tests.support.api.surface import context_of
 from tests.support.api.use_cases import DENIED_HOST, UseCases
 from tests.support.fakes.clock import FakeClock
 
@@ -21,16 +26,18 @@ class Client:
     """Stands for a connection with one write."""
 
     def __init__(self, writes, target=b"/register", peer="10.0.0.7", **body):
-        self.transport, self.peername = self, (peer, 50_000)
-        self.answer = asyncio.get_running_loop().create_future()
+        self.transport, self.remote = self, peer
+        self.received = asyncio.get_running_loop().create_future()
         sent = {"name": "web", "host": "10.0.0.1", "port": 80} | body
-        data = orjson.dumps(sent) if target == b"/register" else b""
-        writes.begin(PlainRequest(b"POST", target, None, data), self)
+        data = orjson.dumps(body if b"/v1/" in target else sent)
+        method = "PUT" if b"/v1/" in target else "POST"
+        data = request(method, target.decode(), body=data * (b"register" in target))
+        writes.begin(*writes.routed(writes.parser.parse(data), self), self)
 
-    def answer_write(self, answer):
-        self.answer.set_result(answer)
+    def answer(self, sent, data, more):
+        self.received.set_result(data)
 
-    def abort(self):
+    def close(self):
         self.transport = None
 
     def has_given_up(self, since_s):
@@ -38,14 +45,16 @@ class Client:
 
     async def told(self):
         """Return the status, the index and the body."""
-        head, _, body = (await self.answer).partition(b"\r\n\r\n")
+        head, _, body = (await self.received).partition(b"\r\n\r\n")
         assert b"Content-Length: %d\r\n" % len(body) in head
         index = head.partition(b"X-Registry-Index: ")[2].partition(b"\r")[0]
         return int(head.split()[1]), int(index or 0), orjson.loads(body)
 
 
 def _writes(cases, **how):
-    return Api(context_of(cases, **how)).fast_path.writes
+    context = context_of(cases, **how)
+    mounts = [make(context).mount() for make in (NativeFrontend, ConsulFrontend)]
+    return FastPath(context, mounts, Guard(context))
 
 
 async def _turns():
@@ -87,8 +96,8 @@ async def test_a_group_is_bounded_by_number_and_bytes(count, text_chars, entries
     assert len({index for _, index, _ in told}) == entries
 
 
-@pytest.mark.parametrize(("fields", "entries"), [({}, 1), ({"Zone": "eu"}, 2)])
-async def test_only_typical_bodies_use_less_than_a_start_of_the_turn(fields, entries):
+@pytest.mark.parametrize(("fields", "entries"), [({}, 1), ({"ignored": "x" * 1024}, 2)])
+async def test_only_small_bodies_use_less_than_a_start_of_the_turn(fields, entries):
     writes = _writes(UseCases())
     count = 2 * SHARES[Priority.REGISTRATION].starts
     clients = [Client(writes, port=1 + n, **fields) for n in range(count)]
@@ -121,7 +130,7 @@ async def test_a_registration_whose_client_has_given_up_is_not_made():
     cases.consensus.hold()
     left, stays = Client(writes, service_id="left"), Client(writes, service_id="stays")
     await _turns()
-    left.abort()
+    left.close()
     cases.consensus.release()
 
     assert (await stays.told())[2]["service_id"] == "stays"
@@ -144,7 +153,7 @@ async def test_each_unknown_outcome_names_its_own_id():
 async def test_a_defect_on_one_connection_leaves_the_others_their_answers():
     writes = _writes(UseCases())
     broken, other = Client(writes), Client(writes, port=81)
-    broken.answer.cancel()  # So its ``answer_write`` raises.
+    broken.received.cancel()  # So its ``answer`` raises.
 
     assert (await other.told())[0] == 200
     assert broken.transport is None
@@ -169,10 +178,11 @@ async def test_the_deadline_of_a_registration_begins_after_the_queue():
     writes = _writes(cases, shares=ONE_BY_ONE)
     first, second = Client(writes), Client(writes)
     await asyncio.sleep(0)
+    await asyncio.sleep(0)
     clock.advance(30.0)
     cases.consensus.has_leader = False
     await _turns()
-    assert not second.answer.done()
+    assert not second.received.done()
     await cases.consensus.elect()
 
     assert [(await client.told())[0] for client in (first, second)] == [200, 200]
@@ -187,4 +197,17 @@ async def test_an_address_without_a_machine_gets_a_warning():
     status, _, body = await far.told()
     assert status == 200
     assert body["warnings"][0].endswith("instance, such as 10.0.0.7")
-    assert b'"warnings":["host 0.0.0.0 means' in await near.answer
+    assert b'"warnings":["host 0.0.0.0 means' in await near.received
+
+
+async def test_registrations_of_different_protocols_share_an_entry():
+    cases = UseCases()
+    cases.consensus.write_schema(SEPARATE_INSTANCES)
+    cases.machine.agreed(SEPARATE_INSTANCES)
+    writes = _writes(cases)
+    ours = Client(writes, checks=[{"id": "up", "kind": "reported"}])
+    consuls = Client(writes, b"/v1/agent/service/register", Name="db", Port=1)
+
+    assert (await ours.told())[:2] == (200, 1)
+    assert (await consuls.received).startswith(b"HTTP/1.1 200 ")
+    assert cases.machine.catalog.service_index("db") == 1

@@ -1,6 +1,6 @@
 """The cache that all protocols share: sizes, eviction, and entries in use."""
 
-from registry.protocols.cache import Cache
+from registry.cache import Cache
 
 
 def _filled(keys: str, **options) -> tuple[Cache[str, str], list[str]]:

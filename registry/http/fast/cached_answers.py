@@ -1,0 +1,172 @@
+"""Answers a read again from bytes, until what it depends on changes.
+
+    target, token and the like --> a read that was permitted --> its source's bytes
+
+Many reads share the bytes of one source. Bytes are valid for one version of the source,
+and for one period: a second in which the cluster and the contact with its leader stay
+the same. A replica whose answers need a warning about their age (I10) has no period.
+"""
+
+from collections.abc import Hashable
+from dataclasses import dataclass
+from time import perf_counter, time
+
+import msgspec
+
+from registry.cache import Cache
+from registry.http.access.grants import RateLimit
+from registry.http.answers import Headers, Source, is_unchanged, without_type
+from registry.http.context import ServerContext
+from registry.http.fast.encoding import Encoder
+from registry.http.fast.routes import FastRoute
+from registry.http.request import Sent
+
+# How often to check whether the period has ended. Only these answers are timed.
+CHECK_EVERY_S = 0.005
+# A header that tells the time since the leader's last contact is off by less than this.
+CONTACT_STEP_MS = 200
+# The oldest entries are dropped first. Then their handler answers once more.
+MAX_READS_BYTES = 32 * 1024 * 1024
+MAX_ANSWERS_BYTES = 64 * 1024 * 1024
+# What an entry costs in addition to its texts, about.
+READ_BYTES, ANSWER_BYTES = 500, 1_500
+# What each byte of a target costs in a source, about: it may name a thousand tags.
+TARGET_COST = 10
+
+
+@dataclass(slots=True)
+class _Answer:
+    # None: it was dropped.
+    source: Source | None
+    source_bytes: int
+    period: object = None
+    version: Hashable = None
+    headers: Headers = ()
+    etag: str | None = None
+    data: bytes = b""
+
+
+class _Read(msgspec.Struct, gc=False):
+    answer: _Answer
+    route: FastRoute
+    rate_limit: RateLimit | None
+    # The latencies leave out blocking queries.
+    is_timed: bool
+
+
+class CachedAnswers:
+    """Invariant: the tokens of ``_tokens`` have permitted each of ``_reads``."""
+
+    def __init__(self, context: ServerContext, encoder: Encoder) -> None:
+        self._context = context
+        self._gate = context.gate
+        self._tokens = context.gate.tokens
+        self._encoder = encoder
+        self._reads: Cache[tuple[str, str, str], _Read] = Cache(
+            MAX_READS_BYTES, overhead=READ_BYTES
+        )
+        self._answers = Cache(MAX_ANSWERS_BYTES, overhead=ANSWER_BYTES, on_drop=_empty)
+        self._period: tuple[object, ...] | None = None
+        self._check_at_s = 0.0
+        self._cluster_id = ""
+
+    def learn(
+        self,
+        sent: Sent,
+        identity: str,
+        route: FastRoute,
+        source: Source,
+        rate_limit: RateLimit | None,
+        is_timed: bool,
+    ) -> None:
+        """Answer a read here from now on. The present tokens must have permitted it.
+
+        ``identity`` is what the connection proves of its client.
+        """
+        if self._tokens is not self._gate.tokens:
+            self._tokens = self._gate.tokens
+            self._reads.clear()
+        answer = self._answers.get(source.key)
+        if answer is None:
+            answer = _Answer(source, TARGET_COST * len(sent.target))
+            self._answers.put(source.key, answer, answer.source_bytes)
+        key = (sent.target, sent.head.variant, identity)
+        read = _Read(answer, route, rate_limit, is_timed)
+        self._reads.put(key, read, sum(map(len, key)))
+
+    def answer(
+        self, sent: Sent, identity: str, now_s: float, is_new: bool = True
+    ) -> bytes | None:
+        """Return the whole answer to a GET; None: its handler must answer.
+
+        ``now_s`` is the event loop's time. Only a new request counts for a rate limit.
+        """
+        head = sent.head
+        read = self._reads.get((sent.target, head.variant, identity))
+        if read is None or self._tokens is not self._gate.tokens:
+            return None
+        if now_s >= self._check_at_s:
+            self._check(now_s)
+            began_s = perf_counter()
+            data = self.answer(sent, identity, now_s, is_new)
+            read.route.hit_s = perf_counter() - began_s
+            return data
+        answer, limit = read.answer, read.rate_limit if is_new else None
+        source = answer.source
+        if source is None or self._period is None:
+            return None
+        if limit is not None and limit.wait_s(self._context.clock.now_s()):
+            return None
+        version = source.version()
+        if (
+            version is None
+            or version != answer.version
+            or answer.period is not self._period
+        ) and not self._renew(answer, source, version):
+            if limit is not None:
+                limit.take_back()  # The guard will count it.
+            return None
+        if head.condition is not None and is_unchanged(head.condition, answer.etag):
+            read.route.statuses[304] += 1
+            read.route.latencies.observe(read.route.hit_s, read.is_timed)
+            return self._encoder.head(304, without_type(answer.headers), 0)
+        if read.is_timed:
+            read.route.hits += 1
+        else:
+            read.route.statuses[200] += 1
+        return answer.data
+
+    def _renew(self, answer: _Answer, source: Source, version: Hashable) -> bool:
+        try:
+            reply = source.render()
+        except Exception:  # A defect. The handler will meet it too, and log it.
+            return False
+        if reply is None or not isinstance(reply.body, bytes):
+            return False
+        data = self._encoder.head(200, reply.headers, len(reply.body)) + reply.body
+        if len(data) != len(answer.data):
+            self._answers.touch(source.key)  # Otherwise its growth could evict it.
+            self._answers.resize(source.key, answer.source_bytes + len(data))
+        if reply.headers != answer.headers:
+            answer.headers, answer.etag = reply.headers, dict(reply.headers).get("ETag")
+        answer.period, answer.version, answer.data = self._period, version, data
+        return True
+
+    def _check(self, now_s: float) -> None:
+        self._check_at_s = now_s + CHECK_EVERY_S
+        context, view = self._context, self._context.view()
+        if view.cluster_id != self._cluster_id:
+            if self._cluster_id:
+                self._reads.clear()  # The indexes in their targets mean nothing now.
+            self._cluster_id = view.cluster_id
+        seconds = (context.clock.wall_ms() // 1000, int(time()))
+        contact = context.discovery.silent_ms() // CONTACT_STEP_MS
+        period = (seconds, view.cluster_id, view.leader, contact)
+        if not context.discovery.is_fresh():
+            self._period = None
+        elif period != self._period:
+            self._period = period
+
+
+def _empty(_key: Hashable, answer: _Answer) -> None:
+    answer.source, answer.headers, answer.data = None, (), b""

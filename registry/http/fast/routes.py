@@ -1,0 +1,78 @@
+"""Finds the route of a plain request as aiohttp's router does, and counts answers."""
+
+import re
+from collections import defaultdict
+from collections.abc import Callable, Iterable
+
+from aiohttp import web
+
+from registry.http.mounts import Mount, Route
+from registry.http.request import url_of
+from registry.telemetry.counters import Latencies
+from registry.telemetry.metrics import Metrics
+
+_Match = Callable[[str], re.Match[str] | None]
+
+
+class FastRoute:
+    """A route, with its answers since the last scrape. Plain numbers count (I3)."""
+
+    def __init__(self, route: Route, mount: Mount) -> None:
+        self.route = route
+        self.mount = mount
+        self.template = route.operation.partition(" ")[2]
+        self.statuses: dict[int, int] = defaultdict(int)
+        self.latencies = Latencies()
+        # Cached answers with status 200, and how long the last one took that was timed.
+        self.hits = 0
+        self.hit_s = 0.0
+
+    def settle(self, metrics: Metrics) -> None:
+        """Move the counts to the metrics."""
+        if not self.hits and not self.statuses:
+            return
+        self.statuses[200] += self.hits
+        self.latencies.observe(self.hit_s, self.hits)
+        method = self.route.method
+        metrics.observe_fast(method, self.template, self.statuses, self.latencies)
+        self.statuses, self.latencies, self.hits = defaultdict(int), Latencies(), 0
+
+
+class Router:
+    """The longest fixed beginning of a path wins, and then the first route."""
+
+    def __init__(self, mounts: Iterable[Mount]) -> None:
+        self.routes = [FastRoute(r, m) for m in mounts for r in m.routes]
+        # By method and beginning. None: the path has nothing else.
+        self._index: dict[str, dict[str, list[tuple[_Match | None, FastRoute]]]] = {
+            method: {} for method in ("GET", "PUT", "POST", "DELETE")
+        }
+        for each in self.routes:
+            fixed, brace, _ = each.template.partition("{")
+            match = None
+            if brace:
+                fixed = fixed.rpartition("/")[0].rstrip("/")
+                resource = web.DynamicResource(each.route.path)
+                match = resource.get_info()["pattern"].fullmatch
+            self._index[each.route.method].setdefault(fixed, []).append((match, each))
+
+    def find(self, method: str, target: str) -> tuple[FastRoute, dict[str, str]] | None:
+        """Return the route of a target, and the parts of its path."""
+        index, path = self._index[method], target.partition("?")[0]
+        if "%" in path:
+            path = url_of(path).path_safe
+        fixed = path
+        while fixed:
+            for match, route in index.get(fixed, ()):
+                if match is None:
+                    if fixed is path:
+                        return route, {}
+                elif found := match(path):
+                    parts = found.groupdict()
+                    return route, _unquoted(parts) if "%" in path else parts
+            fixed = fixed.rpartition("/")[0]
+        return None
+
+
+def _unquoted(parts: dict[str, str]) -> dict[str, str]:
+    return {n: p.replace("%2F", "/").replace("%25", "%") for n, p in parts.items()}

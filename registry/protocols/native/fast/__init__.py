@@ -1,1 +1,0 @@
-"""Our frequent requests, as the fast path answers them."""

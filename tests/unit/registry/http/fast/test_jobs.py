@@ -1,0 +1,44 @@
+"""A handler can do in a job what it does in a task."""
+
+import asyncio
+
+import pytest
+import uvloop
+
+from registry.http.fast.jobs import Job, Jobs
+
+
+@pytest.mark.parametrize("run", [asyncio.run, uvloop.run])
+def test_time_outs_and_cancelling_work_as_in_a_task(run):
+    seen = []
+
+    async def spin():
+        while True:
+            await asyncio.sleep(0)
+
+    async def handle(steps):
+        seen.append(await asyncio.gather(asyncio.sleep(0, "a"), asyncio.sleep(0, "b")))
+        for endless in (asyncio.Event().wait, spin):
+            try:
+                async with asyncio.timeout(0.001):
+                    await endless()
+            except TimeoutError:
+                seen.append("time-out")
+        steps.put_nowait("waits")
+        try:
+            async with asyncio.timeout(60):
+                await asyncio.Event().wait()
+        except asyncio.CancelledError:
+            steps.put_nowait("cancelled")
+
+    async def scenario():
+        steps = asyncio.Queue()
+        job = Job(handle(steps))
+        Jobs(after=lambda: None).add(job)
+        async with asyncio.timeout(10):
+            await steps.get()
+            job.cancel()
+            seen.append(await steps.get())
+
+    run(scenario())
+    assert seen == [["a", "b"], "time-out", "time-out", "cancelled"]
