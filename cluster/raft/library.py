@@ -292,7 +292,8 @@ def install(
         message = f"pysyncobj {SUPPORTED_VERSION} is needed: " + "; ".join(wrong)
         raise StartRefused(message)
     _library.monotonicTime = now
-    _library.random = rng if rng is not None else random.SystemRandom()
+    # Each append draws an election time-out. SystemRandom would make a system call.
+    _library.random = rng if rng is not None else random.Random()
     _library.createPoller = lambda _: _NoPoller()
     _library.pickle = _NoPickle()
     _library.PIPE_NOTIFIER_ENABLED = False
