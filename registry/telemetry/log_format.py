@@ -127,12 +127,12 @@ class LineRenderer:
 def bounded(value: object, depth: int = 0) -> object:
     """Return ``value`` with JSON types and a limited size, or else as text."""
     try:
+        if isinstance(value, str):
+            return _text(value)
         if value is None or isinstance(value, bool | float):
             return value
         if isinstance(value, int):
             return value if -(2**63) <= value < 2**64 else str(value)[:MAX_TEXT_CHARS]
-        if isinstance(value, str):
-            return _text(value)
         if depth < MAX_DEPTH and isinstance(value, Mapping):
             items = list(value.items())[:MAX_ITEMS]
             return {_name(k): bounded(v, depth + 1) for k, v in items}
@@ -163,7 +163,7 @@ def _as_utf_8(text: str) -> str:
 
     With them the whole line could not be encoded, and would be lost.
     """
-    return text.encode("utf-8", "backslashreplace").decode()
+    return text if text.isascii() else text.encode("utf-8", "backslashreplace").decode()
 
 
 def _timestamp(at_ms: int) -> str:

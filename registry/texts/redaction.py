@@ -31,7 +31,7 @@ _SECRETS = re.compile(
     r"|(-----BEGIN [A-Z ]{0,20}PRIVATE KEY-----)[^\"']+)"
 )
 # One of these is in each of them. Most texts have none, and are done after this.
-_SIGNS = ("=", "srt_", "srk1:", "earer ", "asic ", "-----BEGIN ")
+_SIGN = re.compile("=|srt_|srk1:|earer |asic |-----BEGIN ")
 
 
 def redact(text: str) -> str:
@@ -44,7 +44,7 @@ def redact(text: str) -> str:
     """
     if "@" in text:
         text = _WITH_LOGIN.sub(_without_login, text)
-    if any(sign in text for sign in _SIGNS):
+    if _SIGN.search(text):
         text = _SECRETS.sub(rf"\1\2\3\4{HIDDEN}", text)
     return text
 
