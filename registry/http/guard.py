@@ -13,7 +13,6 @@ from math import ceil
 import msgspec
 from aiohttp import web
 
-from registry.addresses import is_loopback
 from registry.errors import RegistryError, SentByPage, TooManyRequests, UnknownServiceId
 from registry.http.access import pages
 from registry.http.access.audit import Audit
@@ -186,10 +185,7 @@ def caller_of(request: Request) -> Caller:
     elif request.transport is None:
         return Caller(request.remote or "")
     else:
-        caller = caller_at(request.transport)
-        if not caller.address and request.remote:  # A lost socket has no peer.
-            is_local = is_loopback(request.remote)
-            caller = replace(caller, address=request.remote, is_local=is_local)
+        caller = caller_at(request.transport, request.remote or "")
     if caller.is_local and is_forwarded(request):
         return replace(caller, is_local=False)
     return caller

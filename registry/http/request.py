@@ -1,7 +1,9 @@
 """What a handler sees of a request: aiohttp's object, or the fast path's own."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
+from operator import attrgetter
+from types import MappingProxyType
 from typing import Any, Protocol
 
 import msgspec
@@ -9,13 +11,16 @@ from aiohttp import web
 from multidict import CIMultiDictProxy, MultiDictProxy
 from yarl import URL
 
+NO_QUERY = URL().query
+
 
 class Head(msgspec.Struct, frozen=True, gc=False):
     """The headers of a plain request. All requests with the same headers share it."""
 
     headers: CIMultiDictProxy[str]
-    # Content-Length, Connection and If-None-Match.
+    # What Content-Length, Connection and If-None-Match say.
     body_bytes: int
+    has_body: bool
     closes: bool
     condition: str | None
     # True if it came through a proxy, or from a probe.
@@ -24,13 +29,17 @@ class Head(msgspec.Struct, frozen=True, gc=False):
     variant: str
 
 
-class Sent(msgspec.Struct, frozen=True, gc=False):
+class Sent(msgspec.Struct, gc=False):
     """A plain request as it was sent. ``body`` is all that follows its head."""
 
     method: str
     target: str
     head: Head
     body: bytes
+    # The fast path sets these once it has found that it can answer the request.
+    route: Any = None
+    match_info: Mapping[str, str] = MappingProxyType({})
+    query: MultiDictProxy[str] = NO_QUERY
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,52 +71,31 @@ class Client(Protocol):
         """True if the client left after it had waited for a leader from ``since_s``."""
 
 
+def _of(names: str) -> Any:
+    return property(attrgetter(names))  # It needs no call in Python.
+
+
 class PlainRequest(dict[Any, Any]):
     """A whole request, with the names of aiohttp's. Like that, it stores notes."""
 
-    __slots__ = ("match_info", "protocol", "sent", "template", "url")
+    __slots__ = ("protocol", "sent")
 
     sent: Sent
     protocol: Client
-    match_info: dict[str, str]
+    method: str = _of("sent.method")
+    raw_path: str = _of("sent.target")
+    path: str = _of("rel_url.path")
     # The path of its route.
-    template: str
-    # None until ``rel_url`` needs it.
-    url: URL | None
-
-    @property
-    def method(self) -> str:
-        return self.sent.method
-
-    @property
-    def raw_path(self) -> str:
-        return self.sent.target
+    template: str = _of("sent.route.template")
+    match_info: Mapping[str, str] = _of("sent.match_info")
+    query: MultiDictProxy[str] = _of("sent.query")
+    headers: CIMultiDictProxy[str] = _of("sent.head.headers")
+    body_exists: bool = _of("sent.head.has_body")
+    remote: str = _of("protocol.remote")
 
     @property
     def rel_url(self) -> URL:
-        if self.url is None:
-            self.url = url_of(self.sent.target)
-        return self.url
-
-    @property
-    def path(self) -> str:
-        return self.rel_url.path
-
-    @property
-    def query(self) -> MultiDictProxy[str]:
-        return self.rel_url.query if "?" in self.sent.target else _NO_QUERY
-
-    @property
-    def headers(self) -> CIMultiDictProxy[str]:
-        return self.sent.head.headers
-
-    @property
-    def body_exists(self) -> bool:
-        return self.sent.head.body_bytes > 0
-
-    @property
-    def remote(self) -> str:
-        return self.protocol.remote
+        return url_of(self.sent.target)
 
 
 def url_of(target: str) -> URL:
@@ -115,7 +103,5 @@ def url_of(target: str) -> URL:
     path, _, query = target.partition("?")
     return URL.build(path=path, query_string=query, encoded=True)
 
-
-_NO_QUERY = URL().query
 
 Request = web.Request | PlainRequest

@@ -185,6 +185,8 @@ def labels_in(metadata: Mapping[str, object]) -> dict[str, Any]:
 async def repeated(attempt: Callable[[], Awaitable[None]]) -> None:
     """Retry a write that lost a race. By then this replica has applied the winner."""
     for _ in range(MAX_TRIES - 1):
-        with suppress(RegistrationChanged, ServiceIdTaken):
+        try:
             return await attempt()
+        except (RegistrationChanged, ServiceIdTaken):
+            continue
     return await attempt()

@@ -62,7 +62,8 @@ from registry.model import (
 from registry.ports import Clock
 from registry.replication.context import ReplicaContext
 from registry.replication.proposals import TOOK_EFFECT, with_schema
-from registry.services.registration_queue import RegistrationGroups
+from registry.services.command_groups import CommandGroups
+from registry.services.registration_queue import RegistrationQueue
 
 # The kind of check of a registration that names a health endpoint only.
 DEFAULT_KIND = "http"
@@ -271,7 +272,9 @@ class Registrar:
         self.settings = settings
         self._checks = checks
         self._shared = SharedAddresses(context.catalog, context.clock)
-        self._groups = RegistrationGroups(context.clock, context.proposals)
+        queue = RegistrationQueue(context.clock, self.has_leader)
+        self._registrations = CommandGroups(context.proposals, queue)
+        self._others = CommandGroups(context.proposals)
 
     def separates(self) -> bool:
         """True unless the upgrade to schema 9 is known not to be finalized."""
@@ -297,7 +300,7 @@ class Registrar:
         """
         command = self._command(request, may_replace)
         service_id = command.service_id
-        group, place = self._groups.add(command, is_abandoned, deadline_s)
+        group, place = self._registrations.add(command, is_abandoned, deadline_s)
         try:
             index, failed = await group
         except OutcomeUnknown as error:
@@ -521,14 +524,14 @@ class Registrar:
         deadline_s: float,
         accepted: tuple[Code, ...] = (),
     ) -> int:
+        group, place = self._others.add(with_schema(command), lambda: False, deadline_s)
         try:
-            applied = await self._proposals.propose(command, deadline_s=deadline_s)
+            index, failed = await group
         except OutcomeUnknown as error:
             raise _outcome_unknown(service_id) from error
-        code = applied.outcome.code
-        if code not in TOOK_EFFECT and code not in accepted:
-            raise _refusal(code, service_id)
-        return applied.index
+        if place in failed and failed[place] not in accepted:
+            raise _refusal(failed[place], service_id)
+        return index
 
 
 def _no_such_check(sent: str, valid: Sequence[str]) -> str:

@@ -19,6 +19,8 @@ from registry.http import server, watchers
 from registry.http.access import audit
 from registry.http.connections import connection, open_files
 from registry.http.connections.request_queue import SHARES, Priority
+from registry.http.fast.cached_answers import MAX_ANSWERS_BYTES, MAX_READS_BYTES
+from registry.http.fast.parser import MAX_KNOWN_BYTES
 from registry.http.problems import MAX_BODY_BYTES
 from registry.protocols import host_addresses, writes
 from registry.protocols.consul.missing_features import STRANGERS_WAIT_S
@@ -36,6 +38,7 @@ from registry.protocols.eureka.reading import answers, mirror, paths
 from registry.protocols.eureka.writing import bodies, instances
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import prometheus, report, snapshot
+from registry.protocols.native.endpoints.route import MAX_ROTAS_BYTES
 from registry.protocols.native.messages import options, report_rules, route_options
 from registry.protocols.native.openapi.problems import leaves
 from registry.protocols.native.stream import catch_up
@@ -100,6 +103,12 @@ BOUNDS = {
     "wait of a registration": WAIT_S[Priority.REGISTRATION],
     "writes that wait": f"{Limits().waiting_commands:,}; {heartbeats.MAX_WAITING:,}; "
     f"{registration_queue.MAX_WAITING:,}",
+    "memory for [fast": "; ".join(
+        map(
+            _size,
+            (MAX_KNOWN_BYTES, MAX_READS_BYTES, MAX_ANSWERS_BYTES, MAX_ROTAS_BYTES),
+        )
+    ),
     "free disk": _size(Limits().disk_low_bytes),
     "older log": f"{compaction.CATCH_UP_RATIO} times the snapshot, from "
     f"{_size(compaction.CATCH_UP_RATIO * Limits().snapshot_log_min_bytes)} to "

@@ -126,10 +126,9 @@ class Certificates:
         return context, Path(files.cert_file).read_text("ascii", "ignore")
 
 
-def caller_at(transport: asyncio.BaseTransport) -> Caller:
-    """Return what a connection tells of its peer."""
-    peer, wire = map(transport.get_extra_info, ("peername", "socket"))
-    remote = str(peer[0]) if isinstance(peer, tuple) else ""
+def caller_at(transport: asyncio.BaseTransport, remote: str) -> Caller:
+    """Return what a connection tells of its peer, whose address is ``remote``."""
+    wire = transport.get_extra_info("socket")
     return Caller(
         remote,
         is_local=is_loopback(remote),

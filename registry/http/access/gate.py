@@ -89,14 +89,13 @@ def demand_for_found(grant: Grant | None, right: Right, *services: str) -> None:
 
     The refusal names only those that the client may discover.
     """
-    if grant is None:
+    if grant is None or all(grant.allows(right, name) for name in services):
         return
     demand(grant, right, *(s for s in services if grant.allows(Right.DISCOVER, s)))
-    if not all(grant.allows(right, name) for name in services):
-        raise NotPermitted(
-            f"the client {grant.name!r} may not do this for a service that it may not"
-            f" discover: it needs that service in {right} in the tokens file"
-        )
+    raise NotPermitted(
+        f"the client {grant.name!r} may not do this for a service that it may not"
+        f" discover: it needs that service in {right} in the tokens file"
+    )
 
 
 def _missing(grant: Grant, right: Right, services: list[str]) -> str:

@@ -148,7 +148,9 @@ class ApiProtocol(web.RequestHandler):
         """Finish the requests that arrived, then tell the listener and the server."""
         if self._has_work() and not self._is_answering():
             lost = cast(asyncio.Transport, self.transport)
-            self.transport = self._open_transport = DiscardingTransport(lost, self)
+            self.transport = self._open_transport = DiscardingTransport(
+                lost, self, self.peername
+            )
             self.end_input()
             return
         self._open_transport = None

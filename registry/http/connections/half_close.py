@@ -7,20 +7,28 @@ event loop's TLS knows no half-close, and aiohttp drops its requests with a conn
 import asyncio
 import ssl
 from collections.abc import Callable
+from operator import attrgetter
+from types import SimpleNamespace
 from typing import Any, cast
 
 # What handlers ask a transport to learn which client they have.
-_EXTRA_INFO = ("peername", "sockname", "socket", "ssl_object", "sslcontext")
+_EXTRA_INFO = ("sockname", "ssl_object", "sslcontext")
 # No read returns more than one record of TLS.
 _RECORD_BYTES = 16 * 1024
-_read = ssl.SSLObject.read
 
 
 class DiscardingTransport(asyncio.Transport):
     """Replaces a lost connection until the requests that arrived are carried out."""
 
-    def __init__(self, lost: asyncio.Transport, protocol: asyncio.Protocol) -> None:
-        super().__init__({name: lost.get_extra_info(name) for name in _EXTRA_INFO})
+    def __init__(
+        self, lost: asyncio.Transport, protocol: asyncio.Protocol, peername: object
+    ) -> None:
+        """``peername`` is from the time before: a lost transport may not know it."""
+        known = {name: lost.get_extra_info(name) for name in _EXTRA_INFO}
+        if (wire := lost.get_extra_info("socket")) is not None:
+            # aiohttp sets options, which a closed socket refuses.
+            wire = SimpleNamespace(family=wire.family, setsockopt=lambda *_: None)
+        super().__init__(known | {"peername": peername, "socket": wire})
         # None once it is closed.
         self._protocol: asyncio.Protocol | None = protocol
 
@@ -58,11 +66,19 @@ class HalfClosingTls(ssl.SSLObject):
     """Hides the client's ``close_notify`` from the loop, which would close at once."""
 
     on_close_notify: Callable[[], None] | None = None
+    _sslobj: Any
+    # The loop calls these for each request, and the originals only pass that on.
+    write: Any = property(attrgetter("_sslobj.write"))
+    pending: Any = property(attrgetter("_sslobj.pending"))
 
     def read(self, len: int = 1024, buffer: Any = None) -> bytes:
         """Like the original, but the end of the input looks like a pause."""
         # The loop asks for 256 KiB, which malloc would map and unmap for each request.
-        data = _read(self, min(len, _RECORD_BYTES), buffer)
+        data: bytes = (
+            self._sslobj.read(_RECORD_BYTES if len > _RECORD_BYTES else len)
+            if buffer is None
+            else self._sslobj.read(len, buffer)
+        )
         if data or self.on_close_notify is None:
             return data
         self.on_close_notify()

@@ -16,6 +16,7 @@ import msgspec
 from registry.cache import Cache
 from registry.http.access.grants import RateLimit
 from registry.http.answers import Headers, Source, is_unchanged, without_type
+from registry.http.connections.turn_queue import TurnQueue
 from registry.http.context import ServerContext
 from registry.http.fast.encoding import Encoder
 from registry.http.fast.routes import FastRoute
@@ -23,6 +24,8 @@ from registry.http.request import Sent
 
 # How often to check whether the period has ended. Only these answers are timed.
 CHECK_EVERY_S = 0.005
+# Rendering uses the room of one answer in a turn for each such time that it takes.
+ANSWER_S = 0.000_02
 # A header that tells the time since the leader's last contact is off by less than this.
 CONTACT_STEP_MS = 200
 # The oldest entries are dropped first. Then their handler answers once more.
@@ -57,7 +60,11 @@ class _Read(msgspec.Struct, gc=False):
 class CachedAnswers:
     """Invariant: the tokens of ``_tokens`` have permitted each of ``_reads``."""
 
-    def __init__(self, context: ServerContext, encoder: Encoder) -> None:
+    def __init__(
+        self, context: ServerContext, encoder: Encoder, queue: TurnQueue
+    ) -> None:
+        self._queue = queue
+        self._now_s = context.pacer.now_s
         self._context = context
         self._gate = context.gate
         self._tokens = context.gate.tokens
@@ -137,10 +144,12 @@ class CachedAnswers:
         return answer.data
 
     def _renew(self, answer: _Answer, source: Source, version: Hashable) -> bool:
+        began_s = self._now_s()
         try:
             reply = source.render()
         except Exception:  # A defect. The handler will meet it too, and log it.
             return False
+        self._queue.room -= (self._now_s() - began_s) // ANSWER_S
         if reply is None or not isinstance(reply.body, bytes):
             return False
         data = self._encoder.head(200, reply.headers, len(reply.body)) + reply.body

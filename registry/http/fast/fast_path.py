@@ -34,7 +34,7 @@ from registry.http.fast.routes import FastRoute, Router
 from registry.http.guard import TOKEN_HEADER, Guard, judged_grant
 from registry.http.mounts import Mount, Route
 from registry.http.problems import unexpected
-from registry.http.request import Client, PlainRequest, Sent
+from registry.http.request import NO_QUERY, Client, PlainRequest, Sent, url_of
 from registry.http.warnings import NOTED
 
 # Cached answers in a turn: about 10 ms. The following costs are counted in those.
@@ -75,44 +75,44 @@ class FastPath:
         self._context = context
         self._loop = asyncio.get_running_loop()
         self._guard = guard
-        self._jobs = Jobs(after=self._send)
-        self._unsent: list[tuple[Answered, Sent, bytes, Sequence[bytes]]] = []
+        self._jobs = Jobs(context.pacer.now_s, after=self._send_all)
+        self._unsent: list[tuple[Answered, Sent, bytes]] = []
         self._router = Router(mounts)
         self._encoder = Encoder(context.node_id)
         self.gate = context.gate
-        self.cached = CachedAnswers(context, self._encoder)
         varying = [name for mount in mounts for name in mount.varying]
         self.parser = Parser(["Authorization", TOKEN_HEADER, *varying])
         self.queue = TurnQueue(SHARE, context.clock, on_refused=lambda: None)
+        self.cached = CachedAnswers(context, self._encoder, self.queue)
         for route in self._router.routes:
             context.metrics.register_settling(partial(route.settle, context.metrics))
 
-    def routed(
-        self, sent: Sent, connection: Answered
-    ) -> tuple[PlainRequest, FastRoute] | None:
-        """Return a request and its route; None: aiohttp must answer."""
-        found = self._router.find(sent.method, sent.target)
-        if found is None:
-            return None
-        request = PlainRequest()
-        route, request.match_info = found
-        request.sent, request.protocol, request.url = sent, connection, None
-        request.template, target = route.template, sent.target
-        if not route.route.is_fast or (
-            (sent.method == "GET" or "?" in target or "%" in target)
-            and route.mount.needs_hints(request)
-        ):
-            return None
-        return request, route
+    def takes(self, sent: Sent) -> bool:
+        """Find the route of a request. Return False if aiohttp must answer."""
+        path, _, query = sent.target.partition("?")
+        found = self._router.find(sent.method, path)
+        if found is None or not found[0].route.is_fast:
+            return False
+        sent.route, sent.match_info = found
+        if query:  # Without its path, a query is more often in yarl's cache.
+            sent.query = url_of(f"?{query}").query
+        if query or sent.method == "GET" or "%" in path:
+            request = PlainRequest()
+            request.sent = sent
+            if found[0].mount.needs_hints(request):
+                sent.route = None
+        return sent.route is not None
 
     def begin(
-        self, request: PlainRequest, route: FastRoute, connection: Answered
+        self, sent: Sent, connection: Answered, request: PlainRequest | None = None
     ) -> None:
         """Run the handler in the next turn, and answer or close the connection."""
-        sent = request.sent
+        if request is None:
+            request = PlainRequest()
+            request.sent, request.protocol = sent, connection
         costs = HANDLER_COSTS if sent.method == "GET" else WRITE_COSTS
         self.queue.room -= costs + len(sent.body) // BODY_BYTES
-        job = Job(self._serve(request, route, connection))
+        job = Job(self._serve(request, sent.route, connection).__await__())
         connection.abandon = job.cancel
         self._jobs.add(job)
 
@@ -131,7 +131,7 @@ class FastPath:
                     request, route, fast.mount, route.handler
                 )
             if isinstance(answer, Held):
-                self._hold(request, fast, connection, answer)
+                self._hold(request, connection, answer)
                 return
         except asyncio.CancelledError:
             connection.close()
@@ -141,7 +141,7 @@ class FastPath:
         try:
             if type(answer) is not Reply or NOTED in request:
                 answer = Reply.of(completed(context, request, answer))
-            is_timed = "?" not in sent.target or "index" not in request.query
+            is_timed = sent.query is NO_QUERY or "index" not in sent.query
             if is_timed:
                 fast.latencies.observe(perf_counter() - began_s)
             if answer.source is not None and tokens is self.gate.tokens:
@@ -150,23 +150,22 @@ class FastPath:
                 self.cached.learn(sent, identity, fast, answer.source, limit, is_timed)
             status, body = answer.status, answer.body
             fast.statuses[status] += 1
-            if isinstance(body, bytes):
+            if isinstance(body, bytes) and len(body) < SENT_BYTES:
                 head = self._encoder.head(status, answer.headers, len(body))
-                self._unsent.append((connection, sent, head + body, ()))
-            else:
-                size = sum(map(len, body))
-                self.queue.room -= size // SENT_BYTES
-                head = self._encoder.head(status, answer.headers, size)
-                self._unsent.append((connection, sent, head, body))
+                self._unsent.append((connection, sent, head + body))
+            else:  # Encrypting it takes long, so it waits for room.
+                pieces = (body,) if isinstance(body, bytes) else body
+                head = self._encoder.head(status, answer.headers, sum(map(len, pieces)))
+                self.queue.call(partial(connection.answer, sent, head, pieces))
         except Exception as defect:
             unexpected(defect, sent.method, sent.target)
             connection.close()
 
-    def _send(self) -> None:
+    def _send_all(self) -> None:
         unsent, self._unsent = self._unsent, []
-        for connection, sent, data, more in unsent:
+        for connection, sent, data in unsent:
             try:
-                connection.answer(sent, data, more)
+                connection.answer(sent, data)
             except Exception as defect:  # The others still get their answers.
                 unexpected(defect, sent.method, sent.target)
                 connection.close()
@@ -179,9 +178,7 @@ class FastPath:
         queue = self._context.queues[route.priority]
         return None if queue.enter(is_small=is_small) else queue.wait()
 
-    def _hold(
-        self, request: PlainRequest, route: FastRoute, connection: Answered, held: Held
-    ) -> None:
+    def _hold(self, request: PlainRequest, connection: Answered, held: Held) -> None:
         def ask_again() -> None:
             if not connection.is_watching:
                 return  # The client has gone meanwhile.
@@ -190,7 +187,7 @@ class FastPath:
             if data := self.cached.answer(sent, identity, now_s, is_new=False):
                 connection.answer(sent, data)
             else:
-                self.begin(request, route, connection)
+                self.begin(sent, connection, request)
 
         wake = partial(self.queue.call, ask_again)
         connection.abandon = self._context.watchers.park(request, held, wake)

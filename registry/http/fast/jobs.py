@@ -6,16 +6,20 @@ needs of a task, and is announced as "Extending asyncio" in Python's manual desc
 
 import asyncio
 from asyncio import _enter_task, _leave_task
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Generator
 from typing import Any
 
 import msgspec
+
+# Jobs that have not had their step after this time get it in the next turn.
+MAX_RUN_S = 0.02
 
 
 class Job(msgspec.Struct, eq=False):
     """A coroutine that handles its own errors."""
 
-    coroutine: Coroutine[Any, Any, None]
+    # From its ``__await__``: ``next`` sees the end without a costly exception.
+    steps: Generator[Any, None, None]
     awaited: "asyncio.Future[Any] | None" = None
     cancels: int = 0
     must_cancel: bool = False
@@ -36,9 +40,10 @@ class Job(msgspec.Struct, eq=False):
 class Jobs:
     """The jobs of one event loop."""
 
-    def __init__(self, after: Callable[[], None]) -> None:
+    def __init__(self, now_s: Callable[[], float], after: Callable[[], None]) -> None:
         """``after`` is called whenever some jobs have run."""
         self._loop = asyncio.get_running_loop()
+        self._now_s = now_s
         self._after = after
         # By what they wait for; None: the next turn.
         self._waiting: dict[object, list[Job]] = {}
@@ -56,22 +61,35 @@ class Jobs:
             awaited.add_done_callback(self._run)
 
     def _run(self, awaited: object) -> None:
-        loop = self._loop
-        jobs: list[Any] = self._waiting.pop(awaited)
+        loop, now_s, waiting = self._loop, self._now_s, self._waiting
+        jobs: list[Any] = waiting.pop(awaited)
+        until_s = now_s() + MAX_RUN_S
         for job in jobs:
+            if now_s() > until_s:
+                job.awaited = None
+                self.add(job)
+                continue
             _enter_task(loop, job)
             try:
                 if job.must_cancel:
                     job.must_cancel = False
-                    future = job.coroutine.throw(asyncio.CancelledError())
-                else:
-                    future = job.coroutine.send(None)
+                    future = job.steps.throw(asyncio.CancelledError())
+                elif (future := next(job.steps, job)) is job:
+                    continue
             except (StopIteration, asyncio.CancelledError):
+                continue
+            except Exception as defect:  # The others go on.
+                loop.call_exception_handler(
+                    {"message": "A job failed", "exception": defect}
+                )
                 continue
             finally:
                 _leave_task(loop, job)
             if future is not None:
                 future._asyncio_future_blocking = False
             job.awaited = future
-            self.add(job)
+            if future in waiting:  # nearly always
+                waiting[future].append(job)
+            else:
+                self.add(job)
         self._after()

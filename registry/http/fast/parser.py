@@ -19,10 +19,10 @@ from registry.http.request import Head, Sent
 # These stay below aiohttp's limits for one line, and for the number of headers.
 MAX_HEAD_BYTES = 8 * 1024 - 2
 MAX_HEADERS, MAX_TRACING = 46, 16
-# Beyond this size, all known heads are forgotten.
-MAX_KNOWN_BYTES = 16 * 1024 * 1024
-# What a header costs in addition to its text, about.
-HEADER_BYTES = 200
+# Beyond this size, all known heads and requests are forgotten.
+MAX_KNOWN_BYTES = 32 * 1024 * 1024
+# What a header or an option costs in addition to its text, and a request, about.
+PAIR_BYTES, REQUEST_BYTES = 200, 500
 
 _DECISIVE = frozenset(
     (
@@ -55,13 +55,18 @@ _END_OF_HEAD = b"\r\n\r\n"
 
 
 class Parser:
-    """Parses for all connections. Clients repeat their headers, so it keeps those."""
+    """Parses for all connections. It keeps what clients repeat: headers, and whole
+    requests without a body, such as heartbeats and reads.
+    """
 
     def __init__(self, varying: Iterable[str]) -> None:
         """``varying``: the headers that cached answers may depend on."""
         self._varying = sorted(set(varying))
         self._known: dict[str, Head] = {}
+        self._requests: dict[bytes, Sent] = {}
         self._known_bytes = 0
+        # Returns what ``parse`` would for a chunk that came before, or None.
+        self.repeated = self._requests.get
 
     def parse(self, data: bytes) -> Sent | None:
         """Return the first request of a chunk, if its head is whole and plain."""
@@ -78,6 +83,9 @@ class Parser:
             text = _TRACING("", text, MAX_TRACING)
             if (head := self._known.get(text) or self._head(text)) is None:
                 return None
+        elif not body and not head.has_body:
+            self._count(2 * len(data) + PAIR_BYTES * data.count(b"&") + REQUEST_BYTES)
+            return self._requests.setdefault(data, Sent(line[1], line[2], head, body))
         return Sent(line[1], line[2], head, body)
 
     def split(self, data: bytes) -> list[bytes]:
@@ -85,7 +93,7 @@ class Parser:
         chunks, at = [], 0
         while at < len(data):
             end = data.find(_END_OF_HEAD, at) + len(_END_OF_HEAD)
-            sent = self.parse(data[at:end])
+            sent = self.repeated(data[at:end]) or self.parse(data[at:end])
             if sent is None or sent.head.closes:
                 return []
             chunks.append(data[at : end + sent.head.body_bytes])
@@ -110,17 +118,23 @@ class Parser:
         head = Head(
             headers,
             body_bytes=int(length),
+            has_body=int(length) > 0,
             closes=connection == "close",
             condition=headers.get("If-None-Match"),
             is_forwarded=not names.isdisjoint(_FORWARDED),
             variant="\n".join([headers.get(name, "\r") for name in self._varying]),
         )
-        if self._known_bytes > MAX_KNOWN_BYTES:
-            self._known, self._known_bytes = {}, 0
         if _TRACING("", text) == text:  # Else further ones could be added to it.
+            self._count(3 * len(text) + PAIR_BYTES * len(pairs))
             self._known[text] = head
-            self._known_bytes += 3 * len(text) + HEADER_BYTES * len(pairs)
         return head
+
+    def _count(self, size_bytes: int) -> None:
+        self._known_bytes += size_bytes
+        if self._known_bytes > MAX_KNOWN_BYTES:
+            self._known.clear()
+            self._requests.clear()
+            self._known_bytes = size_bytes
 
 
 class Borders:

@@ -34,8 +34,6 @@ from registry.http.request import Caller, Sent
 
 # What may arrive during a request. Beyond it reading pauses.
 MAX_HELD_BYTES = 64 * 1024
-# A chunk up to this size is not parsed again if the next one is the same.
-MAX_REPEATED_BYTES = 1024
 # After an answer, aiohttp needs some turns of the loop until it waits for a request.
 MAX_TURNS = 4
 
@@ -58,9 +56,8 @@ class FastProtocol(Connection):
         self._held_bytes = 0
         self._is_reading_paused = False
         self._turns_left = MAX_TURNS
-        # The last chunk, and the last request.
-        self._last = b""
-        self._sent: Sent | None = None
+        # The method of the last request that went to its handler.
+        self._method = "GET"
         # The beginning of a request whose body is expected, and the end of that wait.
         self._begun: tuple[bytes, asyncio.TimerHandle] | None = None
         self._timer: asyncio.TimerHandle | None = None
@@ -76,17 +73,15 @@ class FastProtocol(Connection):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
+        # Now, because a lost connection has no peer.
+        peer = transport.get_extra_info("peername")
+        self.remote: str = peer[0] if isinstance(peer, tuple) else ""
         if self._fast.gate.tokens is not None:
             self.identity = repr((self.caller.is_by_socket, self.caller.names))
 
     @cached_property
     def caller(self) -> Caller:
-        return caller_at(self.transport)
-
-    @cached_property
-    def remote(self) -> str:
-        peer = self.transport.get_extra_info("peername")
-        return str(peer[0]) if isinstance(peer, tuple) else ""
+        return caller_at(self.transport, self.remote)
 
     # -- requests
 
@@ -102,20 +97,18 @@ class FastProtocol(Connection):
     def _take(self, data: bytes) -> None:
         if self._aiohttp is not None and not self._take_back(self._aiohttp, data):
             return
-        fast, sent, begun = self._fast, self._sent, self._begun
+        fast, begun = self._fast, self._begun
         if begun is not None:
             data, self._begun = begun[0] + data, None
             begun[1].cancel()
         if self._is_ending:
             self._pass_on(data)
             return
-        if data != self._last or sent is None:
+        if (sent := fast.parser.repeated(data)) is None:
             sent = fast.parser.parse(data)
             if sent is None or len(sent.body) != sent.head.body_bytes:
                 self._take_unusual(data, sent, may_wait=begun is None)
                 return
-            self._last = data if len(data) <= MAX_REPEATED_BYTES else b""
-            self._sent = sent
         if sent.method == "GET" and not sent.body:
             now_s = self._loop.time()
             if answer := fast.cached.answer(sent, self.identity, now_s):
@@ -126,16 +119,16 @@ class FastProtocol(Connection):
                 self._answered_s = now_s
                 self.transport.write(answer)
                 return
-        if (routed := fast.routed(sent, self)) is None:
+        if sent.route is not None or fast.takes(sent):
+            self._is_busy, self._method = True, sent.method
+            fast.begin(sent, self)
+        else:
             self._pass_on(data)
-            return
-        self._is_busy = True
-        fast.begin(routed[0], routed[1], self)
 
     def _take_unusual(self, data: bytes, sent: Sent | None, *, may_wait: bool) -> None:
         """Take a chunk that is not exactly one plain request."""
         wait_s = self._settings.body_follows_s if may_wait else 0
-        if sent is None or not self._fast.routed(sent, self):
+        if sent is None or not self._fast.takes(sent):
             self._pass_on(data)
         elif len(sent.body) < sent.head.body_bytes and wait_s:
             self._begun = (data, self._loop.call_later(wait_s, self._pass_on_begun))
@@ -155,6 +148,7 @@ class FastProtocol(Connection):
             return  # ``connection_lost`` continues.
         transport.write(encoding.last(data) if is_last else data)
         for piece in more:
+            self._queue.room -= len(piece) / SENT_BYTES
             transport.write(piece)
         if sent.head.closes or self.is_stopped:
             self.close()
@@ -261,7 +255,7 @@ class FastProtocol(Connection):
         assert self._borders is not None
         is_free = self._borders.is_at_border and not self._is_ending
         sent = self._fast.parser.parse(data) if is_free else None
-        if sent is not None and self._fast.routed(sent, self):
+        if sent is not None and self._fast.takes(sent):
             if aiohttp.is_idle:
                 self._answered_s = aiohttp.leave()
                 self._aiohttp = self._borders = None
@@ -305,15 +299,14 @@ class FastProtocol(Connection):
             self._release()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        is_read = self._sent is None or self._sent.method == "GET"
-        has_work = self._held or (self.abandon is not None and not is_read)
+        has_work = self._held or (self.abandon is not None and self._method != "GET")
         if self._aiohttp is not None:
             while self._held:
                 self._pass_on(self._held.popleft())
             self.is_stopped = self.is_lost = True
             self._aiohttp.connection_lost(exc)
         elif has_work and not (self.is_stopped or self._is_paused):
-            self.transport = DiscardingTransport(self.transport, self)
+            self.transport = DiscardingTransport(self.transport, self, (self.remote, 0))
             self.end_input()
             self._release()
         else:

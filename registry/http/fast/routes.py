@@ -56,9 +56,9 @@ class Router:
                 match = resource.get_info()["pattern"].fullmatch
             self._index[each.route.method].setdefault(fixed, []).append((match, each))
 
-    def find(self, method: str, target: str) -> tuple[FastRoute, dict[str, str]] | None:
-        """Return the route of a target, and the parts of its path."""
-        index, path = self._index[method], target.partition("?")[0]
+    def find(self, method: str, path: str) -> tuple[FastRoute, dict[str, str]] | None:
+        """Return the route of a path, and its parts."""
+        index = self._index[method]
         if "%" in path:
             path = url_of(path).path_safe
         fixed = path

@@ -65,7 +65,7 @@ async def read_body(request: Request, *, within_s: float) -> bytes:
 def subject_of(request: Request) -> dict[str, str]:
     """Return what a request is about, for the audit log and the log of refusals."""
     known = request.get(SUBJECT, {})
-    is_whole = "name" in known and "service_id" in known and "host" in known
+    is_whole = "name" in known and "host" in known
     body = b"" if is_whole else request.get(BODY, b"")
     return {**claimed(body), **request.match_info, **known}
 

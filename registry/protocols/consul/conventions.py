@@ -1,5 +1,6 @@
 """What all of Consul's paths have in common: tokens, the datacenter, and errors."""
 
+from collections.abc import Awaitable
 from dataclasses import replace
 
 import orjson
@@ -27,6 +28,11 @@ from registry.replication.readiness import is_leader_silent
 PREFIX = "/v1/"
 TOKEN_HEADER = "X-Consul-Token"
 INDEX_HEADER = "X-Consul-Index"
+
+# The options that name a place.
+_DATACENTER = ("dc", "datacenter")
+_PARTS = ("ns", "partition", "peer", "sameness-group")
+_PLACES = frozenset(_DATACENTER + _PARTS)
 
 # The features that this registry lacks, by the first part of their paths.
 _NOT_OFFERED = {
@@ -56,17 +62,17 @@ def authorization(request: Request) -> str | None:
 def in_datacenter(route: Route, datacenter: str) -> Route:
     """Return a route that refuses other datacenters, namespaces and partitions."""
 
-    async def handle(request: Request) -> Answer:
-        if not (query := request.query):
-            return await route.handler(request)
-        for option in ("dc", "datacenter"):
+    def handle(request: Request) -> Awaitable[Answer]:
+        if _PLACES.isdisjoint(query := request.query):
+            return route.handler(request)
+        for option in _DATACENTER:
             if (asked := query.get(option, "")).lower() not in ("", datacenter):
                 raise InvalidField(
                     f"No path to datacenter {shown(asked)}: this registry is"
                     f" {datacenter} (SERVICE_REGISTRY_CONSUL_DATACENTER)",
                     field=option,
                 )
-        for option in ("ns", "partition", "peer", "sameness-group"):
+        for option in _PARTS:
             allowed = ("", "default", "*") if option in ("ns", "partition") else ("",)
             if query.get(option, "") not in allowed:
                 raise InvalidField(
@@ -74,7 +80,7 @@ def in_datacenter(route: Route, datacenter: str) -> Route:
                     " or peered clusters",
                     field=option,
                 )
-        return await route.handler(request)
+        return route.handler(request)
 
     return replace(route, handler=handle)
 

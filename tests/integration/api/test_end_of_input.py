@@ -1,13 +1,20 @@
 """Clients that stop sending, or leave, without waiting for their answers."""
 
 import asyncio
+import ssl
 
 import pytest
+import uvloop
+from structlog.testing import capture_logs
 
+from registry.http.access.certificates import Certificates
 from registry.http.connections.request_queue import SHARES, Priority
 from registry.http.connections.turn_queue import Share
+from tests.integration.links.certificates import Authority
 from tests.support.api.harness import LOOPBACK, reset, running
 from tests.support.api.http_bytes import get, register, request
+from tests.support.api.tls import files_of
+from tests.support.api.tokens import by, gate_of
 
 # Nearly every request has to wait for its turn.
 CROWDED = dict.fromkeys(SHARES, Share(1, 8, 60.0)) | {Priority.FIRST: Share(1, 2, 60.0)}
@@ -64,6 +71,46 @@ async def test_writes_are_carried_out_after_a_reset(plain):
         harness.consensus.release()
 
         await _listed(harness, 3)
+
+
+@pytest.mark.parametrize("has_tls", [False, True])
+def test_writes_after_a_reset_keep_their_client_on_both_paths(has_tls, tmp_path):
+    token = f"Authorization: {by('ops')['Authorization']}"
+    ours = theirs = None
+    if has_tls:
+        authority = Authority(tmp_path)
+        ours = Certificates(
+            files_of(authority), are_clients_known_otherwise=True
+        ).context
+        theirs = ssl.create_default_context(cafile=str(authority.ca_file))
+        theirs.check_hostname = False
+
+    async def scenario():
+        async with running(gate=gate_of("ops"), tls=ours) as harness:
+            harness.consensus.hold()
+            _, writer = await asyncio.open_connection(
+                LOOPBACK, harness.port, ssl=theirs
+            )
+            drain = request("POST", "/instances/a/drain", token)
+            writer.write(
+                register(1, token, service_id="a") + drain + register(2, token)
+            )
+            async with asyncio.timeout(5.0):
+                while not harness.consensus.proposed:
+                    await asyncio.sleep(0.001)
+                reset(writer)
+                (connection,) = harness.server._connections._open
+                while not connection.has_input_ended:
+                    await asyncio.sleep(0.001)
+                harness.consensus.release()
+                while len(harness.server._connections):
+                    await asyncio.sleep(0.001)
+
+    with capture_logs() as lines:
+        uvloop.run(scenario())
+
+    audit = [(x["remote"], x["result"]) for x in lines if x["event"] == "Audit"]
+    assert audit == [(LOOPBACK, "200")] * 3
 
 
 async def test_a_write_behind_a_read_is_carried_out_after_a_reset():

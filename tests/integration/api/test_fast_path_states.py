@@ -448,6 +448,18 @@ async def test_answers_to_a_client_that_had_to_wait(
         assert await sides.fast.exchange(pieces, Manner(turns=turns)) == expected
 
 
+async def test_only_some_megabytes_are_sent_in_a_turn(monkeypatch) -> None:
+    monkeypatch.setattr("registry.http.fast.protocol.SENT_BYTES", 100)
+    async with both() as sides:
+        await _grow(sides.fast)
+        wires, seen = await _crowd(sides.fast, 20, get("/services/web?stale=1")), 0
+        async with asyncio.timeout(10):
+            while seen < len(wires):
+                await asyncio.sleep(0)
+                assert _answered(wires) <= seen + 3
+                seen = _answered(wires)
+
+
 async def test_clients_that_disconnect_while_they_wait() -> None:
     async with both() as sides:
         for wire in await _crowd(sides.fast):

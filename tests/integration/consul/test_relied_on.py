@@ -62,7 +62,7 @@ async def test_a_watch_of_what_is_missing_is_held(path: str, status: int) -> Non
         await consul.put("agent/service/deregister/web-1")
         assert not held.done()
 
-        consul.api.context.watch.close()
+        consul.api.context.watchers.close()
         answer = await held
         assert (answer.status, answer.headers["X-Consul-Index"]) == (status, "1")
 

@@ -45,7 +45,7 @@ def catalog(body: bytes) -> None:
     for sent in entry.checks:
         msgspec.msgpack.encode((sent.check, sent.finding))
     if entry.service is not None:
-        _register(entry.service)
+        _register(entry.service, has_ttls=False)
 
 
 def duration(text: bytes) -> None:
@@ -53,7 +53,7 @@ def duration(text: bytes) -> None:
     assert found is None or math.isfinite(found)
 
 
-def _register(service: services.Service) -> None:
+def _register(service: services.Service, *, has_ttls: bool = True) -> None:
     assert SERVICE_ID.fullmatch(ids.private_id(service.consul_id, _CLIENT))
     plain = ids.plain_id(service.consul_id)
     request = changes.registered(
@@ -70,6 +70,10 @@ def _register(service: services.Service) -> None:
     assert NAME.fullmatch(request.name)
     assert is_host(request.host)
     for check in request.checks:
+        if not has_ttls:  # The checks of the catalog have only a status.
+            assert check.is_reported
+            assert not check.ttl_seconds
+            continue
         _judge(check, check.host or request.host, check.port or request.port)
 
 

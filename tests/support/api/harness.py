@@ -147,6 +147,7 @@ async def running(
     gate: Gate | None = None,
     has_open_metrics: bool = False,
     admin_socket: Path | None = None,
+    tls: Any = None,
     settings: Settings | None = None,
     shares: Mapping[Priority, Share] = SHARES,
     protocols: Sequence[Callable[[Context], Frontend]] = (),
@@ -182,6 +183,7 @@ async def running(
         max_connections=max_connections,
         plain=plain,
         admin_socket=admin_socket,
+        tls=tls,
     )
     await server.start()
     try:

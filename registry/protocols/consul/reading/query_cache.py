@@ -164,8 +164,8 @@ class QueryCache(Listener):
 
     def version(self, query: Query) -> Hashable:
         """Return a value that changes with a query's answer; None: it is not known."""
-        live, catalog = self._queries.get(query), self._catalog
-        return live and (live.revision, catalog.quiet_outputs, catalog.separates)
+        live = self._queries.get(query)
+        return live and (live.revision, self._catalog.quiet_outputs)
 
     def change(self, live: LiveQuery, index: int) -> asyncio.Future[None]:
         """Return a future that is done once a query's index is beyond this one."""

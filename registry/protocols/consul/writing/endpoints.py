@@ -1,6 +1,6 @@
 """The handlers of Consul's writes: each parses, calls the writer and answers."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import partial
 
@@ -238,11 +238,11 @@ def _put(
     """``options``: those of the URL that the handler reads."""
     known = _OPTIONS.union(options)
 
-    async def handle(request: Request) -> Answer:
+    def handle(request: Request) -> Awaitable[Answer]:
         for option in request.query:
             if option not in known:
                 warn(request, f"the option {shown(option)} has no effect here")
-        return await handler(request)
+        return handler(request)
 
     return Route("PUT", PREFIX + path, handle, rule, priority, is_fast=True)
 

@@ -6,6 +6,7 @@ from functools import partial
 from typing import Any
 
 from registry.errors import Overloaded
+from registry.fields import SERVICE_ID
 from registry.http.access.grants import EVERY, Right
 from registry.http.answers import (
     INDEX_HEADER,
@@ -27,6 +28,7 @@ from registry.http.guard import (
     permit,
     permit_found,
 )
+from registry.http.reading.parse import SUBJECT
 from registry.http.request import Request
 from registry.http.warnings import warn
 from registry.http.watchers import HAS_WAITED
@@ -66,6 +68,10 @@ class ServicesApi(Endpoints):
             wanted = Rights(request).confined(
                 registration.parse(body, noted, peer, terms)
             )
+        elif grant is not None:  # This spares the audit log a second parsing.
+            subject = request[SUBJECT] = {"name": wanted.name, "host": wanted.host}
+            if wanted.service_id is not None:
+                subject["service_id"] = wanted.service_id
         if not may_replace:
             permit(request, Right.REGISTER, wanted.name)
             permit_found(request, Right.REGISTER, *self._former(wanted.service_id))
@@ -92,14 +98,17 @@ class ServicesApi(Endpoints):
     @handles("POST /heartbeat/{service_id}")
     async def heartbeat(self, request: Request) -> Answer:
         """The body is optional."""
-        service_id, context = parameters.ID.read(request), self._context
-        renew = context.registrar.heartbeat
-        if not request.body_exists:
-            index = await renew(service_id, deadline_s=context.deadline_s())
-            return written(service_id, "ok", index)
+        context = self._context
+        sent: Any = request.match_info["service_id"]
+        if not request.body_exists and SERVICE_ID.fullmatch(sent):  # nearly always
+            index = await context.registrar.heartbeat(
+                sent, deadline_s=context.deadline_s()
+            )
+            return written(sent, "ok", index)
+        service_id = parameters.ID.read(request)
         within_s = context.body_within_s
         report = await heartbeat.read_status_report(request, within_s=within_s)
-        index = await renew(
+        index = await context.registrar.heartbeat(
             service_id,
             deadline_s=context.deadline_s(),
             report=report,

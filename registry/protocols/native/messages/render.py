@@ -154,7 +154,8 @@ def _counts_fields(counts: ServiceCounts) -> dict[str, object]:
 
 def written(service_id: str, status: str, index: int) -> Reply:
     """Return the answer to a write that took effect at this index."""
-    body = orjson.dumps({"service_id": service_id, "status": status})
+    # Ids have no characters that JSON would escape.
+    body = f'{{"service_id":"{service_id}","status":"{status}"}}'.encode()
     return Reply(200, _written_at(index), body)
 
 

@@ -22,10 +22,7 @@ class RemoteClient(Rights):
 
     def __init__(self, *, covers_all: bool) -> None:
         super().__init__(make_mocked_request("PUT", "/"))
-        self._covers_all = covers_all
-
-    def covers(self, name: str) -> bool:
-        return self._covers_all or name == "shop"
+        self.covers = lambda name: covers_all or name == "shop"
 
 
 async def register(

@@ -1,5 +1,7 @@
 """When bytes are sent again, and how many are kept."""
 
+from unittest.mock import Mock
+
 import pytest
 
 from registry.http.access.grants import RateLimit
@@ -27,7 +29,7 @@ class Reader:
         context = context_of(self.cases)
         mount = NativeFrontend(context).mount()
         self.route = FastRoute(mount.routes[0], mount)
-        self.cached = cached_answers.CachedAnswers(context, Encoder("a"))
+        self.cached = cached_answers.CachedAnswers(context, Encoder("a"), Mock(room=0))
         self.version, self.rendered, self.now_s = 1, 0, 0.0
 
     def render(self):

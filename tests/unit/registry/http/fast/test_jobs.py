@@ -5,7 +5,7 @@ import asyncio
 import pytest
 import uvloop
 
-from registry.http.fast.jobs import Job, Jobs
+from registry.http.fast.jobs import MAX_RUN_S, Job, Jobs
 
 
 @pytest.mark.parametrize("run", [asyncio.run, uvloop.run])
@@ -33,8 +33,8 @@ def test_time_outs_and_cancelling_work_as_in_a_task(run):
 
     async def scenario():
         steps = asyncio.Queue()
-        job = Job(handle(steps))
-        Jobs(after=lambda: None).add(job)
+        job = Job(handle(steps).__await__())
+        Jobs(lambda: 0.0, after=lambda: None).add(job)
         async with asyncio.timeout(10):
             await steps.get()
             job.cancel()
@@ -42,3 +42,18 @@ def test_time_outs_and_cancelling_work_as_in_a_task(run):
 
     run(scenario())
     assert seen == [["a", "b"], "time-out", "time-out", "cancelled"]
+
+
+async def test_slow_jobs_take_several_turns_in_their_order():
+    done, turns = [], []
+
+    async def work(number):
+        done.append(number)
+
+    jobs = Jobs(lambda: len(done) * 0.6 * MAX_RUN_S, lambda: turns.append(done[:]))
+    for number in range(3):
+        jobs.add(Job(work(number).__await__()))
+    for _ in range(2):
+        await asyncio.sleep(0)
+
+    assert turns == [[0, 1], [0, 1, 2]]

@@ -13,7 +13,7 @@ from registry.http.fast.fast_path import FastPath
 from registry.http.guard import Guard
 from registry.protocols.consul.frontend import ConsulFrontend
 from registry.protocols.native.frontend import NativeFrontend
-from registry.services.registration_queue import MAX_IN_GROUP
+from registry.services.command_groups import MAX_IN_GROUP
 from tests.support.api.http_bytes import request
 from tests.support.api.surface import context_of
 from tests.support.api.use_cases import DENIED_HOST, UseCases
@@ -32,9 +32,11 @@ class Client:
         data = orjson.dumps(body if b"/v1/" in target else sent)
         method = "PUT" if b"/v1/" in target else "POST"
         data = request(method, target.decode(), body=data * (b"register" in target))
-        writes.begin(*writes.routed(writes.parser.parse(data), self), self)
+        sent = writes.parser.parse(data)
+        assert writes.takes(sent)
+        writes.begin(sent, self)
 
-    def answer(self, sent, data, more):
+    def answer(self, sent, data):
         self.received.set_result(data)
 
     def close(self):

@@ -1,0 +1,86 @@
+"""Proposes the commands of many requests together, whatever their protocol."""
+
+import asyncio
+from collections.abc import Callable
+
+import msgspec
+
+from registry.catalog.commands import AnyCommand
+from registry.catalog.outcomes import Code
+from registry.replication.proposals import Proposals, encode
+from registry.replication.shared import Shared
+from registry.services.registration_queue import RegistrationQueue
+
+# The commands of a group together stay below the largest entry that the log takes.
+MAX_IN_GROUP = 64
+MAX_GROUP_BYTES = 32 * 1024
+# The deadlines within a group differ by no more than this.
+SAME_DEADLINE_S = 0.05
+
+# The index of a group, and the codes of those that failed by place; None: withdrawn.
+Outcomes = Shared[tuple[int, dict[int, Code | None]]]
+
+
+class _Group(msgspec.Struct):
+    deadline_s: float
+    schema: int
+    commands: list[bytes]
+    are_abandoned: list[Callable[[], bool]]
+    answer: Outcomes
+    size_bytes: int = 0
+
+    def withdrawn(self) -> set[int]:
+        return {place for place, asks in enumerate(self.are_abandoned) if asks()}
+
+
+class CommandGroups:
+    """The commands of one turn of the loop share a task and a proposal."""
+
+    def __init__(
+        self, proposals: Proposals, queue: RegistrationQueue | None = None
+    ) -> None:
+        self._proposals = proposals
+        self._queue = queue
+        # By schema, since one that is not agreed yet refuses a whole group.
+        self._open: dict[int, _Group] = {}
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    def add(
+        self, command: AnyCommand, is_abandoned: Callable[[], bool], deadline_s: float
+    ) -> tuple[Outcomes, int]:
+        """Propose a command, unless it is abandoned by then. Also return its place."""
+        group, encoded = self._open.get(command.schema), encode(command)
+        if (
+            group is None
+            or len(group.commands) == MAX_IN_GROUP
+            or group.size_bytes + len(encoded) > MAX_GROUP_BYTES
+            or abs(deadline_s - group.deadline_s) > SAME_DEADLINE_S
+        ):
+            group = _Group(deadline_s, command.schema, [], [], Shared())
+            group.answer.begin(self._propose(group), self._tasks)
+            self._open[command.schema] = group
+        group.commands.append(encoded)
+        group.are_abandoned.append(is_abandoned)
+        group.size_bytes += len(encoded)
+        return group.answer, len(group.commands) - 1
+
+    async def _propose(self, group: _Group) -> None:
+        self._open.clear()
+        count, deadline_s = len(group.commands), group.deadline_s
+        try:
+            if self._queue is not None:
+                await self._queue.enter(deadline_s, count)
+            try:
+                applied = await self._proposals.propose_all(
+                    group.commands,
+                    group.withdrawn,
+                    schema=group.schema,
+                    deadline_s=deadline_s,
+                )
+            finally:
+                if self._queue is not None:
+                    self._queue.leave(count)
+        except Exception as error:
+            group.answer.fail(error)
+        else:
+            group.answer.set_result((applied.index, applied.outcome))
