@@ -4,8 +4,9 @@ queue and errors -> the owner's ``before_guard`` -> guard -> its ``before_handle
 """
 
 from collections.abc import Awaitable, Callable
+from functools import partial
 from time import perf_counter
-from typing import cast
+from typing import Any
 
 from aiohttp import web
 from aiohttp.typedefs import Handler, Middleware
@@ -15,7 +16,7 @@ from registry.http.answers import NODE_HEADER, Held, Reply, route_template
 from registry.http.connections.request_queue import Priority
 from registry.http.context import ServerContext
 from registry.http.guard import Guard
-from registry.http.mounts import Mount, Mounts
+from registry.http.mounts import Mount, Mounts, Route
 from registry.http.problems import MAX_BODY_BYTES, from_http, unexpected
 from registry.http.request import Request
 from registry.http.warnings import add_warnings, warnings_of
@@ -56,13 +57,18 @@ def create_app(context: ServerContext, mounts: Mounts, guard: Guard) -> web.Appl
         client_max_size=MAX_BODY_BYTES,
     )
     for route in (route for mount in mounts.all for route in mount.routes):
-        handler = cast(Handler, route.handler)  # ``guarded`` converts its answers.
+        handler = partial(_answer, route)
         if route.method == "GET":
             app.router.add_get(route.path, handler, allow_head=route.allows_head)
         else:
             app.router.add_route(route.method, route.path, handler)
     context.metrics.register_source(context.queues.counters, context.watchers.counters)
     return app
+
+
+async def _answer(route: Route, request: web.Request) -> Any:
+    """Only a coroutine function may give aiohttp answers that ``guarded`` converts."""
+    return await route.handler(request)
 
 
 def outermost(context: ServerContext, mounts: Mounts) -> Middleware:

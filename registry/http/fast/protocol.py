@@ -286,8 +286,9 @@ class FastProtocol(Connection):
         is_idle = not (self._is_busy or self._held or self._begun or self._aiohttp)
         if is_idle or (self.is_stopped and not self.is_answering):
             return False
+        stays_open = self.transport.can_write_eof()  # TLS closes in any case.
         self.end_input()
-        return True
+        return stays_open
 
     def end_input(self) -> None:
         if not self.has_input_ended and not self._settings.has_leader():
