@@ -237,3 +237,21 @@ def test_blocking_queries_hold_no_task_and_end_one_by_one(path):
         assert side.context.watchers.count == 0
 
     in_virtual_time(scenario)
+
+
+def test_only_the_stream_of_a_revoked_token_ends():
+    async def scenario(sides):
+        side = sides.fast
+        revoked, kept = side.connect(), side.connect()
+        revoked.feed(get("/events?service=web", bearer("team")))
+        kept.feed(get("/events?service=web", bearer("reader")))
+        await side.settled(kept)
+        assert b"web-1" in revoked.sent
+        side.context.gate.tokens = tokens("reader")
+        await side.cases.register(port=9, service_id="the-new-one")
+        await asyncio.sleep(1)
+
+        assert (b"the-new-one" in kept.sent, kept.is_closing()) == (True, False)
+        assert (b"the-new-one" in revoked.sent, revoked.is_closing()) == (False, True)
+
+    in_virtual_time(scenario)

@@ -11,12 +11,18 @@ from random import uniform
 from aiohttp import web
 from aiohttp.http import HttpVersion11
 
+from registry.errors import RegistryError
+from registry.http.access.gate import Gate, demand
+from registry.http.access.grants import Right
+from registry.http.access.token_file import Tokens
 from registry.http.answers import NODE_HEADER
+from registry.http.guard import grant_of
 from registry.http.problems import unexpected
 from registry.http.warnings import header_of, warnings_of
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options
+from registry.protocols.native.rules import watched
 from registry.protocols.native.stream.catch_up import Feed
 from registry.protocols.native.stream.client_stream import FAILED, LOST, Stream
 from registry.protocols.native.stream.event_text import Block, end_event, retry
@@ -31,7 +37,12 @@ RETRY_MS = (500, 2_500)
 class HttpWire:
     """Implements ``Wire`` for an answer that has begun, and ``ConnectionListener``."""
 
-    def __init__(self, request: web.Request) -> None:
+    def __init__(self, request: web.Request, gate: Gate) -> None:
+        self._request = request
+        self._gate = gate
+        # The last tokens that permitted the stream; None if there are none, or not yet.
+        self._permitted_by: Tokens | None = None
+        self._is_refused = False
         self._protocol = request.protocol
         self._is_chunked = request.version >= HttpVersion11
         self._room = asyncio.Event()
@@ -44,9 +55,23 @@ class HttpWire:
 
     def write(self, block: Block) -> None:
         """See ``Wire``."""
-        transport = self._protocol.transport
+        if self._gate.tokens is not self._permitted_by:
+            self._judge_again()
+        transport = None if self._is_refused else self._protocol.transport
         if transport is not None and not transport.is_closing():
             transport.write(block.chunk if self._is_chunked else block.text)
+
+    def _judge_again(self) -> None:
+        """End the stream if its token is withdrawn. The next request learns why."""
+        request = self._request
+        try:
+            grant = grant_of(request, self._gate, request.headers.get("Authorization"))
+            demand(grant, Right.DISCOVER, *watched(request))
+        except RegistryError:
+            self._is_refused = True
+            self.lost()
+        else:
+            self._permitted_by = self._gate.tokens
 
     async def drained(self) -> None:
         """See ``Wire``."""
@@ -95,7 +120,7 @@ class EventsApi(Endpoints):
         await self._context.discovery.reach(wanted, deadline_s=deadline_s)
         last_id = options.last_event_id(request.headers, request.rel_url)
         reset, at = await self._feed.resume(last_id, deadline_s=deadline_s)
-        wire = HttpWire(request)
+        wire = HttpWire(request, self._context.gate)
         wire.stream = stream = Stream(wire, names, at)
         with self._context.watchers.admitted(request, wire):
             headers = self._headers() | header_of(warnings_of(request))
