@@ -40,7 +40,7 @@ LARGE_BATCH_BYTES = 512
 # its size.
 ENOUGH_SHARE = 0.9
 # Longest pause after a large batch, as a share of the time that the batch took.
-PAUSE_SHARE = 1.0
+PAUSE_SHARE = 0.25
 # Bounds of that pause: timers of the loop are no finer, and the batch may have waited
 # for an election.
 MIN_PAUSE_S, MAX_PAUSE_S = 0.001, 0.01

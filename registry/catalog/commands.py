@@ -43,6 +43,8 @@ SCHEMA = max(BRINGS)
 
 # For ``Register.expected``, since schema 9: the id must not even have a tombstone.
 UNUSED_ID = -2
+# Looking up a member of an enum takes long.
+_HEALTHY = Status.HEALTHY
 
 # An address of a service: name, host, port.
 Key = tuple[ServiceName, str, int]
@@ -472,7 +474,7 @@ def needing(command: AnyCommand) -> int:
             return LENIENT_CHECKS
         if command.checks or command.annotations or command.expected != -1:
             return NAMED_CHECKS
-        is_plain = command.initial_status is Status.HEALTHY
+        is_plain = command.initial_status is _HEALTHY
         return 1 if is_plain and command.check is None and not command.exclusive else 2
     if type(command) is Renew:
         return 2 if command.by_check else 1

@@ -1,6 +1,6 @@
 """The surroundings of every request, as far as the server itself needs them."""
 
-from collections.abc import Awaitable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
 
@@ -69,9 +69,12 @@ class ServerContext(ReplicaContext):
         """Wait until this replica may answer a read (I10); see ``Discovery.reach``."""
         return await self.discovery.reach(wanted, deadline_s=self.deadline_s())
 
-    def read_body(self, request: Request) -> Awaitable[bytes]:
+    async def read_body(self, request: Request) -> bytes:
         """Read the whole body. Raises like ``parse.read_body``."""
-        return parse.read_body(request, within_s=self.body_within_s)
+        if isinstance(request, PlainRequest):
+            body = request[parse.BODY] = request.sent.body
+            return body
+        return await parse.read_body(request, within_s=self.body_within_s)
 
     async def read_large_body(
         self, request: Request, max_bytes: int, too_large: str

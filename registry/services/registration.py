@@ -147,8 +147,6 @@ class SharedAddresses:
 
     def warn_if_shared(self, host: str, port: int) -> None:
         """Look at an address that was just registered."""
-        if not self._catalog.shared_addresses:
-            return
         names = self._catalog.services_at(host, port)
         if len(names) < 2:
             return
@@ -308,7 +306,8 @@ class Registrar:
             raise _outcome_unknown(service_id, is_repeatable=is_named) from error
         if place in failed:
             raise _refusal(failed[place], service_id)
-        self._shared.warn_if_shared(command.host, command.port)
+        if self._catalog.shared_addresses:
+            self._shared.warn_if_shared(command.host, command.port)
         return service_id, index
 
     def _command(self, request: RegistrationRequest, may_replace: bool) -> Register:

@@ -17,7 +17,7 @@ from registry.fields import STRING, Field
 from registry.http.problems import body_too_large
 from registry.http.reading.json_body import parse_json
 from registry.http.reading.known_fields import KnownFields
-from registry.http.request import PlainRequest, Request
+from registry.http.request import Request
 from registry.http.warnings import ignore
 
 # Where a request keeps its body, for the log of refusals.
@@ -38,14 +38,11 @@ _SUBJECT = KnownFields(
 _PLAIN = frozenset(("", "identity", "none", "utf-8", "utf8"))
 
 
-async def read_body(request: Request, *, within_s: float) -> bytes:
+async def read_body(request: web.Request, *, within_s: float) -> bytes:
     """Read the whole body.
 
     Raises BodyTooLarge, BodyTimeout, MalformedRequest or EncodedBody.
     """
-    if isinstance(request, PlainRequest):
-        body = request[BODY] = request.sent.body
-        return body
     try:
         async with asyncio.timeout(within_s):
             body = await request.read()

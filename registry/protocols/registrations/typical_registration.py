@@ -49,9 +49,9 @@ _BOUNDS = {
 
 
 class Typical(Protocol):
-    """The parser. ``origin`` is the client's own address."""
+    """The parser."""
 
-    def __call__(self, body: bytes, origin: str = "") -> RegistrationRequest | None:
+    def __call__(self, body: bytes) -> RegistrationRequest | None:
         """Return None for a body that is left to the table."""
 
 
@@ -67,7 +67,7 @@ def typical(table: Table, near: tuple[str, ...]) -> Typical:
     )
     decode: Callable[[bytes], Any] = msgspec.json.Decoder(body_type).decode
 
-    def parse(body: bytes, origin: str = "") -> RegistrationRequest | None:
+    def parse(body: bytes) -> RegistrationRequest | None:
         if len(body) > MAX_BODY_BYTES or not body.isascii():
             return None
         if _BACKSLASH in body or _DELETE in body:
@@ -100,7 +100,6 @@ def typical(table: Table, near: tuple[str, ...]) -> Typical:
             zone=sent.zone or "",
             weight=1 if weight is None else weight,
             version=sent.version or "",
-            origin=origin if endpoint else "",
         )
 
     return parse

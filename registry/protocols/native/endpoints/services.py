@@ -24,7 +24,6 @@ from registry.http.answers import (
 from registry.http.guard import (
     judged_grant,
     judged_service,
-    origin_of,
     permit,
     permit_found,
 )
@@ -61,17 +60,17 @@ class ServicesApi(Endpoints):
         context, registrar = self._context, self._context.registrar
         body, grant = await context.read_body(request), judged_grant(request)
         may_replace = grant is None or grant.allows(Right.REGISTER, EVERY)
-        wanted = registration.parse_typical(body, origin_of(request))
+        wanted = registration.parse_typical(body)
         if wanted is None:
             terms = Terms(registrar.settings, registrar.separates(), may_replace)
             noted, peer = partial(warn, request), request.remote or ""
-            wanted = Rights(request).confined(
-                registration.parse(body, noted, peer, terms)
-            )
+            wanted = registration.parse(body, noted, peer, terms)
         elif grant is not None:  # This spares the audit log a second parsing.
             subject = request[SUBJECT] = {"name": wanted.name, "host": wanted.host}
             if wanted.service_id is not None:
                 subject["service_id"] = wanted.service_id
+        if wanted.health_endpoint or wanted.check or wanted.checks:
+            wanted = Rights(request).confined(wanted)
         if not may_replace:
             permit(request, Right.REGISTER, wanted.name)
             permit_found(request, Right.REGISTER, *self._former(wanted.service_id))
@@ -106,8 +105,7 @@ class ServicesApi(Endpoints):
             )
             return written(sent, "ok", index)
         service_id = parameters.ID.read(request)
-        within_s = context.body_within_s
-        report = await heartbeat.read_status_report(request, within_s=within_s)
+        report = await heartbeat.read_status_report(request, context)
         index = await context.registrar.heartbeat(
             service_id,
             deadline_s=context.deadline_s(),

@@ -15,9 +15,9 @@ from registry.fields import (
     reordered,
     text,
 )
+from registry.http.context import ServerContext
 from registry.http.reading.json_body import optional_object
 from registry.http.reading.known_fields import KnownFields
-from registry.http.reading.parse import read_body
 from registry.http.request import Request
 from registry.http.warnings import Warn, ignore, warn
 from registry.model import CheckState, Status
@@ -97,14 +97,14 @@ _KNOWN = KnownFields(_FIELDS)
 
 
 async def read_status_report(
-    request: Request, *, within_s: float
+    request: Request, context: ServerContext
 ) -> StatusReport | None:
     """Read the optional body of a heartbeat.
 
     A wrong body only causes a warning: the service is alive, whatever it sends.
     """
     try:
-        body = await read_body(request, within_s=within_s)
+        body = await context.read_body(request)
     except (BodyTimeout, BodyTooLarge, EncodedBody) as error:
         warn(request, f"the body does not count: {error.detail}")
         return None
