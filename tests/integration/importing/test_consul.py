@@ -222,9 +222,9 @@ async def test_restarted_source_ends_nothing_for_ten_minutes() -> None:
         rig.there.consensus.refound("restarted")
         await put(rig.there, f"service/deregister/{B}", host=B)
         await rig.look(4)
-        index = rig.here.cases.machine.catalog.index
+        before = len(rig.here.consensus.proposed)
         await rig.look(1, after_s=TTL_S / 2)
-        assert rig.here.cases.machine.catalog.index == index + 2  # Both are renewed.
+        assert len(rig.here.consensus.proposed) == before + 2  # Both are renewed.
         assert len(await listed(rig.here, "web")) == 2
 
         await rig.look(1, after_s=PATIENCE_S)
