@@ -6,19 +6,19 @@ queue and errors -> the owner's ``before_guard`` -> guard -> its ``before_handle
 from collections.abc import Awaitable, Callable
 from functools import partial
 from time import perf_counter
-from typing import Any
+from typing import Any, cast
 
 from aiohttp import web
 from aiohttp.typedefs import Handler, Middleware
 
-from registry.errors import MalformedRequest, RegistryError
+from registry.errors import MalformedRequest, RegistryError, Removed
 from registry.http.answers import NODE_HEADER, Held, Reply, route_template
 from registry.http.connections.request_queue import Priority
 from registry.http.context import ServerContext
 from registry.http.guard import Guard
 from registry.http.mounts import Mount, Mounts, Route
 from registry.http.problems import MAX_BODY_BYTES, from_http, unexpected
-from registry.http.request import Request
+from registry.http.request import Client, Request
 from registry.http.warnings import add_warnings, warnings_of
 from registry.http.watchers import WAS_HELD
 
@@ -109,6 +109,9 @@ def refused(
         error = MalformedRequest(str(error))
     elif not isinstance(error, RegistryError):
         error = unexpected(error, request.method, request.raw_path)
+    elif isinstance(error, Removed):
+        # Only a new connection takes a client of a load balancer to another replica.
+        cast(Client, request.protocol).end_soon()
     context.refusal_log.note(request, error)
     return owner.error_response(request, error)
 

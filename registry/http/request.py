@@ -70,6 +70,9 @@ class Client(Protocol):
     def has_given_up(self, since_s: float) -> bool:
         """True if the client left after it had waited for a leader from ``since_s``."""
 
+    def end_soon(self) -> None:
+        """Close the connection after its next answer."""
+
 
 def _of(names: str) -> Any:
     return property(attrgetter(names))  # It needs no call in Python.

@@ -1,6 +1,8 @@
 """A replica that is removed while clients use it: they go elsewhere, then it stops."""
 
 import time
+from contextlib import closing
+from http.client import HTTPConnection
 
 import pytest
 
@@ -72,3 +74,29 @@ def test_removed_leader_serves_reads_and_then_stops_in_order(
     wait_unready(removed)
     change(cluster.others(removed)[0], "PUT", removed.node_id)
     wait_until(lambda: removed.is_ready, "a member again")
+
+
+def test_a_removed_replica_sends_kept_connections_elsewhere(
+    cluster: ProcessCluster,
+) -> None:
+    """Else a client behind a load balancer sends it heartbeats until its lease ends."""
+    leader = cluster.leader()
+    removed = cluster.others(leader)[0]
+    made = ask(removed.url, "/register", method="POST", body=INSTANCE)
+    path = f"/heartbeat/{made['service_id']}"
+
+    def beat(connection: HTTPConnection, body: object) -> tuple[int, bool]:
+        connection.request("POST", path, body)
+        with connection.getresponse() as answer:
+            answer.read()
+        return answer.status, answer.will_close
+
+    address = removed.url.removeprefix("http://")
+    with (
+        closing(HTTPConnection(address, timeout=10)) as plain,
+        closing(HTTPConnection(address, timeout=10)) as chunked,
+    ):
+        assert beat(plain, b"") == beat(chunked, [b"{}"]) == (200, False)
+        change(leader, "DELETE", removed.node_id)
+        wait_unready(removed)
+        assert beat(plain, b"") == beat(chunked, [b"{}"]) == (503, True)
