@@ -62,10 +62,9 @@ def record_endings(
 
 
 def _are_equal(endings: Collection[Ending]) -> bool:
-    first, *others = (
-        msgspec.structs.replace(ending, at_s=0.0, replica="") for ending in endings
-    )
-    return first.index > 0 and all(other == first for other in others)
+    """The indexes may differ: heartbeats go on while the replicas are asked."""
+    first, *others = ((ending.listed, ending.changes) for ending in endings)
+    return all(one.index for one in endings) and all(one == first for one in others)
 
 
 def _endings(bed: Asked, services: Collection[str]) -> list[Ending]:
