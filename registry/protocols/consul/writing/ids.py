@@ -110,7 +110,6 @@ def private_id(consul_id: str, client: Client) -> ServiceId:
 
 # A registration asks for its id before and after its write.
 @lru_cache(1_024)
-@lru_cache(1_024)  # A registration asks before and after its write.
 def _derived(consul_id: str, scope: str) -> ServiceId:
     both = f"{consul_id}\n{scope}".encode("utf-8", "surrogatepass")
     digest = hashlib.sha256(both).digest()[:_DIGEST_BYTES].hex()
