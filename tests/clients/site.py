@@ -5,6 +5,7 @@ A client of Consul knows one follower only.
 Instances are told apart by their ports.
 """
 
+import re
 import signal
 import threading
 import time
@@ -150,6 +151,12 @@ class Site:
         instances = self.ask("GET", f"/services/shop{query}")["instances"]
         assert isinstance(instances, list)
         return {instance["port"] for instance in instances}
+
+    def assert_fast(self, path: str) -> None:
+        """Assert that the fast path has answered requests below this path."""
+        route = rf'registry_fast_duration_seconds_count{{.*route="{path}'
+        scrapes = (ask(r.url, "/metrics", headers=r.headers) for r in self.cluster)
+        assert any(re.search(route, scrape.body.decode()) for scrape in scrapes), path
 
     def kill_leader(self) -> None:
         """Kill the leader, which is not the client's replica, and wait for the next."""

@@ -86,6 +86,7 @@ def test_a_library_registers_and_follows_the_instances(
     both = {own, other.port}
     site.expect(uses, both)
     site.expect_failure_is_noticed(uses, both)
+    site.assert_fast("/v1/agent/check/")
 
     manage("begin-maintenance")
     site.expect(uses, {own})

@@ -65,6 +65,8 @@ def test_spring_registers_and_calls_the_listed_instances(site: Site) -> None:
     uses, both = answering(beating, "/call"), {beating, checked}
     site.expect(uses, both)
     site.expect_failure_is_noticed(uses, both, polling_s=POLLING_S)
+    site.assert_fast("/v1/health/service/")
+    site.assert_fast("/v1/agent/check/pass/")
 
     set_status("OUT_OF_SERVICE")  # Consul's maintenance
     site.expect(uses, {beating})

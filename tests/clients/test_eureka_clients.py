@@ -247,6 +247,7 @@ def test_a_client_registers_and_follows_the_instances(
     site.expect(uses, both)
 
     follows_our_own_api(site, uses, both)
+    site.assert_fast("/eureka/")
     if kind is Spring:
         obeys_overrides(site, uses, caller, other)
 

@@ -1,8 +1,8 @@
 """Finds whole, plain requests in chunks of bytes.
 
 A request is plain if all servers understand it in the same way: HTTP/1.1 in printable
-ASCII, no header twice, a body of known length or none, and no header that asks for more
-than an ordinary answer. Everything else is for aiohttp.
+ASCII, no header twice except lists, a body of known length or none, and no header that
+demands more than an ordinary answer. Everything else is for aiohttp.
 """
 
 import re
@@ -28,7 +28,6 @@ _DECISIVE = frozenset(
     (
         "content-encoding",
         "expect",
-        "http2-settings",
         "origin",  # From a web page: see `access/pages.py`.
         "proxy-connection",
         "sec-fetch-site",  # Likewise.
@@ -36,9 +35,13 @@ _DECISIVE = frozenset(
         "te",
         "trailer",
         "transfer-encoding",
-        "upgrade",
     )
 )
+# Java's clients repeat these headers, and offer these protocols in each request. A
+# server may ignore such an offer (RFC 9110, 7.8), and aiohttp does.
+_LISTS = ("accept-encoding", "connection")
+_OFFERS = ("h2c", "TLS/1.2")
+_KEEPS = frozenset(("keep-alive", "upgrade", "upgrade, http2-settings"))
 _FORWARDED = frozenset(name.lower() for name in FORWARDED)
 _LINE = re.compile(
     r"(GET|PUT|POST|DELETE) (/[A-Za-z0-9_.~!$&'()*+,;=:@/?%\[\]-]*+) HTTP/1\.1(?=\r\n)"
@@ -94,7 +97,7 @@ class Parser:
         while at < len(data):
             end = data.find(_END_OF_HEAD, at) + len(_END_OF_HEAD)
             sent = self.repeated(data[at:end]) or self.parse(data[at:end])
-            if sent is None or sent.head.closes:
+            if sent is None or sent.head.closes or "Upgrade" in sent.head.headers:
                 return []
             chunks.append(data[at : end + sent.head.body_bytes])
             at = end + sent.head.body_bytes
@@ -105,21 +108,23 @@ class Parser:
         names = {name.lower() for name, _ in pairs}
         headers = CIMultiDictProxy(CIMultiDict(pairs))
         length = headers.get("Content-Length", "0")
-        connection = headers.get("Connection", "keep-alive").lower()
+        connection = {value.lower() for value in headers.getall("Connection", ())}
+        repeated = sum(len(headers.getall(name, ())[1:]) for name in _LISTS)
         if not (
-            len(names) == text.count("\r\n") <= MAX_HEADERS
+            len(names) + repeated == text.count("\r\n") <= MAX_HEADERS
             and "host" in names
             and names.isdisjoint(_DECISIVE)
             and _LENGTH(length)
             and int(length) < MAX_BODY_BYTES
-            and connection in ("keep-alive", "close")
+            and (connection <= _KEEPS or connection == {"close"})
+            and ("upgrade" not in names or headers["Upgrade"] in _OFFERS)
         ):
             return None
         head = Head(
             headers,
             body_bytes=int(length),
             has_body=int(length) > 0,
-            closes=connection == "close",
+            closes="close" in connection,
             condition=headers.get("If-None-Match"),
             is_forwarded=not names.isdisjoint(_FORWARDED),
             variant="\n".join([headers.get(name, "\r") for name in self._varying]),
@@ -143,6 +148,7 @@ class Borders:
     def __init__(self) -> None:
         self._parser: Any = httptools.HttpRequestParser(self)
         self._is_between = True
+        self._is_in_head = False
         # True after the first thing that two parsers could understand differently.
         self._is_lost = False
 
@@ -153,6 +159,10 @@ class Borders:
 
     def feed(self, data: bytes) -> None:
         """Take the next chunk."""
+        # httptools would stop at an offer. The length stays, in case this is a body.
+        for offer in _OFFERS:
+            value = f": {offer}\r\n".encode()
+            data = data.replace(b"\nUpgrade" + value, b"\nIgnored" + value)
         try:
             if not self._is_lost:
                 self._parser.feed_data(data)
@@ -160,10 +170,15 @@ class Borders:
             self._is_lost = True
 
     def on_message_begin(self) -> None:
-        self._is_between = False
+        self._is_between, self._is_in_head = False, True
 
-    def on_header(self, name: bytes, _value: bytes) -> None:
-        self._is_lost |= name.lower() in (b"transfer-encoding", b"upgrade")
+    def on_header(self, name: bytes, value: bytes) -> None:
+        is_odd = name.lower() == b"transfer-encoding" and value != b"chunked"
+        is_trailer = not self._is_in_head
+        self._is_lost |= is_odd or is_trailer or name.lower() == b"upgrade"
+
+    def on_headers_complete(self) -> None:
+        self._is_in_head = False
 
     def on_message_complete(self) -> None:
         self._is_between = True

@@ -108,6 +108,30 @@ async def test_frequent_requests_take_the_fast_path(kind: str) -> None:
             await sides.agree([sent, sent + sent], fast=3 * count)
 
 
+TWO_ENCODINGS = ("Accept-Encoding: gzip", "Accept-Encoding: deflate")
+JAVAS_HEADERS = {
+    "Spring by https": TWO_ENCODINGS,
+    "Spring by http": (
+        *("Connection: Upgrade, HTTP2-Settings", "HTTP2-Settings: AAEAAEAA"),
+        *("Upgrade: h2c", *TWO_ENCODINGS),
+    ),
+    "Apache": ("Connection: keep-alive", "Upgrade: TLS/1.2", "Connection: Upgrade"),
+}
+
+
+@pytest.mark.parametrize("client", JAVAS_HEADERS)
+async def test_javas_requests_are_fast_also_after_a_slow_one(client: str) -> None:
+    headers = JAVAS_HEADERS[client]
+    fast = [get(WEB, *headers), heartbeat("web-1", *headers), register(80, *headers)]
+    head = request("POST", "/register", "Transfer-Encoding: chunked", *headers)
+    async with both() as sides:
+        await sides.agree([get("/services/gone/", *headers), *fast], fast=3)
+        for body in (BODY, fast[0]):  # A request in a body stays a body.
+            slow = [head, b"%x\r\n" % len(body), body, b"\r\n0\r\n\r\n"]
+            await sides.agree([*slow, *fast], fast=3)
+        await sides.agree([b"".join(fast)])
+
+
 SLOW = {
     "methods": [
         *(request(method, WEB) for method in ("HEAD", "OPTIONS", "POST", "get", "QUX")),
@@ -134,8 +158,7 @@ SLOW = {
         get(WEB, "connection: keep-alive, close"),
         get(WEB, "Connection: keep-alive", "Connection: close"),
         get(WEB, "Connection: Upgrade", "Upgrade: websocket"),
-        get(WEB, "Connection: Upgrade, HTTP2-Settings", "Upgrade: h2c"),
-        get(WEB, "Upgrade: h2c"),
+        get(WEB, "Connection: Upgrade", "Upgrade: h2c", "Upgrade: websocket"),
         get(WEB, "Sec-WebSocket-Key1: x"),
         _post("/register", BODY, "Content-Encoding: gzip"),
     ],

@@ -76,9 +76,12 @@ def test_a_border_is_only_at_the_end_of_a_request() -> None:
     assert found == [len(GET), len(GET + POST)]
 
 
-def test_after_a_chunked_body_no_border_is_certain() -> None:
-    borders = Borders()
-    borders.feed(_get(HOST + b"Transfer-Encoding: chunked\r\n") + b"0\r\n\r\n" + GET)
+@pytest.mark.parametrize(
+    "header", [b"Transfer-Encoding: gzip, chunked", b"Upgrade: websocket"]
+)
+def test_after_an_unusual_request_no_border_is_certain(header: bytes) -> None:
+    borders, body = Borders(), b"0\r\n\r\n" if b"chunked" in header else b""
+    borders.feed(_get(HOST + header + b"\r\n") + body + GET)
 
     assert not borders.is_at_border
 
