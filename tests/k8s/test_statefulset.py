@@ -185,7 +185,8 @@ def _add_a_fourth(replicas: StatefulSet, folder: Path) -> Ended:
     replicas.wait(lambda: len(replicas.pods) == 4, "one more pod")
     added = first.execute("registry", "member", "add", FOURTH, "--wait", "120")
     replicas.wanted = three
-    replicas.wait(lambda: len(replicas.pods) == 3, "the end of that pod")
+    # The update of another pod may have begun, and two of four members are no majority.
+    replicas.wait_settled()
     removed = first.execute("registry", "member", "remove", FOURTH)
     assert removed.code == 0, removed.said
     return added
