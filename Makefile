@@ -174,7 +174,7 @@ test-kubernetes: $(VENV)/.installed-dev $(VENV)/kubernetes-$(KUBERNETES)/.instal
 $(VENV)/kubernetes-%/.installed: | $(VENV)/.created
 	@command -v micromamba >/dev/null || { echo "make: micromamba is missing" >&2; exit 1; }
 	micromamba create --quiet --yes --prefix $(@D) --channel conda-forge \
-	  kubernetes-server=$* kubernetes-node=$* kubernetes-client etcd cni-plugins coredns
+	  kubernetes-server=$* kubernetes-node=$* kubernetes-client kubernetes-helm=4 etcd cni-plugins coredns
 	@touch $@
 
 check: $(VENV)/.installed-dev
