@@ -4,12 +4,13 @@ Coroutine tests need no plugin: one hook gives each an event loop and a deadline
 """
 
 import asyncio
+import fcntl
 import gc
 import inspect
 import os
 import signal
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
@@ -124,25 +125,45 @@ def tell(record_property: Callable[[str, object], None]) -> Tell:
 def pytest_runtest_protocol(
     item: pytest.Item, nextitem: pytest.Item | None
 ) -> bool | None:
-    """In CI, repeat a failed test of whole replicas once.
+    """In CI, repeat a failed test of whole replicas once, while no other test runs.
 
     Every fixture is set up again, also those that tests share, as the failure may have
     left them broken. pytest-rerunfailures would keep them.
     """
-    if os.environ.get("CI") != "true" or not any(map(item.get_closest_marker, TIMED)):
+    if os.environ.get("CI") != "true":
         return None
     item.ihook.pytest_runtest_logstart(nodeid=item.nodeid, location=item.location)
-    reports = runtestprotocol(item, log=False, nextitem=nextitem)
+    with _turn(item.config, fcntl.LOCK_SH):
+        reports = runtestprotocol(item, log=False, nextitem=nextitem)
     failure = next((report for report in reports if report.failed), None)
-    if failure is not None:
+    if failure is not None and any(map(item.get_closest_marker, TIMED)):
         item.user_properties[:] = [(FIRST_FAILURE, failure.longreprtext)]
         with suppress(Exception):  # The first failure is the one to look at.
             item.session._setupstate.teardown_exact(None)
-        reports = runtestprotocol(item, log=False, nextitem=nextitem)
+        with _turn(item.config, fcntl.LOCK_EX):
+            os.sync()  # What other tests have written would delay the replicas' syncs.
+            reports = runtestprotocol(item, log=False, nextitem=nextitem)
     for report in reports:
         item.ihook.pytest_runtest_logreport(report=report)
     item.ihook.pytest_runtest_logfinish(nodeid=item.nodeid, location=item.location)
     return True
+
+
+@contextmanager
+def _turn(config: pytest.Config, mode: int) -> Iterator[None]:
+    """Share the machine with the other workers, or have it alone.
+
+    A worker that waits to be alone holds the door, so that no further test begins.
+    """
+    if not hasattr(config, "workerinput"):
+        yield
+        return
+    shared = Path(config.option.basetemp).parent
+    with (shared / "door").open("a+") as door, (shared / "room").open("a+") as room:
+        fcntl.lockf(door, fcntl.LOCK_EX)
+        fcntl.lockf(room, mode)
+        fcntl.lockf(door, fcntl.LOCK_UN)
+        yield
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
