@@ -15,7 +15,7 @@
     |  +- HeadTooLarge        431  too many headers, or too long a line
     +- Unauthenticated        401  every request needs a token or a certificate
     |  +- TokenRequired            the request has no token
-    |  +- UnknownToken             the token is wrong or was withdrawn
+    |  +- UnknownToken             the token is wrong, has expired or was withdrawn
     +- NotPermitted           403  the token does not allow this
     +- LocalOnly              403  without tokens: only from the replica's own machine
     +- SentByPage             403  only the registry's own page may write
@@ -50,6 +50,7 @@
     |  +- Stopping                 this replica is shutting down; ask another one
     |  +- Removed                  this replica was removed from the cluster
     +- NotCaughtUp            503  this replica cannot answer yet; a retry is safe
+    +- KeysMissing            503  this replica cannot check the token's signature yet
     +- NoAvailableInstance    503  the service has instances, but none may be picked
     +- DiskFailed             503  this replica's disk has failed; ask another one
     +- TooManyWatchers        503  too many clients watch this replica; ask another one
@@ -73,6 +74,8 @@ class RegistryError(Exception):
     status = 500
     code = "internal_error"
     title = "The registry had an internal error"
+    # For the audit log: a client that has proved its name, but is not admitted.
+    client = ""
     retry_safe = False
     retry_after_s: int | None = None
 
@@ -191,7 +194,7 @@ class TokenRequired(Unauthenticated):
 
 
 class UnknownToken(Unauthenticated):
-    """The token is wrong or was withdrawn."""
+    """The token is wrong, has expired or was withdrawn."""
 
     code = "unknown_token"
     title = "The token is not known"
@@ -473,6 +476,16 @@ class NotCaughtUp(RegistryError):
     status = 503
     code = "not_caught_up"
     title = "This replica has not caught up yet"
+    retry_safe = True
+    retry_after_s = 1
+
+
+class KeysMissing(RegistryError):
+    """This replica has yet to fetch the key that has signed the token."""
+
+    status = 503
+    code = "keys_missing"
+    title = "This replica cannot check the token yet"
     retry_safe = True
     retry_after_s = 1
 

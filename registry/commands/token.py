@@ -14,8 +14,10 @@ from registry.http.access.grants import EVERY, PER_SERVICE, Grant, Right
 from registry.http.access.token_file import Tokens, read_tokens
 from registry.texts.enumerations import listed
 
-TOKENS = click.argument("tokens_file", type=click.Path(path_type=Path, dir_okay=False))
+TOKENS = click.argument("tokens_file", type=click.Path(path_type=Path))
 MAX_NAMED = 10
+# The file of a folder to which `create` adds.
+FILE_IN_FOLDER = "tokens.toml"
 FIRST_BACKUP = (
     "Replicas before version 0.3.0 refuse a file with `backup`, and do not start with"
     " it: upgrade all of them first. See docs/backups.md#the-token-for-backups"
@@ -63,7 +65,8 @@ def create(
     """Make a token, and add it with its rights to TOKENS_FILE.
 
     The token goes to stdout and is not stored; the file holds only its digest. Give the
-    same file to every replica: they read it again when it changes.
+    same file to every replica: they read it again when it changes. In a folder, the
+    entry goes into tokens.toml.
     """
     # A shell replaces an unquoted * by the names of the files in the current folder.
     given = {word for words in rights.values() for word in words}
@@ -120,16 +123,24 @@ def _add(tokens_file: Path, name: str, entry: str) -> Tokens:
 
     Raises ValueError if its present content is wrong.
     """
-    if not tokens_file.exists() or not tokens_file.stat().st_size:
-        _append(tokens_file, entry)
+    if tokens_file.is_dir():
+        file, is_new = (
+            tokens_file / FILE_IN_FOLDER,
+            not token_file.files_in(tokens_file),
+        )
+    else:
+        file = tokens_file
+        is_new = not file.exists() or not file.stat().st_size
+    if is_new:
+        _append(file, entry)
         return token_file.read("")
-    text, known = token_file.read_file(tokens_file)
+    texts, known = token_file.read_files(tokens_file)
     if name in {grant.name for grant in known.grants}:
         say(f"{name} has several tokens now; `remove` removes all of them", err=True)
-    if b"\0" in tokens_file.read_bytes():  # UTF-16, as shells of Windows save it.
-        _replace(tokens_file, text + entry)
+    if file in texts and b"\0" in file.read_bytes():  # UTF-16, from shells of Windows.
+        _replace(file, texts[file] + entry)
     else:
-        _append(tokens_file, entry)
+        _append(file, entry)
     return known
 
 
@@ -143,6 +154,9 @@ def list_tokens(tokens_file: Path) -> None:
         raise CommandFailed(str(error)) from None
     known = [(g, "token") for g in found.by_digest.values()]
     known += [(g, name) for name, g in found.by_certificate.items()]
+    known += [
+        (e.grant, f"{e.issuer}: {' '.join(e.patterns)}") for e in found.by_account
+    ]
     columns = ["name", "known by", *PER_SERVICE, "admin", "per second", "backup"]
     print_table(columns, [_row(grant, by, found) for grant, by in known])
 
@@ -165,10 +179,13 @@ def remove(tokens_file: Path, name: str) -> None:
     Its token is refused as soon as every replica has the new file.
     """
     try:
-        text, former = token_file.read_file(tokens_file)
-        text = token_file.without(text, name)
-        left = token_file.read(text)
-        _replace(tokens_file, text)
+        texts, former = token_file.read_files(tokens_file)
+        files = [file for file in texts if name in token_file.names_in(texts[file])]
+        if not files:
+            raise ValueError(f"there is no token with the name {name!r}")
+        for file in files:
+            _replace(file, token_file.without(texts[file], name))
+        left = read_tokens(tokens_file)
     except ValueError as error:
         raise CommandFailed(str(error)) from None
     except OSError as error:

@@ -271,7 +271,7 @@ SETTINGS: tuple[Setting, ...] = (
         "auth.tokens_file",
         "SERVICE_REGISTRY_TOKENS_FILE",
         parse_path,
-        "tokens and their rights, made by registry token; without it the API is open",
+        "file or folder of tokens and their rights; without it the API is open",
     ),
     Setting(
         "auth.open_metrics",

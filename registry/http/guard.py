@@ -75,10 +75,13 @@ class Guard:
         except RegistryError as error:
             if is_logged or error.status in _DENIED:
                 self._audit.refused(
-                    request, route_template(request), client, error.code
+                    request, route_template(request), client or error.client, error.code
                 )
             raise
-        if is_logged and not isinstance(answer, Held):
+        if isinstance(answer, Held):
+            wait_s = gate.longest_wait_s(grant, answer.wait_s)
+            return Held(answer.key, answer.change, wait_s)
+        if is_logged:
             self._audit.done(request, route_template(request), client, answer.status)
         return answer
 

@@ -5,7 +5,13 @@ from collections.abc import Sequence
 import structlog
 
 from registry.addresses import canonical_host
-from registry.errors import NotOffered, Overloaded, RegistryError, Unauthenticated
+from registry.errors import (
+    KeysMissing,
+    NotOffered,
+    Overloaded,
+    RegistryError,
+    Unauthenticated,
+)
 from registry.http.answers import UNMATCHED, route_template
 from registry.http.reading import parse
 from registry.http.request import Request
@@ -15,7 +21,7 @@ from registry.telemetry.metrics import Metrics
 
 _READS = frozenset(("GET", "HEAD", "OPTIONS"))
 # Errors that come by the thousand: from clients without a valid token, and in a flood.
-FREQUENT = (Unauthenticated, Overloaded)
+FREQUENT = (Unauthenticated, KeysMissing, Overloaded)
 # At most one new warning is logged in this time. The others are only kept.
 LOGGED_EACH_S = 1.0
 

@@ -14,6 +14,7 @@ import platform
 import time
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from random import Random
 from typing import NoReturn, TypeVar
@@ -32,9 +33,12 @@ from registry.health.probes.prober import available
 from registry.health.supervise import supervise
 from registry.http.connections.open_files import connections_allowed, read_limit
 from registry.http.server import ApiServer
+from registry.kubernetes.pod import Pod
 from registry.model import Status
 from registry.node import garbage, health_checks, log_shipping, systemd
 from registry.node.certificate_expiry import RAFT
+from registry.node.issuer_fetch import fetch
+from registry.node.issuer_keys import IssuerKeys
 from registry.node.leader_duties import Duties
 from registry.node.reload import Reload
 from registry.node.replica import EXIT_FATAL, FLUSH_S, Replication, end_process
@@ -194,6 +198,11 @@ class RegistryNode:
         # The log and the catalog.
         self.replication = Replication(config)
         self.protection.expiry.follow(RAFT, self.replication.links.certificate)
+        self._issuer_keys = IssuerKeys(
+            self.protection.gate,
+            Path(config.cluster.data_dir),
+            partial(fetch, pod=Pod.here(os.environ)),
+        )
         if shipper is not None:
             shipper.start()
         loop = asyncio.get_running_loop()
@@ -259,6 +268,8 @@ class RegistryNode:
         try:
             await self._listen()
             self._background = asyncio.create_task(self._run_background_tasks())
+            # A replica that is ready without keys would fail the requests of pods.
+            await self._issuer_keys.wait_for_first()
             await self.replication.replica.start()
         except BaseException:
             await self._stop_listening()
@@ -321,6 +332,7 @@ class RegistryNode:
                 group.create_task(self.duties.run())
                 group.create_task(self.routing.run())
                 group.create_task(self.protection.run())
+                group.create_task(self._issuer_keys.run())
                 group.create_task(self._freezer.run())
                 group.create_task(self._context.hosts.run())
                 for frontend in self.frontends:
@@ -424,6 +436,7 @@ class RegistryNode:
             "registry_raft_sync_duration_seconds", lambda: {(): syncs.latencies}
         )
         metrics.register_families(self.protection.expiry.families)
+        metrics.register_families(self._issuer_keys.families)
 
     def _vitals(self) -> Vitals:
         replication = self.replication
@@ -458,7 +471,11 @@ class RegistryNode:
 
     def _reasons(self) -> dict[str, str]:
         """Return what is wrong with keys, tokens and certificates, by code."""
-        return self.protection.troubles() | self.replication.file_troubles()
+        return (
+            self.protection.troubles()
+            | self._issuer_keys.troubles()
+            | self.replication.file_troubles()
+        )
 
 
 class LoopClock:

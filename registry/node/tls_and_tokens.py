@@ -21,12 +21,12 @@ from registry.config.settings import Address, AuthConfig, Config, TlsConfig
 from registry.http.access.as_a_client import NO_FLAWS
 from registry.http.access.certificates import Certificates, TlsFiles
 from registry.http.access.gate import Gate
-from registry.http.access.token_file import read_tokens
+from registry.http.access.token_file import files_in, read_tokens
 from registry.node.certificate_expiry import HTTP, CertificateExpiry
 
 CHECK_EVERY_S = 1.0
 
-Mark = tuple[int, ...] | None
+Mark = tuple[object, ...] | None
 
 
 class WatchedFiles:
@@ -81,7 +81,15 @@ class WatchedFiles:
         return [mark_of(file) for file in self._files]
 
 
-def mark_of(file: Path) -> Mark:
+def mark_of(path: Path) -> Mark:
+    """Return values that change with a file, or with a folder of tokens."""
+    try:
+        return tuple((file.name, _mark_of_file(file)) for file in files_in(path))
+    except OSError:
+        return _mark_of_file(path)
+
+
+def _mark_of_file(file: Path) -> Mark:
     """Return values that change with a file or its permissions; None: no file."""
     try:
         status = file.stat()
@@ -226,7 +234,7 @@ class Protection:
         return watched
 
     def _renew_tokens(self) -> None:
-        self.gate.tokens = read_tokens(self._tokens_file)
+        self.gate.renew(read_tokens(self._tokens_file))
 
 
 def unusable_files(config: Config) -> list[str]:

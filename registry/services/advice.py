@@ -53,6 +53,10 @@ COMPLAINTS = {
     "log_spool_failing": "it cannot store the log lines for SAP HANA on its disk",
     "tokens_file_invalid": "its tokens file has become invalid, so the former tokens"
     " stay in force",
+    "issuer_keys_missing": "it has no keys of an issuer of tokens, so the accounts of"
+    " that issuer cannot log in",
+    "issuer_keys_stale": "it cannot renew or store the keys of an issuer of tokens."
+    " Logins go on with the keys that it has",
     "tls_files_invalid": "its new certificate cannot be used, so the former one stays"
     " in force",
     "raft_files_invalid": "its Raft key or certificate files cannot be used. Their"
@@ -91,6 +95,10 @@ _LOST_DISKS = (
 _MAKE_ROOM = (
     "make room on that disk, but delete nothing in the data directory; or give it a"
     " larger volume"
+)
+_REACH_ISSUER = (
+    "let the replica reach the API server or the issuer; it tries again by itself."
+    " See docs/service-accounts.md#keys"
 )
 _MORE_FILES = (
     "allow it more open files (LimitNOFILE in its systemd unit, ulimit -n, --ulimit"
@@ -188,8 +196,8 @@ ADVICE = {
     " on the replicas that lack it; no restart is needed",
     "raft_switch_pending": "give them certificates, too. Keep the key until the doctor"
     " asks to remove it",
-    "raft_key_left": "delete the file of that key; in Kubernetes, the secret"
-    " service-registry-raft. No restart is needed",
+    "raft_key_left": "delete the file of that key; in Kubernetes, its secret, such as"
+    " the secret service-registry-raft. No restart is needed",
     "not_reported": "upgrade the replica if its version is older; otherwise its log"
     " says what is wrong with its disk",
     "even_voters": "add a replica with `registry member add`, or remove one",
@@ -238,6 +246,8 @@ ADVICE = {
     " `registry hana check` on that machine: if it succeeds, the replica logs in again",
     "log_spool_failing": "check the disk of its data directory",
     "tokens_file_invalid": "correct the file before the replica restarts",
+    "issuer_keys_missing": _REACH_ISSUER,
+    "issuer_keys_stale": _REACH_ISSUER,
     "tls_files_invalid": "correct the files before the replica restarts",
     "raft_files_invalid": "correct the files before the replica restarts; its log then"
     " says `Changed Raft key or certificate is in force`",

@@ -99,6 +99,10 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_certificate_ends_soon": (GAUGE, "1 if the certificate should be"
             " renewed now", "purpose"),
     },
+    "Login by ServiceAccount": {
+        "registry_issuer_keys": (GAUGE, "Usable keys of an issuer of tokens; with 0,"
+            " its accounts cannot log in", "issuer"),
+    },
     "Raft": {
         "registry_raft_term": (GAUGE, "Current Raft term"),
         "registry_raft_is_leader": (GAUGE, "1 on the leader"),

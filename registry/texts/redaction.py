@@ -24,14 +24,16 @@ _SCHEME = re.compile(r"(\b[A-Za-z][A-Za-z0-9+.-]*:/+)")
 # Between the host and the path, where a cut-off password looks like a port.
 _NO_PORT = re.compile(r"([^/?#:\s\[\]]+:)(?!\d{1,5}(?:[/?#\s,;\"']|\Z))[^/?#\s,;]+")
 _SECRETS = re.compile(
-    # Tokens of clients, keys of members, headers (no word is that long), assignments.
+    # Tokens of clients, keys of members, headers (no word is that long), assignments,
+    # JWTs, private keys.
     r"(?:(srt_|srk1:)[\w-]{8,}"
     r"|(\b(?i:Bearer|Basic) )[^\s\"',]{16,}"
     rf"|((?i:{_NAMES})=)[^\s&\"';,]+"
+    r"|(?<![\w-])(eyJ)[\w-]{8,}\.[\w.-]{8,}"
     r"|(-----BEGIN [A-Z ]{0,20}PRIVATE KEY-----)[^\"']+)"
 )
 # One of these is in each of them. Most texts have none, and are done after this.
-_SIGN = re.compile("=|srt_|srk1:|earer |asic |-----BEGIN ")
+_SIGN = re.compile("=|srt_|srk1:|eyJ|earer |asic |-----BEGIN ")
 
 
 def redact(text: str) -> str:
@@ -45,7 +47,7 @@ def redact(text: str) -> str:
     if "@" in text:
         text = _WITH_LOGIN.sub(_without_login, text)
     if _SIGN.search(text):
-        text = _SECRETS.sub(rf"\1\2\3\4{HIDDEN}", text)
+        text = _SECRETS.sub(rf"\1\2\3\4\5{HIDDEN}", text)
     return text
 
 

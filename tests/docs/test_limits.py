@@ -16,12 +16,13 @@ from registry.health import scheduler
 from registry.health.leases import heartbeats
 from registry.health.probes import http, resolver
 from registry.http import server, watchers
-from registry.http.access import audit
+from registry.http.access import audit, gate, logins, token_file
 from registry.http.connections import connection, open_files
 from registry.http.connections.request_queue import SHARES, Priority
 from registry.http.fast.cached_answers import MAX_ANSWERS_BYTES, MAX_READS_BYTES
 from registry.http.fast.parser import MAX_KNOWN_BYTES
 from registry.http.problems import MAX_BODY_BYTES
+from registry.node import issuer_fetch
 from registry.protocols import host_addresses, writes
 from registry.protocols.consul.missing_features import STRANGERS_WAIT_S
 from registry.protocols.consul.reading import live_query, query_cache
@@ -98,6 +99,13 @@ BOUNDS = {
     "open HTTP connections": "open files allowed, less "
     f"{open_files.RESERVED_DESCRIPTORS}, less a quarter of the rest "
     f"(at most {open_files.MAX_FOR_CHECKS:,}) for health checks",
+    "length of a token": f"{gate.MAX_TOKEN_CHARS:,} characters",
+    "file or folder of tokens": f"{_size(token_file.MAX_FILE_BYTES)}, "
+    f"{token_file.MAX_FILES} files, {token_file.MAX_HOLDERS:,} entries, "
+    f"{token_file.MAX_ISSUERS} issuers",
+    "signed tokens": f"{logins.MAX_REMEMBERED:,}",
+    "fetch of an issuer's keys": f"{issuer_fetch.FETCH_WITHIN_S:g} s, "
+    f"{_size(issuer_fetch.MAX_DOCUMENT_BYTES)}, {issuer_fetch.MAX_KEYS} keys",
     "requests with a token": "that many a second at each replica, and in one burst",
     "wait of a listing": WAIT_S[Priority.COSTLY],
     "wait of a registration": WAIT_S[Priority.REGISTRATION],

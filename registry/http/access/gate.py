@@ -6,16 +6,28 @@ except on the socket in the data directory: the directory's permissions protect 
 """
 
 import base64
-from collections.abc import Iterable
+import threading
+import time
+from collections.abc import Callable, Iterable
+from copy import copy
 from itertools import islice
 
-from registry.errors import LocalOnly, NotPermitted, TokenRequired, UnknownToken
+from registry.errors import (
+    KeysMissing,
+    LocalOnly,
+    NotPermitted,
+    TokenRequired,
+    UnknownToken,
+)
 from registry.http.access.grants import EVERY, Grant, Right
+from registry.http.access.logins import Logins, is_signed
 from registry.http.access.token_file import Tokens
 from registry.http.request import Caller
 
 LOCAL = Grant("this machine", {}, is_admin=True)
-MAX_TOKEN_CHARS = 1_000
+MAX_TOKEN_CHARS = 4_096
+# A wait for changes ends so long before its token expires.
+END_EARLY_S = 2.0
 _AROUND = " \t\"'"
 SEND_ONE = "send a token as 'Authorization: Bearer TOKEN'"
 # A refusal names at most this many services in its advice.
@@ -23,11 +35,35 @@ MAX_ADVISED = 10
 
 
 class Gate:
-    """Invariant: ``tokens`` is the content of the file when it was last valid."""
+    """Invariant: ``tokens`` is the content of the file when it was last valid.
 
-    def __init__(self, tokens: Tokens | None = None) -> None:
+    A grant holds until it expires, or until ``tokens`` is another object.
+    """
+
+    def __init__(
+        self, tokens: Tokens | None = None, wall_s: Callable[[], float] = time.time
+    ) -> None:
         """``tokens``: None if clients need none."""
         self.tokens = tokens
+        self.wall_s = wall_s
+        self.logins = Logins()
+        self._renewing = threading.Lock()
+
+    def renew(self, tokens: Tokens | None = None) -> None:
+        """Have all clients judged again, by new tokens or new keys; in any thread."""
+        with self._renewing:
+            self.tokens = copy(self.tokens) if tokens is None else tokens
+
+    def longest_wait_s(self, grant: Grant | None, wanted_s: float) -> float:
+        """Return how long a stream or a blocking query may last.
+
+        It ends in the usual way while its token is valid, so that the client comes back
+        with its renewed token and sees no error.
+        """
+        if grant is None or grant.expires_s is None:
+            return wanted_s
+        left_s = max(0.0, grant.expires_s - self.wall_s())
+        return min(wanted_s, left_s - END_EARLY_S if left_s > END_EARLY_S else left_s)
 
     @property
     def is_open(self) -> bool:
@@ -37,7 +73,7 @@ class Gate:
     def admit(self, caller: Caller, authorization: str | None) -> Grant | None:
         """Return what the client may do; None: only what needs no token.
 
-        Raises TokenRequired or UnknownToken.
+        Raises TokenRequired, UnknownToken or KeysMissing.
         """
         if caller.is_by_socket:
             return LOCAL
@@ -45,10 +81,27 @@ class Gate:
         if tokens is None:
             return LOCAL if caller.is_local else None
         token = token_of(authorization or "")
+        if (found := tokens.of_token(token)) is not None:
+            return found
         # The header may be meant for a proxy, and the certificate for the registry.
-        found = tokens.of_token(token) or tokens.of_certificate(caller.names)
+        found = tokens.of_certificate(caller.names)
+        if tokens.issuers and len(token) <= MAX_TOKEN_CHARS and is_signed(token):
+            try:
+                return self.logins.admit(token, tokens, self.wall_s())
+            except (UnknownToken, KeysMissing):
+                if found is None:
+                    raise
         if found is not None:
             return found
+        if len(token) > MAX_TOKEN_CHARS:
+            raise UnknownToken(
+                f"the token has {len(token)} characters; the limit is {MAX_TOKEN_CHARS}"
+            )
+        if is_signed(token):
+            raise UnknownToken(
+                "the token is a JWT, but the tokens file has no entry with"
+                " service_account or subject"
+            )
         if token:
             raise UnknownToken(
                 "the registry does not know this token; it may have been removed"
@@ -130,8 +183,6 @@ def token_of(authorization: str) -> str:
     """
     scheme, _, value = authorization.strip().partition(" ")
     value = value.strip(_AROUND)  # Scripts take over the quotes of an env file.
-    if max(len(scheme), len(value)) > MAX_TOKEN_CHARS:
-        return ""
     match scheme.lower().rstrip(":"):
         case "bearer" | "token":
             return value

@@ -68,6 +68,8 @@ class Grant:
     is_admin: bool = False
     # None: no limit.
     rate_limit: RateLimit | None = None
+    # When its token expires, in seconds since the epoch; None: never.
+    expires_s: float | None = None
 
     def allows(self, right: Right, service: str) -> bool:
         """Return True if it permits this for a service; ``EVERY`` stands for all."""

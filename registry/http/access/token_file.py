@@ -11,6 +11,13 @@
     certificate = "spiffe://example.com/ops"  # instead: a name in its certificate
     admin = true
 
+    [[token]]
+    name = "services"
+    service_account = "shop/*"                # instead: see `accounts.py`
+    register = ["{name}"]
+
+The ``*.toml`` files of a folder count as one file.
+
 ``per_second = 100`` limits the requests that each replica takes from this client. A
 client that may discover a service may also report calls to it, unless there is a
 ``report``.
@@ -22,14 +29,17 @@ them, too: backup jobs that were set up with an earlier version have such a toke
 import hashlib
 import re
 import secrets
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from typing import TypeVar
 
 import msgspec
 
 from registry.catalog.limits import NAME_PATTERN
+from registry.http.access import accounts
+from registry.http.access.accounts import KUBERNETES, Account, AccountEntry, Issuer
 from registry.http.access.grants import EVERY, PER_SERVICE, Grant, RateLimit, Right
 from registry.texts.redaction import HIDDEN, redact
 from registry.texts.spelling import Names
@@ -37,7 +47,10 @@ from registry.texts.text_files import decode, parse_toml
 
 MAX_HOLDERS = 10_000
 MAX_PER_SECOND = 1_000_000
+MAX_ISSUERS = 32
+# Of a file, or of all files in a folder.
 MAX_FILE_BYTES = 8 * 1024 * 1024
+MAX_FILES = 100
 # An error shows at most this many mistakes of a file.
 MAX_SHOWN = 20
 TOKEN_BYTES = 32
@@ -53,10 +66,10 @@ _DIGEST_OF_NOTHING = hashlib.sha256().hexdigest()
 _PATTERN = re.compile(rf"{NAME_PATTERN}\*?|\*")
 # The prefix that OpenSSL prints in front of a name.
 _KIND = re.compile(r"^(DNS|URI):\s*", re.IGNORECASE)
-# The start of each entry.
-_EACH = re.compile(r"^(?=[ \t]*\[\[[ \t]*token[ \t]*\]\])", re.MULTILINE)
+# The start of each table, with its kind.
+_EACH = re.compile(r"^(?=[ \t]*\[\[[ \t]*(token|issuer)[ \t]*\]\])", re.MULTILINE)
 _NAME = re.compile(r"[^\x00-\x1f\x7f\"\\]{1,100}")
-_ONE_BRACKET = re.compile(r"^[ \t]*\[[ \t]*token[ \t]*\]", re.MULTILINE)
+_ONE_BRACKET = re.compile(r"^[ \t]*\[[ \t]*(token|issuer)[ \t]*\]", re.MULTILINE)
 _FIELD = re.compile(r"`\$\.(\w+)")
 _EXAMPLES = {
     "admin": "true",
@@ -65,6 +78,9 @@ _EXAMPLES = {
     "name": '"billing"',
     "sha256": '"2cf24dba5fb0…"',
     "certificate": '"spiffe://example.com/ops"',
+    "service_account": '"NAMESPACE/NAME"',
+    "subject": '"repo:example/shop:*"',
+    "issuer": '"NAME"',
 }
 
 
@@ -72,6 +88,9 @@ class _TokenEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     name: str
     sha256: str = ""
     certificate: str = ""
+    service_account: tuple[str, ...] = ()
+    subject: tuple[str, ...] = ()
+    issuer: str = ""
     register: tuple[str, ...] = ()
     discover: tuple[str, ...] = ()
     report: tuple[str, ...] | None = None
@@ -80,8 +99,23 @@ class _TokenEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     admin: bool = False
     per_second: float | None = None
 
+    @property
+    def accounts(self) -> tuple[str, ...]:
+        return self.service_account or self.subject
 
-_FIELDS = Names(_TokenEntry.__struct_fields__)
+    @property
+    def is_for_strangers(self) -> bool:
+        """True if it matches namespaces that it does not name, or every subject."""
+        namespaces = (each.partition("/")[0] for each in self.service_account)
+        is_for_all = any(not each.strip(EVERY) for each in self.subject)
+        return is_for_all or any(EVERY in namespace for namespace in namespaces)
+
+
+_Table = TypeVar("_Table", _TokenEntry, Issuer)
+_FIELDS = {
+    _TokenEntry: Names(_TokenEntry.__struct_fields__),
+    Issuer: Names(Issuer.__struct_fields__),
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,14 +128,18 @@ class Tokens:
     by_certificate: Mapping[str, Grant]
     # If False, every client that may discover all services gets snapshots.
     has_backup_entry: bool
+    by_account: tuple[AccountEntry, ...] = ()
+    # Only those that an entry needs.
+    issuers: tuple[Issuer, ...] = ()
 
     def __len__(self) -> int:
-        return len(self.by_digest) + len(self.by_certificate)
+        return len(self.by_digest) + len(self.by_certificate) + len(self.by_account)
 
     @property
     def grants(self) -> list[Grant]:
         """What each client may do."""
-        return [*self.by_digest.values(), *self.by_certificate.values()]
+        of_accounts = (entry.grant for entry in self.by_account)
+        return [*self.by_digest.values(), *self.by_certificate.values(), *of_accounts]
 
     def of_token(self, token: str) -> Grant | None:
         """Return what a token permits; None: it is unknown.
@@ -127,107 +165,152 @@ def certificate_name(text: str) -> str:
     return text if "://" in text else text.lower().rstrip(".")
 
 
+class _Document:
+    """The tables of one file as they are written, and the mistakes found in them."""
+
+    def __init__(self, text: str, prefix: str = "") -> None:
+        """``prefix`` goes before each mistake. Raises ValueError."""
+        self._text, self._prefix = text, prefix
+        try:
+            self.tables = _tables(text)
+        except ValueError as error:
+            raise ValueError(f"{prefix}{error}") from None
+        self.mistakes: list[tuple[str, int, str]] = []
+
+    def each(self, kind: str, struct: type[_Table]) -> Iterator[tuple[int, _Table]]:
+        """Yield the tables that have the right fields, with their numbers."""
+        for number, fields in enumerate(self.tables[kind], 1):
+            try:
+                yield number, _convert(fields, struct)
+            except ValueError as error:
+                self.mistakes.append((kind, number, str(error)))
+
+    def shown(self, kind: str, number: int, mistake: str) -> str:
+        """Put the line, number and name of its table before a mistake."""
+        text, listed, line = self._text, self.tables[kind], ""
+        starts = [found.start() for found in _EACH.finditer(text) if found[1] == kind]
+        if len(starts) == len(listed):  # Else they are written in another way.
+            line = f"line {text.count(chr(10), 0, starts[number - 1]) + 1}: "
+        unnamed = KUBERNETES if kind == "issuer" else ""
+        name = str(listed[number - 1].get("name", unnamed))[:100]
+        return f"{self._prefix}{line}{kind} {number} ({name!r}) {mistake}"
+
+
 def read(text: str) -> Tokens:
     """Parse the file. Raises ValueError with one argument per mistake."""
-    listed = _listed(text)
-    if len(listed) > MAX_HOLDERS:
-        raise ValueError(f"there may be at most {MAX_HOLDERS} tokens")
-    mistakes: list[tuple[int, str]] = []
-    by_digest: dict[bytes, _TokenEntry] = {}
+    return _read([_Document(text)])
+
+
+def _read(documents: Sequence[_Document]) -> Tokens:
+    for kind, most in (("token", MAX_HOLDERS), ("issuer", MAX_ISSUERS)):
+        if sum(len(document.tables[kind]) for document in documents) > most:
+            raise ValueError(f"there may be at most {most} {kind}s")
+    issuers = _issuers(documents)
+    entries: list[_TokenEntry] = []
+    taken: set[tuple[str, str]] = set()
+    for document in documents:
+        for number, entry in document.each("token", _TokenEntry):
+            found = [*_mistakes(entry), *_account_mistakes(entry, issuers)]
+            if (entry.sha256, entry.certificate) in taken:
+                found.append("has the same sha256 or certificate as an earlier one")
+            if not found and not entry.accounts:
+                taken.add((entry.sha256, entry.certificate))
+            document.mistakes += [("token", number, each) for each in found]
+            entries.append(entry)
+    if mistakes := [(d, mistake) for d in documents for mistake in d.mistakes]:
+        shown = [document.shown(*mistake) for document, mistake in mistakes[:MAX_SHOWN]]
+        if len(mistakes) > MAX_SHOWN:
+            shown.append(f"and {len(mistakes) - MAX_SHOWN} more mistakes")
+        raise ValueError(*shown)
+    return _tokens(entries, issuers)
+
+
+def _issuers(documents: Sequence[_Document]) -> dict[str, Issuer]:
+    issuers: dict[str, Issuer] = {}
+    for document in documents:
+        for number, issuer in document.each("issuer", Issuer):
+            found = list(issuer.mistakes())
+            if issuers.setdefault(issuer.name, issuer) is not issuer:
+                found.append("has the same name as an earlier one")
+            document.mistakes += [("issuer", number, each) for each in found]
+    return {KUBERNETES: Issuer()} | issuers
+
+
+def _tokens(entries: Sequence[_TokenEntry], issuers: Mapping[str, Issuer]) -> Tokens:
     by_certificate: dict[str, _TokenEntry] = {}
-    certificates: set[str] = set()
-    for number, fields in enumerate(listed, 1):
-        try:
-            entry = _entry(fields)
-        except ValueError as error:
-            mistakes.append((number, str(error)))
-            continue
-        found = _mistakes(entry)
-        digest = b"" if found else bytes.fromhex(entry.sha256)
-        written = entry.certificate
-        certificate = certificate_name(written)
-        if digest in by_digest or written in certificates:
-            found.append("has the same sha256 or certificate as an earlier one")
-        if found:
-            mistakes += [(number, each) for each in found]
-        elif digest:
-            by_digest[digest] = entry
-        else:
-            certificates.add(written)
-            # Version 0.1.0 took several spellings of a name, and the usual spelling
-            # won.
-            if written == certificate or certificate not in by_certificate:
-                by_certificate[certificate] = entry
-    if mistakes:
-        raise ValueError(*_shown(mistakes, listed, text))
-    has_backup = any(e.backup for e in (*by_digest.values(), *by_certificate.values()))
+    for entry in (entry for entry in entries if entry.certificate):
+        name = certificate_name(entry.certificate)
+        # Version 0.1.0 took several spellings of a name, and the usual spelling won.
+        if name == entry.certificate or name not in by_certificate:
+            by_certificate[name] = entry
+    others = [entry for entry in entries if not entry.certificate]
+    has_backup = any(entry.backup for entry in (*others, *by_certificate.values()))
     grant = partial(_grant, has_backup_entry=has_backup)
+    by_account = tuple(
+        AccountEntry(
+            entry.issuer or KUBERNETES,
+            bool(entry.service_account),
+            entry.accounts,
+            accounts.compiled(entry.accounts),
+            grant(entry),
+        )
+        for entry in others
+        if entry.accounts
+    )
     return Tokens(
-        {key: grant(entry) for key, entry in by_digest.items()},
-        {key: grant(entry) for key, entry in by_certificate.items()},
+        {bytes.fromhex(entry.sha256): grant(entry) for entry in others if entry.sha256},
+        {name: grant(entry) for name, entry in by_certificate.items()},
         has_backup,
+        by_account,
+        tuple(dict.fromkeys(issuers[entry.issuer] for entry in by_account)),
     )
 
 
-def _listed(text: str) -> list[dict[str, object]]:
-    """Return the entries as they are written. Raises ValueError."""
+def _tables(text: str) -> dict[str, list[dict[str, object]]]:
+    """Return the tables as they are written, by kind. Raises ValueError."""
     if alone := _ONE_BRACKET.search(text):
         line = text.count("\n", 0, alone.start()) + 1
-        raise ValueError(f"line {line}: write [[token]], with two brackets")
-    document = parse_toml(text)
-    for name in document:
-        if name != "token":
-            raise ValueError(f"has {name!r}, but each token begins with [[token]]")
-    listed = document.get("token", [])
-    if not isinstance(listed, list) or not all(isinstance(e, dict) for e in listed):
-        raise ValueError("each token begins with [[token]]")
-    return listed
+        raise ValueError(f"line {line}: write [[{alone[1]}]], with two brackets")
+    tables: dict[str, list[dict[str, object]]] = {"token": [], "issuer": []}
+    for kind, listed in parse_toml(text).items():
+        if kind not in tables:
+            raise ValueError(f"has {kind!r}, but each token begins with [[token]]")
+        if not isinstance(listed, list) or not all(isinstance(e, dict) for e in listed):
+            raise ValueError(f"each {kind} begins with [[{kind}]]")
+        tables[kind] = listed
+    return tables
 
 
-def _entry(written: Mapping[str, object]) -> _TokenEntry:
-    """Return the entry that was meant. Raises ValueError."""
+def _convert(written: Mapping[str, object], struct: type[_Table]) -> _Table:
+    """Return the table that was meant. Raises ValueError."""
     fields: dict[str, object] = {}
     for name, value in written.items():
-        meant = _FIELDS.meant(name)
+        meant = _FIELDS[struct].meant(name)
         if meant is None:
-            near = _FIELDS.nearest(name)
+            near = _FIELDS[struct].nearest(name)
             hint = f": did you mean {near}?" if near else ""
             raise ValueError(f"has an unknown field {name!r}{hint}")
         if meant in fields:
             raise ValueError(f"has {meant} twice")
-        if meant in PER_SERVICE and isinstance(value, str):
+        if meant == "subject" and isinstance(value, str):
+            value = [value]
+        if meant in (*PER_SERVICE, "service_account") and isinstance(value, str):
             value = [part for part in re.split(r"[,\s]+", value) if part]
         if meant == "sha256" and isinstance(value, str):
             digests = _DIGEST_SOMEWHERE.findall(value)
             value = digests[0].lower() if len(digests) == 1 else value
         fields[meant] = value
-    if "name" not in fields:
+    is_token = struct is _TokenEntry
+    if is_token and "name" not in fields:
         raise ValueError("needs a name, for the log")
     try:
         # Not strict: "true" and "100" in quotes are clear, too.
-        return msgspec.convert(fields, _TokenEntry, strict=False)
+        return msgspec.convert(fields, struct, strict=False)
     except msgspec.ValidationError as error:
         found = _FIELD.search(str(error))
         name = found[1] if found else "name"
-        example = _EXAMPLES.get(name, '["billing", "shop"]')
+        example = _EXAMPLES.get(name, '["billing", "shop"]' if is_token else '"…"')
         raise ValueError(f"has a wrong {name}: write {name} = {example}") from None
-
-
-def _shown(
-    mistakes: list[tuple[int, str]], listed: list[dict[str, object]], text: str
-) -> list[str]:
-    """Put the line, number and name of its entry before each mistake."""
-    starts = [found.start() for found in _EACH.finditer(text)]
-    shown = []
-    for number, mistake in mistakes[:MAX_SHOWN]:
-        line = ""
-        if len(starts) == len(listed):  # Else they are written in another way.
-            line = f"line {text.count(chr(10), 0, starts[number - 1]) + 1}: "
-        name = str(listed[number - 1].get("name", ""))[:100]
-        shown.append(f"{line}token {number} ({name!r}) {mistake}")
-    if len(mistakes) > MAX_SHOWN:
-        shown.append(f"and {len(mistakes) - MAX_SHOWN} more mistakes")
-    return shown
 
 
 def entry(
@@ -263,10 +346,8 @@ def without(text: str, name: str) -> str:
 
     Raises ValueError if there is no such entry.
     """
-    parts = _EACH.split(text)
-    kept = [
-        part for part in parts if all(_entry(one).name != name for one in _listed(part))
-    ]
+    parts = _EACH.split(text)[::2]  # The kinds stand between them.
+    kept = [part for part in parts if name not in names_in(part)]
     if len(kept) == len(parts):
         raise ValueError(f"there is no token with the name {name!r}")
     rest = "".join(kept)
@@ -274,6 +355,11 @@ def without(text: str, name: str) -> str:
     return (
         rest if rest.strip() else "# There are no tokens: every request is refused.\n"
     )
+
+
+def names_in(text: str) -> set[str]:
+    """Return the names of the entries in a valid file."""
+    return {_convert(fields, _TokenEntry).name for fields in _tables(text)["token"]}
 
 
 def mint() -> tuple[str, str]:
@@ -290,8 +376,8 @@ def _mistakes(of: _TokenEntry) -> list[str]:
     found: list[str] = []
     if _NAME.fullmatch(of.name) is None:
         found.append("needs a name of 1 to 100 characters, for the log")
-    if bool(of.sha256) == bool(of.certificate):
-        found.append("needs either sha256 or certificate")
+    if sum(map(bool, (of.sha256, of.certificate, of.service_account, of.subject))) != 1:
+        found.append("needs either sha256 or certificate or service_account or subject")
     elif of.sha256.startswith(TOKEN_PREFIX):
         found.append(
             "has the token itself as its sha256: anyone who read this file can use it,"
@@ -305,15 +391,56 @@ def _mistakes(of: _TokenEntry) -> list[str]:
         found.append(f"needs a per_second above 0 and up to {MAX_PER_SECOND}, or none")
     for right in PER_SERVICE:
         for pattern in getattr(of, right) or ():
-            if _PATTERN.fullmatch(pattern) is None:
+            name = Account("a", "a").fill_in(pattern) if of.service_account else pattern
+            if _PATTERN.fullmatch(name) is None:
                 rule = f"use the name of a service, or the start of one and {EVERY}"
+                if "{" in name:
+                    rule += "; with service_account also {name} and {namespace}"
                 found.append(f"has {right} = {pattern!r}: {rule}")
     return found
 
 
+def _account_mistakes(of: _TokenEntry, issuers: Mapping[str, Issuer]) -> Iterator[str]:
+    if of.issuer and not of.accounts:
+        yield "has an issuer, which is only for service_account and subject"
+    elif (of.issuer or of.subject) and of.issuer not in issuers:
+        yield 'needs issuer = "NAME", with the name of an [[issuer]]'
+    for pattern in of.service_account:
+        if not accounts.ACCOUNT_PATTERN.fullmatch(pattern):
+            yield (
+                f"has service_account = {pattern!r}: write NAMESPACE/NAME in lower"
+                f" case; both may contain {EVERY}"
+            )
+    if any(subject.startswith(accounts.ACCOUNT_PREFIX) for subject in of.subject):
+        yield 'names a ServiceAccount: write service_account = "NAMESPACE/NAME"'
+    if not of.is_for_strangers:
+        return
+    who, advice = "every subject", "name the subjects"
+    if of.service_account:
+        who = "accounts of namespaces that it does not name"
+        advice = f'list the namespaces without {EVERY}, as in ["shop/*", "billing/*"]'
+    for right in (Right.ADMIN, Right.BACKUP):
+        if getattr(of, right):
+            yield f"gives {right} to {who}: {advice}"
+    if of.service_account:
+        advice += (
+            ', or set {namespace} apart by a dot, as in "{name}.{namespace}" or'
+            ' "{namespace}.*" (a dash can be part of a namespace)'
+        )
+    for right in (Right.REGISTER, Right.POLICY):
+        for pattern in getattr(of, right):
+            if not accounts.is_confined(pattern):
+                yield (
+                    f"gives {right} = {pattern!r} to {who}, so one of them could take"
+                    f" the calls of another: {advice}"
+                )
+
+
 def _grant(of: _TokenEntry, *, has_backup_entry: bool) -> Grant:
-    may_back_up = of.backup if has_backup_entry else EVERY in of.discover
+    may_back_up = of.backup if has_backup_entry or of.accounts else EVERY in of.discover
     report = of.discover if of.report is None else of.report
+    if of.report is None and of.is_for_strangers:  # Reports can open breakers.
+        report = tuple(filter(accounts.is_confined, report))
     services = {
         Right.REGISTER: of.register,
         Right.DISCOVER: of.discover,
@@ -325,27 +452,52 @@ def _grant(of: _TokenEntry, *, has_backup_entry: bool) -> Grant:
     return Grant(of.name, services, is_admin=of.admin, rate_limit=rate_limit)
 
 
-def read_tokens(file: Path) -> Tokens:
-    """Read a file of tokens. Raises ValueError with all mistakes in its text."""
-    return read_file(file)[1]
+def files_in(folder: Path) -> list[Path]:
+    """Return the files of tokens in a folder. Raises OSError.
+
+    Kubernetes and editors keep their own files under names that begin with a dot.
+    """
+    files = (file for file in folder.iterdir() if file.suffix == ".toml")
+    return sorted(file for file in files if not file.name.startswith("."))
 
 
-def read_file(file: Path) -> tuple[str, Tokens]:
-    """Return the text of a file, too. Raises ValueError like ``read_tokens``."""
+def read_tokens(path: Path) -> Tokens:
+    """Read a file or folder. Raises ValueError with all mistakes in its text."""
+    return read_files(path)[1]
+
+
+def read_files(path: Path) -> tuple[dict[Path, str], Tokens]:
+    """Return the text of each file, too. Raises ValueError like ``read_tokens``."""
+    texts: dict[Path, str] = {}
+    documents, left_bytes, file = [], MAX_FILE_BYTES, path
     try:
-        with file.open("rb") as source:
-            content = source.read(MAX_FILE_BYTES + 1)
-        if len(content) > MAX_FILE_BYTES:
-            raise ValueError(f"is larger than {MAX_FILE_BYTES} bytes")
-        if not content.strip():  # A full disk leaves such a file: keep the tokens.
+        files = files_in(path) if path.is_dir() else [path]
+        if not 0 < len(files) <= MAX_FILES:
             raise ValueError(
-                "is empty; to refuse every request, write a comment into it"
+                f"is a directory with {len(files)} files *.toml, not 1 to {MAX_FILES}"
             )
-        text = decode(content)
-        return text, read(text)
+        for file in files:
+            with file.open("rb") as source:
+                content = source.read(left_bytes + 1)
+            if (left_bytes := left_bytes - len(content)) < 0:
+                raise ValueError(f"is larger than {MAX_FILE_BYTES} bytes")
+            prefix = "" if file == path else f"{file.name}: "
+            texts[file] = _text(content, prefix)
+            documents.append(_Document(texts[file], prefix))
+        return texts, _read(documents)
     except OSError as error:
         raise ValueError(f"{file} cannot be read: {error.strerror}") from error
     except ValueError as error:
         reasons = redact("; ".join(map(str, error.args)))
         reasons = _DIGEST_SOMEWHERE.sub(HIDDEN, reasons)
-        raise ValueError(f"{file}: {reasons}") from None
+        raise ValueError(f"{path}: {reasons}") from None
+
+
+def _text(content: bytes, prefix: str) -> str:
+    if not content.strip():  # A full disk leaves such a file: keep the tokens.
+        purpose = "if it has no entries" if prefix else "to refuse every request"
+        raise ValueError(f"{prefix}is empty; {purpose}, write a comment into it")
+    try:
+        return decode(content)
+    except ValueError as error:
+        raise ValueError(f"{prefix}{error}") from None

@@ -14,7 +14,7 @@ from time import perf_counter, time
 import msgspec
 
 from registry.cache import Cache
-from registry.http.access.grants import RateLimit
+from registry.http.access.grants import Grant, RateLimit
 from registry.http.answers import Headers, Source, is_unchanged, without_type
 from registry.http.connections.turn_queue import TurnQueue
 from registry.http.context import ServerContext
@@ -53,6 +53,7 @@ class _Read(msgspec.Struct, gc=False):
     answer: _Answer
     route: FastRoute
     rate_limit: RateLimit | None
+    expires_s: float | None
     # The latencies leave out blocking queries.
     is_timed: bool
 
@@ -83,7 +84,7 @@ class CachedAnswers:
         identity: str,
         route: FastRoute,
         source: Source,
-        rate_limit: RateLimit | None,
+        grant: Grant | None,
         is_timed: bool,
     ) -> None:
         """Answer a read here from now on. The present tokens must have permitted it.
@@ -98,7 +99,10 @@ class CachedAnswers:
             answer = _Answer(source, TARGET_COST * len(sent.target))
             self._answers.put(source.key, answer, answer.source_bytes)
         key = (sent.target, sent.head.variant, identity)
-        read = _Read(answer, route, rate_limit, is_timed)
+        if grant is None:
+            read = _Read(answer, route, None, None, is_timed)
+        else:
+            read = _Read(answer, route, grant.rate_limit, grant.expires_s, is_timed)
         self._reads.put(key, read, sum(map(len, key)))
 
     def answer(
@@ -118,6 +122,8 @@ class CachedAnswers:
             data = self.answer(sent, identity, now_s, is_new)
             read.route.hit_s = perf_counter() - began_s
             return data
+        if read.expires_s is not None and self._gate.wall_s() >= read.expires_s:
+            return None
         answer, limit = read.answer, read.rate_limit if is_new else None
         source = answer.source
         if source is None or self._period is None:

@@ -146,8 +146,7 @@ class FastPath:
                 fast.latencies.observe(perf_counter() - began_s)
             if answer.source is not None and tokens is self.gate.tokens:
                 grant, identity = judged_grant(request), connection.identity
-                limit = None if grant is None else grant.rate_limit
-                self.cached.learn(sent, identity, fast, answer.source, limit, is_timed)
+                self.cached.learn(sent, identity, fast, answer.source, grant, is_timed)
             status, body = answer.status, answer.body
             fast.statuses[status] += 1
             if isinstance(body, bytes) and len(body) < SENT_BYTES:

@@ -11,7 +11,7 @@ from dataclasses import replace
 
 from aiohttp import web
 
-from registry.errors import NotFound, NotOffered, Unauthenticated
+from registry.errors import KeysMissing, NotFound, NotOffered, Unauthenticated
 from registry.http.access.rules import OPEN
 from registry.http.answers import Answer, Held
 from registry.http.connections.request_queue import Priority
@@ -97,7 +97,7 @@ class MissingFeatures:
             return None
         try:
             grant_of(request, context.gate, conventions.authorization(request))
-        except Unauthenticated:
+        except (Unauthenticated, KeysMissing):
             until_s = context.clock.now_s() + min(blocking.wait_s, STRANGERS_WAIT_S)
             await context.watch.wait("/", sys.maxsize, deadline_s=until_s)
             return None

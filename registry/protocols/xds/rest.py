@@ -14,7 +14,7 @@ from registry.http.access.grants import EVERY, Right
 from registry.http.access.rules import Rule
 from registry.http.answers import AGE_HEADER, pieces_response
 from registry.http.connections.request_queue import Priority
-from registry.http.guard import judged_grant, permit
+from registry.http.guard import grant_of, judged_grant, permit
 from registry.http.mounts import Mount, Route
 from registry.http.problems import error_response
 from registry.http.request import Request
@@ -90,7 +90,9 @@ class RestDiscovery:
         self._answers.wake_all()
 
     async def _discover(self, kind: Kind, request: web.Request) -> web.Response:
-        until_s = self._context.clock.now_s() + _held_s(request)
+        gate = self._context.gate
+        held_s = gate.longest_wait_s(judged_grant(request), _held_s(request))
+        until_s = self._context.clock.now_s() + held_s
         host = request.headers.get("Host", "")
         body = await self._context.read_large_body(request, MAX_BODY_BYTES, _TOO_LARGE)
         asked = rest_requests.read(body, kind, host)
@@ -111,6 +113,8 @@ class RestDiscovery:
             if kind is Kind.ROUTE and asked.version:
                 await self._let_clusters_go_first(request, answer, until_s)
             headers = await self._reach()
+            if WAS_HELD in request:  # Its token may have become invalid meanwhile.
+                grant_of(request, gate, request.headers.get("Authorization"))
             if answer.version in (asked.version, unwanted):
                 return web.Response(status=304, headers=headers)
             if self._is_behind(asked):

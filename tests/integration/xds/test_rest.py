@@ -1,6 +1,7 @@
 """Requests as Envoy sends them."""
 
 import asyncio
+import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from random import Random
@@ -17,6 +18,7 @@ from registry.protocols.xds.rejections import Rejections
 from registry.protocols.xds.resource_cache import ResourceCache
 from registry.protocols.xds.resources import ALL_ROUTES
 from tests.support.api.harness import Answer, Harness
+from tests.support.api.issuer import CLUSTER, LIFE_S, trusting
 from tests.support.api.protocols import running_protocol
 from tests.support.api.tokens import by, gate_of
 
@@ -315,3 +317,19 @@ async def test_held_requests_end_when_the_replica_stops() -> None:
         await envoy.api.server.stop()
 
         assert (await held).status == 304
+
+
+async def test_held_request_does_not_outlast_its_signed_token() -> None:
+    gate, expires_s = trusting(), time.time() + LIFE_S
+    async with running_protocol(RestOnly, gate=gate, has_open_metrics=True) as api:
+        envoy = Envoy(api)
+        envoy.headers = {"Authorization": f"Bearer {CLUSTER.token(exp=expires_s)}"}
+        version, held = (
+            await envoy.version("clusters"),
+            await envoy.watching("clusters"),
+        )
+        gate.wall_s = lambda: expires_s - 0.05
+        late = await envoy.ask("clusters", ms=300_000, version_info=version)
+        gate.wall_s = lambda: expires_s
+        await api.cases.register("shop")
+        assert (late.status, (await held).status) == (304, 401)

@@ -5,7 +5,7 @@ kind of error; whatever else is raised is a finding.
 """
 
 import hashlib
-from base64 import b64encode
+from base64 import b64encode, urlsafe_b64encode
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
@@ -26,7 +26,7 @@ from registry.catalog.commands import UnknownCommandError, decode
 from registry.catalog.machine import CatalogMachine
 from registry.config.load import load
 from registry.config.settings import ConfigMistakes
-from registry.errors import RegistryError, Unauthenticated
+from registry.errors import KeysMissing, RegistryError, Unauthenticated
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
 from registry.http.access.grants import Right
@@ -45,6 +45,7 @@ from tests.programs.fuzz import (
     fast_path,
     http,
 )
+from tests.support.api import issuer
 from tests.support.simulation.files import SimFiles
 
 FORMATS = FOLDER.parent
@@ -82,6 +83,14 @@ def _configuration(file: Path, content: bytes) -> None:
 def _tokens(content: bytes) -> None:
     # Its reader gets text: what is none was refused before.
     token_file.read(content.decode(errors="replace"))
+
+
+def _signed_token(content: bytes) -> None:
+    """Take the header, the claims and the signature from three lines."""
+    parts = (urlsafe_b64encode(line).rstrip(b"=") for line in content.split(b"\n"))
+    with suppress(Unauthenticated, KeysMissing):
+        issuer.admit(issuer.trusting(), b".".join(parts).decode())
+        raise AssertionError("a token without a valid signature was admitted")
 
 
 def _authorization(header: bytes) -> None:
@@ -202,9 +211,22 @@ TARGETS: dict[str, Target] = {
         (RegistryError,),
     ),
     "tokens": Target(
-        (_TOKEN.encode(),),
+        (
+            _TOKEN.encode(),
+            b'[[token]]\nname="a"\nservice_account=["*/*","a/b*"]\nper_second=1\n'
+            b'register=["{name}.{namespace}"]\n[[issuer]]\naudience="b"\n',
+            b'[[issuer]]\nname="ci"\nurl="https://ci.invalid"\nkeys_file="/k"\n'
+            b'[[token]]\nname="a"\nissuer="ci"\nsubject="repo:[a]/*"\npolicy="*"\n',
+        ),
         _tokens,
         (ValueError,),
+    ),
+    "signed-token": Target(
+        (
+            b'{"alg":"ES256","kid":"first"}\n{"iss":"https://cluster.invalid","sub":"a",'
+            b'"aud":["service-registry"],"exp":99999999999,"nbf":1}\n' + b"s" * 64,
+        ),
+        _signed_token,
     ),
     "authorization": Target(
         (b"Bearer secret", b"Basic " + b64encode(b"any:secret")),

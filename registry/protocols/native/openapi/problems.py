@@ -17,6 +17,7 @@ from registry.errors import (
     InternalRefusal,
     InvalidField,
     InvalidJson,
+    KeysMissing,
     LocalOnly,
     MalformedRequest,
     MethodNotAllowed,
@@ -84,7 +85,13 @@ def of_access(method: str, path: str) -> Problems:
     rule = RULES[f"{method} {path}"]
     if rule is OPEN:
         return ()
-    needed: Problems = (TokenRequired, UnknownToken, NotPermitted, TooManyRequests)
+    needed: Problems = (
+        TokenRequired,
+        UnknownToken,
+        KeysMissing,
+        NotPermitted,
+        TooManyRequests,
+    )
     if method != "GET":
         needed += (SentByPage,)
     return (*needed, LocalOnly) if rule.is_local else needed

@@ -7,7 +7,7 @@ from typing import Protocol
 
 from registry.protocols.native.stream.event_text import Block
 
-# Its lifetime is over, so that clients spread over the replicas again.
+# Its lifetime is over, so that clients spread over the replicas and renew their tokens.
 EXPIRED = "expired"
 # This replica stops.
 STOPPING = "stopping"

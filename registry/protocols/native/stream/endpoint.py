@@ -16,7 +16,7 @@ from registry.http.access.gate import Gate, demand
 from registry.http.access.grants import Right
 from registry.http.access.token_file import Tokens
 from registry.http.answers import NODE_HEADER
-from registry.http.guard import grant_of
+from registry.http.guard import grant_of, judged_grant
 from registry.http.problems import unexpected
 from registry.http.warnings import header_of, warnings_of
 from registry.protocols.frontend import Context
@@ -129,7 +129,9 @@ class EventsApi(Endpoints):
             with suppress(ConnectionError):  # The client has gone; ``lost`` has run.
                 await response.prepare(request)
             stream.write(retry(uniform(*RETRY_MS)))
-            lifetime_s = LIFETIME_S * uniform(1 - SPREAD, 1 + SPREAD)
+            lifetime_s = self._context.gate.longest_wait_s(
+                judged_grant(request), LIFETIME_S * uniform(1 - SPREAD, 1 + SPREAD)
+            )
             async with stream.lasting(lifetime_s):
                 try:
                     stream.end(await self._feed.follow(stream, reset))

@@ -144,7 +144,10 @@ class Access:
 
     @property
     def is_outdated(self) -> bool:
-        """True if the file of tokens was read again since ``admit``."""
+        """True if the token has expired, or tokens or keys changed, since ``admit``."""
+        expires_s = None if self._grant is None else self._grant.expires_s
+        if expires_s is not None and self._gate.wall_s() >= expires_s:
+            return True
         return self._gate.tokens is not self._tokens
 
     def admit(self) -> bool:
@@ -153,7 +156,7 @@ class Access:
         try:
             self._grant = self._gate.admit(self._caller, self._authorization or None)
         except RegistryError as error:
-            self._refuse(error.code)
+            self._refuse(error.code, client=error.client)
             raise
         return _rights(former) != _rights(self._grant)
 
@@ -176,8 +179,8 @@ class Access:
         """Note that the client has asked for a service that it may not discover."""
         self._refuse(NotPermitted.code, service)
 
-    def _refuse(self, code: str, service: str = "") -> None:
-        client = "" if self._grant is None else self._grant.name
+    def _refuse(self, code: str, service: str = "", client: str = "") -> None:
+        client = client if self._grant is None else self._grant.name
         self._audit.refused_call(
             self._caller.address, self._method, client, code, service
         )

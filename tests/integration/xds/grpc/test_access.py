@@ -2,6 +2,7 @@
 
 import asyncio
 import ssl
+import time
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +17,7 @@ from registry.protocols.xds.resources import ALL_ROUTES, Kind
 from tests.integration.links.certificates import Authority
 from tests.integration.xds.grpc.serving import Served, serving
 from tests.support.api.harness import LOOPBACK
+from tests.support.api.issuer import CLUSTER, LIFE_S, trusting
 from tests.support.api.tokens import ENTRIES, TOKENS, by, gate_of
 from tests.support.xds_client import OPTIONS, XdsStream, clusters_of, ports_of
 
@@ -71,6 +73,16 @@ async def test_narrowed_token_loses_services_and_removed_one_its_stream() -> Non
         gate.tokens = token_file.read(ENTRIES["guest"] % TOKENS["shop"][1])
         assert clusters_of(await stream.take()) == ["cafe"]
         gate.tokens = gate_of("ops").tokens
+        assert (await stream.end())[0] == "UNAUTHENTICATED"
+
+
+async def test_stream_ends_when_its_signed_token_expires() -> None:
+    gate = trusting()
+    async with serving(gate=gate) as xds:
+        stream = xds.stream(headers={"Authorization": f"Bearer {CLUSTER.token()}"})
+        await stream.ask(Kind.CLUSTER)
+        await stream.take()
+        gate.wall_s = lambda: time.time() + LIFE_S
         assert (await stream.end())[0] == "UNAUTHENTICATED"
 
 

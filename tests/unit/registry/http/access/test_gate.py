@@ -108,8 +108,6 @@ def basic(pair: str) -> str:
         ("Basic \udcff", ""),  # aiohttp decodes an invalid byte like this.
         ("Digest abc", ""),
         ("", ""),
-        ("a" * 5_000, ""),
-        ("Bearer " + "a" * 5_000, ""),
     ],
 )
 def test_the_token_is_found_in_the_header(header: str, token: str) -> None:

@@ -4,7 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from registry.http.access.grants import RateLimit
+from registry.http.access.grants import Grant, RateLimit
 from registry.http.answers import Reply, Source
 from registry.http.fast import cached_answers
 from registry.http.fast.encoding import Encoder
@@ -36,10 +36,10 @@ class Reader:
         self.rendered += 1
         return Reply(body=b"x" * (10_000 // self.version))
 
-    def learn(self, target="/a", key="", limit=None):
+    def learn(self, target="/a", key="", grant=None):
         source = Source(key, lambda: self.version, self.render)
         self.cached.learn(
-            Parser(()).parse(get(target)), "", self.route, source, limit, True
+            Parser(()).parse(get(target)), "", self.route, source, grant, True
         )
 
     def ask(self, target="/a"):
@@ -63,7 +63,7 @@ async def test_one_rendering_answers_all_reads_of_a_version_and_second():
 
 async def test_a_read_that_is_left_to_its_handler_is_not_counted_twice():
     reader = Reader()
-    reader.learn(limit=RateLimit(2))
+    reader.learn(grant=Grant("", {}, rate_limit=RateLimit(2)))
     reader.version = 0  # Rendering fails.
     assert reader.ask() is None
     reader.version = 1

@@ -1,0 +1,264 @@
+"""Checks signed tokens (JWTs), such as those of Kubernetes' ServiceAccounts.
+
+    token --iss, kid--> a key --signature, aud, exp--> account --entries--> grant
+
+Nothing here waits: `registry/node/issuer_keys.py` fetches the keys in the background.
+A login is stored only in this replica's memory.
+"""
+
+import asyncio
+import hashlib
+from collections import defaultdict
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from typing import Annotated, Any, NamedTuple
+
+import jwt
+import msgspec
+
+from registry.cache import Cache
+from registry.errors import KeysMissing, UnknownToken
+from registry.http.access.accounts import KUBERNETES, Account, Issuer, KeySource, joined
+from registry.http.access.grants import Grant
+from registry.http.access.token_file import Tokens
+
+ALGORITHMS = (
+    "RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512",
+    "EdDSA",
+)  # fmt: skip
+MIN_RSA_BITS = 2048
+# The issuer's clock may be ahead by this much. The expiry has no such allowance.
+CLOCK_SKEW_S = 60
+# So many tokens are remembered, and so many accounts. The oldest go first.
+MAX_REMEMBERED = 30_000
+MAX_UNKNOWN_IDS = 100
+_SHOWN_CHARS = 200
+
+
+def is_signed(token: str) -> bool:
+    """True if a token looks like a JWT: three parts, the first a JSON object."""
+    return token.startswith(("ey", "ew")) and token.count(".") == 2
+
+
+class Key(NamedTuple):
+    """A public key of an issuer."""
+
+    jwk: jwt.PyJWK
+    # Equal for the same key from two fetches.
+    text: bytes
+
+
+def usable_keys(listed: Iterable[dict[str, Any]]) -> list[Key]:
+    """Return the public keys for signatures among those of a JWK set."""
+    keys = []
+    for fields in listed:
+        with suppress(jwt.PyJWTError, ValueError, TypeError, KeyError, RuntimeError):
+            jwk = jwt.PyJWK(fields)
+            if (
+                jwk.algorithm_name in ALGORITHMS
+                and jwk.public_key_use in (None, "sig")
+                and "d" not in fields  # Anyone could sign with a published private key.
+                and (jwk.key_type != "RSA" or jwk.key.key_size >= MIN_RSA_BITS)
+            ):
+                keys.append(Key(jwk, msgspec.json.encode(fields, order="sorted")))
+    return keys
+
+
+@dataclass(slots=True)
+class KeySet:
+    """What a replica knows of the keys of one source."""
+
+    # The claim `iss` of its tokens; empty until the keys are there.
+    url: str = ""
+    keys: list[Key] = field(default_factory=list)
+    # Unknown key ids that tokens have named since the last fetch.
+    wanted: set[str] = field(default_factory=set)
+    # Those that were wanted before the last fetch: if still unknown, they are wrong.
+    looked_for: set[str] = field(default_factory=set)
+
+
+class _Header(msgspec.Struct):
+    alg: str
+    kid: str = ""
+
+
+class _Claims(msgspec.Struct):
+    iss: str
+    sub: Annotated[str, msgspec.Meta(min_length=1)]
+    aud: str | list[str]
+    exp: Annotated[float, msgspec.Meta(ge=0, le=1e12)]
+    nbf: Annotated[float, msgspec.Meta(ge=0, le=1e12)] = 0
+    iat: Annotated[float, msgspec.Meta(ge=0, le=1e12)] = 0
+
+
+class _Login(msgspec.Struct):
+    """What is remembered of one token."""
+
+    header: _Header
+    claims: _Claims
+    # The audiences and keys with which PyJWT has accepted it.
+    proofs: tuple[tuple[str, bytes], ...] = ()
+    # Valid while `generation` is that of `Logins`.
+    grant: Grant | None = None
+    generation: int = 0
+
+
+class Logins:
+    """Whoever changes ``key_sets`` must pass new ``Tokens`` from then on."""
+
+    def __init__(self) -> None:
+        self.key_sets: defaultdict[KeySource, KeySet] = defaultdict(KeySet)
+        # Set when a key id is added to a `KeySet.wanted`.
+        self.wants_keys = asyncio.Event()
+        self._tokens: Tokens | None = None
+        self._generation = 0
+        self._logins: Cache[bytes, _Login] = Cache(MAX_REMEMBERED)
+        # All tokens of an account share its rate limit.
+        self._grants: Cache[tuple[str, ...], Grant] = Cache(MAX_REMEMBERED)
+
+    def admit(self, token: str, tokens: Tokens, now_s: float) -> Grant:
+        """Return what a token permits. Raises UnknownToken or KeysMissing."""
+        if tokens is not self._tokens:
+            self._tokens = tokens
+            self._generation += 1
+            self._grants.clear()
+        digest = hashlib.sha256(token.encode(errors="replace")).digest()
+        login = self._logins.get(digest) or _parse(token)
+        claims = login.claims
+        if now_s >= claims.exp:
+            raise UnknownToken(
+                f"the token expired {now_s - claims.exp:.0f} s ago (claim exp); a"
+                " client must read its token file again, as Kubernetes renews it"
+            )
+        if login.grant is None or login.generation != self._generation:
+            issuers = self._accepting(token, login, tokens)
+            self._logins.put(digest, login, 1)
+            grant = self._grant(issuers, claims.sub, tokens)
+            login.grant = replace(grant, expires_s=claims.exp)
+            login.generation = self._generation
+        return login.grant
+
+    def _accepting(self, token: str, login: _Login, tokens: Tokens) -> list[str]:
+        """Return the names of the issuers that accept a token, at least one.
+
+        Most clusters have the same `iss`, so only the key tells them apart.
+        """
+        url, key_id = login.claims.iss, login.header.kid
+        accepting: list[str] = []
+        lacking: list[Issuer] = []
+        refusal = ""
+        for issuer in tokens.issuers:
+            known = self.key_sets[issuer.source]
+            if (issuer.url or known.url) not in ("", url):
+                continue
+            keys = [key for key in known.keys if key_id in ("", key.jwk.key_id)]
+            if not keys:
+                lacking.append(issuer)
+            for key in keys:
+                if not (refusal := _verify(token, login, issuer.audience, key)):
+                    accepting.append(issuer.name)
+                    break
+        if accepting:
+            return accepting
+        if refusal:
+            raise UnknownToken(refusal)
+        if lacking:
+            raise self._ask_for(key_id, lacking)
+        raise UnknownToken(
+            f"the token's issuer {_shown(url)} (claim iss) is not the issuer of any"
+            " entry in the tokens file"
+        )
+
+    def _ask_for(self, key_id: str, issuers: list[Issuer]) -> Exception:
+        """Ask for the keys to be fetched, and return the error for this request."""
+        error: Exception = UnknownToken(
+            f"the token's issuer has no key {_shown(key_id)} (header kid): the key was"
+            " withdrawn, or the token is from another cluster"
+        )
+        for issuer in issuers:
+            known = self.key_sets[issuer.source]
+            if key_id not in known.wanted and len(known.wanted) < MAX_UNKNOWN_IDS:
+                known.wanted.add(key_id)
+                self.wants_keys.set()
+            if key_id not in known.looked_for:
+                error = KeysMissing(
+                    "this replica has yet to fetch the token's key (header kid) from"
+                    f" the issuer {issuer.name}; if this lasts, run `registry doctor`"
+                )
+        return error
+
+    def _grant(self, issuers: list[str], subject: str, tokens: Tokens) -> Grant:
+        key = (subject, *issuers)
+        if (grant := self._grants.get(key)) is not None:
+            return grant
+        account = Account.of(subject)
+        client = str(account) if KUBERNETES in issuers else f"{issuers[0]}:{account}"
+        grants = [
+            entry.grant
+            for entry in tokens.by_account
+            if entry.issuer in issuers and entry.matches(account)
+        ]
+        if not grants:
+            kind = "service_account" if account.namespace else "subject"
+            refusal = UnknownToken(
+                f"the token is valid, but the tokens file has no entry with {kind} ="
+                f" {_shown(str(account))} (claim sub) for the issuer {issuers[0]}"
+            )
+            refusal.client = client
+            raise refusal
+        grant = joined(client, account, grants)
+        self._grants.put(key, grant, 1)
+        return grant
+
+
+def _parse(token: str) -> _Login:
+    """Return what a token says of itself, unverified. Raises UnknownToken."""
+    try:
+        parts = jwt.decode_complete(token, options={"verify_signature": False})
+        header = msgspec.convert(parts["header"], _Header)
+        claims = msgspec.convert(parts["payload"], _Claims)
+    except msgspec.ValidationError as error:  # It names the field, but not its value.
+        raise UnknownToken(
+            f"the token has a missing or wrong claim: {error}. A pod needs a projected"
+            " token, not that of a Secret"
+        ) from None
+    except (jwt.PyJWTError, ValueError, RecursionError):
+        raise UnknownToken("the token is a damaged JWT: was it cut off?") from None
+    if header.alg not in ALGORITHMS:
+        raise UnknownToken(
+            f"the token's algorithm (header alg) must be one of {', '.join(ALGORITHMS)}"
+        )
+    return _Login(header, claims)
+
+
+def _verify(token: str, login: _Login, audience: str, key: Key) -> str:
+    """Return why a token is refused; empty if it is valid."""
+    if (audience, key.text) in login.proofs:
+        return ""
+    try:
+        jwt.decode(
+            token,
+            key.jwk.key,
+            algorithms=[key.jwk.algorithm_name],
+            audience=audience,
+            leeway=CLOCK_SKEW_S,
+            options={"require": ["exp"]},
+        )
+    except (jwt.InvalidAudienceError, jwt.MissingRequiredClaimError):
+        return (
+            f"the token is for the audience {_shown(login.claims.aud)} (claim aud), not"
+            f" for {audience!r}; a pod needs a projected token with that audience"
+        )
+    except jwt.ImmatureSignatureError:
+        return "the token is not valid yet (claim nbf or iat): compare the clocks"
+    except jwt.InvalidSignatureError:
+        return "the token's signature is wrong"
+    except jwt.PyJWTError as error:
+        return f"the token is invalid: {_shown(str(error))}"
+    login.proofs += ((audience, key.text),)
+    return ""
+
+
+def _shown(claim: object) -> str:
+    return ascii(claim)[:_SHOWN_CHARS]

@@ -1,0 +1,208 @@
+"""Keeps the keys of the issuers that the tokens file needs, in memory and on disk.
+
+A successful fetch replaces all keys of its source, so a withdrawn key stops working.
+After a failed fetch the former keys stay in force, however old they are.
+"""
+
+import asyncio
+import os
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from math import inf
+from pathlib import Path
+from typing import Literal
+
+import msgspec
+import structlog
+
+from registry.http.access.accounts import Issuer, KeySource
+from registry.http.access.gate import Gate
+from registry.http.access.logins import usable_keys
+from registry.node.issuer_fetch import Published
+from registry.texts.redaction import redact
+
+FILE_NAME = "issuer-keys.json"
+RENEW_EVERY_S = 300.0
+# Unknown key ids cause at most one fetch in this time.
+ON_DEMAND_EVERY_S = 60.0
+# The pause after a failure doubles from the first value to the second.
+FIRST_RETRY_S, LAST_RETRY_S = 0.5, 60.0
+# A replica without keys waits so long for them before it joins the cluster.
+START_WAIT_S = 10.0
+CHECK_EVERY_S = 1.0
+
+KEYS_MISSING = "issuer_keys_missing"
+KEYS_STALE = "issuer_keys_stale"
+
+_log = structlog.stdlib.get_logger("registry.node.issuer_keys")
+
+
+class _Stored(msgspec.Struct):
+    """The content of the file."""
+
+    version: Literal[1]
+    issuers: list[tuple[KeySource, Published]]
+
+
+@dataclass(slots=True)
+class _Schedule:
+    due_s: float = -inf
+    on_demand_s: float = -inf
+    retry_s: float = FIRST_RETRY_S
+    is_fetching: bool = False
+    # Why the last fetch failed, if it did.
+    failure: str = ""
+
+
+class IssuerKeys:
+    """Invariant: the gate's key sets hold the usable keys of ``_published``."""
+
+    def __init__(
+        self,
+        gate: Gate,
+        data_dir: Path,
+        fetch: Callable[[Issuer], Awaitable[Published]],
+    ) -> None:
+        """``fetch`` has its own deadline, and raises ValueError."""
+        self._gate = gate
+        self._key_sets = gate.logins.key_sets
+        self._file = data_dir / FILE_NAME
+        self._fetch = fetch
+        self._schedules: defaultdict[Issuer, _Schedule] = defaultdict(_Schedule)
+        self._published: dict[KeySource, Published] = {}
+        self._saved = b""
+        self._saving = asyncio.Lock()
+        self._fetched = asyncio.Event()
+        if self._issuers:
+            self._load()
+
+    @property
+    def _issuers(self) -> tuple[Issuer, ...]:
+        tokens = self._gate.tokens
+        return () if tokens is None else tokens.issuers
+
+    async def wait_for_first(self) -> None:
+        """Wait a while until each issuer has keys. ``run`` must be running."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(START_WAIT_S):
+                while any(i.source not in self._published for i in self._issuers):
+                    self._fetched.clear()
+                    await self._fetched.wait()
+
+    async def run(self) -> None:
+        """Fetch keys when they are due or wanted, until cancelled."""
+        if self._gate.is_open:
+            return
+        wanted, loop = self._gate.logins.wants_keys, asyncio.get_running_loop()
+        async with asyncio.TaskGroup() as group:
+            while True:
+                wanted.clear()
+                self._forget_unused()
+                for issuer in self._issuers:
+                    if self._begins(issuer, loop.time()):
+                        group.create_task(self._renew(issuer))
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(CHECK_EVERY_S):
+                        await wanted.wait()
+
+    def troubles(self) -> dict[str, str]:
+        """Return why keys cannot be fetched, by code."""
+        found = defaultdict(list)
+        for issuer in self._issuers:
+            if failure := self._schedules[issuer].failure:
+                has_keys = bool(self._key_sets[issuer.source].keys)
+                code = KEYS_STALE if has_keys else KEYS_MISSING
+                found[code].append(f"issuer {issuer.name}: {failure}")
+        return {code: "; ".join(reasons) for code, reasons in found.items()}
+
+    def families(self) -> Mapping[str, Mapping[str, float]]:
+        """Return the metrics, by issuer."""
+        keys = {i.name: len(self._key_sets[i.source].keys) for i in self._issuers}
+        return {"registry_issuer_keys": keys}
+
+    def _forget_unused(self) -> None:
+        issuers = self._issuers
+        for issuer in self._schedules.keys() - issuers:
+            del self._schedules[issuer]
+        for source in self._key_sets.keys() - {issuer.source for issuer in issuers}:
+            del self._key_sets[source]
+            self._published.pop(source, None)
+
+    def _begins(self, issuer: Issuer, now_s: float) -> bool:
+        """Return True if a fetch must begin now, and note that it does."""
+        schedule = self._schedules[issuer]
+        if schedule.is_fetching:
+            return False
+        if now_s < schedule.due_s:
+            if now_s < schedule.on_demand_s or not self._key_sets[issuer.source].wanted:
+                return False
+            schedule.on_demand_s = now_s + ON_DEMAND_EVERY_S
+        schedule.is_fetching = True
+        return True
+
+    async def _renew(self, issuer: Issuer) -> None:
+        schedule, known = self._schedules[issuer], self._key_sets[issuer.source]
+        wanted, pause_s = set(known.wanted), RENEW_EVERY_S
+        try:
+            self._take(issuer.source, await self._fetch(issuer))
+            known.looked_for = wanted
+            known.wanted -= wanted
+            await self._save()
+            if not known.keys:
+                raise ValueError("it publishes no usable key")
+        except Exception as error:  # No answer of an issuer may end the replica.
+            failure = redact(str(error)) or type(error).__name__
+            if failure != schedule.failure:
+                _log.warning("Cannot fetch keys", issuer=issuer.name, reason=failure)
+            schedule.failure, pause_s = failure, schedule.retry_s
+            schedule.retry_s = min(2 * pause_s, LAST_RETRY_S)
+        else:
+            if schedule.failure:
+                _log.info("Keys can be fetched again", issuer=issuer.name)
+            schedule.failure, schedule.retry_s = "", FIRST_RETRY_S
+        schedule.due_s = asyncio.get_running_loop().time() + pause_s
+        schedule.is_fetching = False
+        self._fetched.set()
+
+    def _take(self, source: KeySource, published: Published) -> None:
+        if published != self._published.get(source):
+            known = self._key_sets[source]
+            known.url, known.keys = published.url, usable_keys(published.keys)
+            self._published[source] = published
+            self._gate.renew()
+            key_ids = [key.jwk.key_id for key in known.keys]
+            _log.info("Keys of an issuer are in force", url=known.url, key_ids=key_ids)
+
+    def _load(self) -> None:
+        try:
+            self._saved = self._file.read_bytes()
+            stored = msgspec.json.decode(self._saved, type=_Stored)
+        except FileNotFoundError:
+            return
+        except (OSError, ValueError, msgspec.DecodeError) as error:
+            file = str(self._file)
+            _log.warning("Stored keys are ignored", file=file, reason=str(error))
+            return
+        needed = {issuer.source for issuer in self._issuers}
+        for source, published in stored.issuers:
+            if source in needed:
+                self._take(source, published)
+
+    async def _save(self) -> None:
+        """Raises OSError."""
+        async with self._saving:
+            content = msgspec.json.encode(_Stored(1, [*self._published.items()]))
+            if content != self._saved:
+                await asyncio.to_thread(_replace, self._file, content)
+                self._saved = content
+
+
+def _replace(file: Path, content: bytes) -> None:
+    made = file.with_name(f"{file.name}.new")
+    with open(os.open(made, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as out:
+        out.write(content)
+        out.flush()
+        os.fsync(out.fileno())
+    made.replace(file)

@@ -1,0 +1,136 @@
+"""A real API server of Kubernetes on loopback, without a kubelet or controllers."""
+
+import secrets
+import ssl
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Any
+
+import httpx
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import rsa
+
+from registry.kubernetes.pod import Pod
+from tests.clients.running import Program, installed
+from tests.integration.links.certificates import Authority
+from tests.support.processes.http import TIMEOUT_S
+from tests.support.processes.ports import LOOPBACK, reserved_port
+from tests.support.processes.waiting import wait_until
+
+ISSUER = "https://kubernetes.default.svc.cluster.local"
+
+
+class ApiServer:
+    """``http`` sends requests as the administrator, and takes paths."""
+
+    def __init__(self, folder: Path, stack: ExitStack) -> None:
+        programs = installed("conda") / "bin"
+        port, etcd_port, peer_port = (reserved_port() for _ in range(3))
+        tls = Authority(folder).issue("api", dns=("localhost",))
+        self.url = f"https://localhost:{port}"
+        # As a pod has them.
+        self.environ = {
+            "KUBERNETES_SERVICE_HOST": "localhost",
+            "KUBERNETES_SERVICE_PORT": str(port),
+        }
+        self.ca_file = tls.ca_file
+        self.admin_token = secrets.token_hex(16)
+        self.signing_key = rsa.generate_private_key(65537, 2048)
+        self._folder = folder
+        (folder / "users.csv").write_text(f"{self.admin_token},admin,1,system:masters")
+        (folder / "signing.key").write_bytes(
+            self.signing_key.private_bytes(
+                serialization.Encoding.PEM,
+                serialization.PrivateFormat.PKCS8,
+                serialization.NoEncryption(),
+            )
+        )
+
+        def run(name: str, *options: str) -> Program:
+            program = Program([programs / name, *options], {}, folder / f"{name}.log")
+            stack.callback(program.kill)
+            return program
+
+        etcd = f"http://{LOOPBACK}:{etcd_port}"
+        self._etcd = run(
+            "etcd",
+            "--data-dir=etcd",
+            "--unsafe-no-fsync",
+            f"--listen-client-urls={etcd}",
+            f"--advertise-client-urls={etcd}",
+            f"--listen-peer-urls=http://{LOOPBACK}:{peer_port}",
+        )
+        self.program = run(
+            "kube-apiserver",
+            f"--etcd-servers={etcd}",
+            f"--bind-address={LOOPBACK}",
+            f"--advertise-address={LOOPBACK}",
+            f"--secure-port={port}",
+            "--endpoint-reconciler-type=none",
+            "--authorization-mode=RBAC",
+            "--token-auth-file=users.csv",
+            "--service-cluster-ip-range=10.96.0.0/16",
+            f"--tls-cert-file={tls.cert_file}",
+            f"--tls-private-key-file={tls.key_file}",
+            f"--service-account-issuer={ISSUER}",
+            "--service-account-key-file=signing.key",
+            "--service-account-signing-key-file=signing.key",
+        )
+        trust = ssl.create_default_context(cafile=self.ca_file)
+        trust.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        self.http = stack.enter_context(
+            httpx.Client(
+                base_url=self.url,
+                verify=trust,
+                headers={"Authorization": f"Bearer {self.admin_token}"},
+                timeout=TIMEOUT_S,
+                trust_env=False,
+            )
+        )
+        wait_until(self._is_ready, "a ready API server")
+
+    def _is_ready(self) -> bool:
+        self._etcd.assert_running()
+        self.program.assert_running()
+        try:
+            return self.http.get("/readyz").is_success
+        except httpx.TransportError:
+            return False
+
+    def create(self, path: str, name: str, **fields: object) -> Any:
+        """Create an object unless it exists, and return the answer."""
+        reply = self.http.post(path, json={"metadata": {"name": name}, **fields})
+        assert reply.status_code in (201, 409), reply.text
+        return reply.json()
+
+    def token(self, account: str, *audiences: str) -> str:
+        """Return the token of a pod of NAMESPACE/NAME, and create what is missing.
+
+        Without an audience, it is for the API server.
+        """
+        namespace, name = account.split("/")
+        path = f"/api/v1/namespaces/{namespace}"
+        self.create("/api/v1/namespaces", namespace)
+        self.create(f"{path}/serviceaccounts", name)
+        pod = {"serviceAccountName": name, "containers": [{"name": "a", "image": "a"}]}
+        self.create(f"{path}/pods", name, spec=pod)
+        spec = {"audiences": audiences, "boundObjectRef": {"kind": "Pod", "name": name}}
+        made = self.create(f"{path}/serviceaccounts/{name}/token", name, spec=spec)
+        return str(made["status"]["token"])
+
+    def pod(self, account: str) -> Pod:
+        """Write the files that the kubelet gives to a pod of NAMESPACE/NAME."""
+        folder = self._folder / "pods" / account
+        folder.mkdir(parents=True, exist_ok=True)
+        (folder / "token").write_text(self.token(account))
+        (folder / "namespace").write_text(account.partition("/")[0])
+        (folder / "ca.crt").write_bytes(self.ca_file.read_bytes())
+        return Pod(self.url, folder)
+
+
+@contextmanager
+def api_server(folder: Path) -> Iterator[ApiServer]:
+    """Run an API server with its files in ``folder``. It starts within some seconds."""
+    with ExitStack() as stack:
+        yield ApiServer(folder, stack)
