@@ -8,6 +8,7 @@ SEEDS ?= 300
 JOBS ?= 3
 MINUTES ?= 5
 IMAGE ?= service-registry
+HDBCLI ?= 1
 CAP_PORT ?= 4004
 PAGE ?= demo.html
 
@@ -18,7 +19,7 @@ SOURCES := registry cluster typings tests bench deploy/install.py
 LOCKS := deploy/locks
 
 .DEFAULT_GOAL := help
-.PHONY: help install run demo hana-demo test test-all test-rest test-tools test-lowest test-hana test-clients install-clients install-hana install-lowest test-browser test-docker test-kubernetes check simulate chaos fuzz soak bench bench-gate wheel image metrics lock audit pictures page-libraries clean
+.PHONY: help install run demo hana-demo test test-all test-rest test-tools test-lowest test-hana test-clients install-clients install-hana install-lowest test-browser test-docker test-kubernetes check simulate chaos fuzz soak bench bench-gate wheel image chart-files metrics lock audit pictures page-libraries clean
 
 help:
 	@echo "make run              run a local cluster of three durable replicas, in a terminal view"
@@ -37,7 +38,7 @@ help:
 	@echo "make test-clients     run the tests with real clients of Consul, DNS, Eureka and xDS (docs/development.md says what they need)"
 	@echo "make install-clients  only install these clients (needs micromamba, npm, Go and Maven)"
 	@echo "make test-docker      run the tests of the image and of clusters of containers (needs docker)"
-	@echo "make test-kubernetes  run the steps of docs/kubernetes.md on a real Kubernetes (needs Linux, root, docker and micromamba)"
+	@echo "make test-kubernetes  test the Helm chart and the kustomize files on a real Kubernetes (needs Linux, root, docker and micromamba)"
 	@echo "make check            run ruff, mypy and the rules of the architecture"
 	@echo "make simulate SEEDS=n simulate whole clusters under faults, once for each of n seeds"
 	@echo "make chaos MINUTES=n  test real replicas under real faults, and write a page about it (SEED=s repeats a run)"
@@ -46,7 +47,8 @@ help:
 	@echo "make bench            measure speed (ARGS=\"--quick discovery\", ARGS=\"compare A.json B.json\", ARGS=--help)"
 	@echo "make bench-gate       check that no request needs over 10 % more CPU than in the last release"
 	@echo "make wheel            build the package for pipx and pip, in dist/"
-	@echo "make image            build the container image (IMAGE=$(IMAGE))"
+	@echo "make image            build the container image (IMAGE=$(IMAGE); HDBCLI=0 for one that may be published)"
+	@echo "make chart-files      copy the alerts and the dashboard into the Helm chart"
 	@echo "make metrics          write docs/metrics.md"
 	@echo "make pictures         write the pictures of the console in docs/images (needs Chromium)"
 	@echo "make page-libraries   renew the JavaScript libraries of the console (needs npm)"
@@ -166,7 +168,7 @@ test-docker: $(VENV)/.installed-dev
 	$(PYTEST) -m docker $(ARGS)
 
 # Runs a Kubernetes of one node, in namespaces of its own. Debian has the other programs that it
-# needs: apt-get install containerd runc iptables iproute2.
+# needs: apt-get install containerd runc iptables iproute2 dnsutils.
 KUBERNETES ?= 1.34
 test-kubernetes: $(VENV)/.installed-dev $(VENV)/kubernetes-$(KUBERNETES)/.installed
 	PATH="$(CURDIR)/$(VENV)/kubernetes-$(KUBERNETES)/bin:$$PATH" $(PY) -m pytest tests -m kubernetes $(ARGS)
@@ -210,7 +212,13 @@ wheel: $(VENV)/.installed
 	@ls dist/*.whl
 
 image:
-	docker build --file deploy/Dockerfile --tag $(IMAGE) $(ARGS) .
+	docker build --file deploy/Dockerfile --tag $(IMAGE) --build-arg HDBCLI=$(HDBCLI) $(ARGS) .
+	@$(if $(findstring HDBCLI=0,HDBCLI=$(HDBCLI) $(ARGS)),true,echo "This image holds SAP's hdbcli and must not be published. To build one that may: make image HDBCLI=0 IMAGE=$(IMAGE)")
+
+# A chart can read only its own files, and Helm warns of each symbolic link.
+chart-files:
+	cp deploy/prometheus/alerts.yaml k8s/chart/files/alerts.yaml
+	cp deploy/grafana/dashboards/service-registry.json k8s/chart/files/dashboard.json
 
 metrics: $(VENV)/.installed
 	$(PY) -c 'from registry.telemetry.metric_table import reference; print(reference(), end="")' > docs/metrics.md

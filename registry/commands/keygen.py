@@ -9,6 +9,14 @@ import click
 from registry.commands.failures import CommandFailed
 
 
+def new_key() -> str:
+    """Return the content of a new key file."""
+    # Imported here: other commands do not need the cluster.
+    from cluster.links.keys import generate_key
+
+    return generate_key().strip() + "\n"
+
+
 @click.command()
 @click.argument("file", required=False, type=click.Path(path_type=Path))
 def keygen(file: Path | None) -> None:
@@ -18,10 +26,7 @@ def keygen(file: Path | None) -> None:
     file to every member as SERVICE_REGISTRY_RAFT_KEY_FILE. To change the key of a
     running cluster, follow docs/security.md: the order of the keys in a file matters.
     """
-    # Imported here: other commands do not need the cluster.
-    from cluster.links.keys import generate_key
-
-    line = generate_key().strip() + "\n"
+    line = new_key()
     if file is None:
         if sys.stdout is None:
             raise CommandFailed("stdout is closed: nowhere to write the key")

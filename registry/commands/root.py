@@ -11,6 +11,7 @@ from registry.texts.redaction import redact
 # The name of each command, and its ``module:variable`` in this package.
 COMMANDS = {
     "breakers": "breakers:breakers",
+    "chart-setup": "chart_setup:chart_setup",
     "completion": "completion:completion",
     "config": "configuration:config",
     "deregister": "registrations:deregister",

@@ -3,6 +3,7 @@
 It is a process of its own there, which ends when its input does.
 """
 
+import os
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -30,16 +31,26 @@ class Seen:
 
 
 @contextmanager
-def calling(kubernetes: Kubernetes, number: int) -> Iterator[Seen]:
-    """Let a client read and write all the while. ``number``: no other may have it."""
-    address = kubernetes.kubectl(
-        "get service service-registry --output jsonpath='{.spec.clusterIP}'"
+def calling(
+    kubernetes: Kubernetes,
+    number: int,
+    service: str = "service-registry -n service-registry",
+    token: str = "",
+) -> Iterator[Seen]:
+    """Let a client read and write all the while. ``number``: no other may have it.
+
+    With a token it uses https, and trusts ca.crt in the cluster's folder.
+    """
+    address = kubernetes.paste(
+        f"kubectl get service {service} --output jsonpath='{{.spec.clusterIP}}'"
     )
-    program = (sys.executable, "-m", __name__, f"http://{address}:8100", str(number))
+    url = f"https://{token}@{address}:8100" if token else f"http://{address}:8100"
+    program = (sys.executable, "-m", __name__, url, str(number))
     seen = Seen()
     with subprocess.Popen(
         kubernetes.inside(*program),
         cwd=K8S.parent,
+        env=os.environ | {"SSL_CERT_FILE": str(kubernetes.folder / "ca.crt")},
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
     ) as process:

@@ -34,7 +34,7 @@ BLOCK_S = 600.0
 PROGRAMS = (
     *("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"),
     *("kubelet", "kube-proxy", "kubectl", "coredns", "containerd", "ctr", "runc"),
-    *("docker", "ip", "iptables", "nsenter", "setpriv", "unshare"),
+    *("dig", "docker", "helm", "ip", "iptables", "nsenter", "setpriv", "unshare"),
 )
 SEPARATE = ("--net", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child")
 # The names of the image in our manifests.
@@ -49,20 +49,19 @@ class Kubernetes:
         self._pid = pid
         self._shell = Shell(folder, run_s=BLOCK_S)
         (folder / "k8s").symlink_to(K8S)
-        program = shutil.which("kubectl")
-        assert program is not None
+        self.folder = folder
         settings = f"KUBECONFIG={access_file(folder)}", f"KUBECACHEDIR={folder}/cache"
-        words = shlex.join(self.inside("env", *settings, program))
-        self.kubectl_file = folder / "bin" / "kubectl"
-        self.kubectl_file.write_text(f'#!/bin/sh\nexec {words} "$@"\n')
-        self.kubectl_file.chmod(0o755)
+        for name in ("helm", "kubectl"):
+            words = shlex.join(self.inside("env", *settings, shutil.which(name)))
+            (folder / "bin" / name).write_text(f'#!/bin/sh\nexec {words} "$@"\n')
+            (folder / "bin" / name).chmod(0o755)
 
     def inside(self, *command: str, spaces: tuple[str, ...] = ("--net",)) -> list[str]:
         """Return a command line that runs ``command`` in the node's network."""
         return ["nsenter", f"--target={self._pid}", *spaces, "--", *command]
 
     def paste(self, block: str, *, overlay: Path | None = None) -> str:
-        """Run commands of docs/kubernetes.md; return what they printed."""
+        """Run commands of the manual; return what they printed."""
         return self._shell.run(block.replace("YOUR/OVERLAY", str(overlay)))
 
     def kubectl(self, words: str) -> str:
@@ -146,7 +145,7 @@ def main() -> None:
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: sys.exit())
     with tempfile.TemporaryDirectory() as folder, running(Path(folder)) as made:
-        sys.stdout.write(f'export PATH="{made.kubectl_file.parent}:$PATH"\n')
+        sys.stdout.write(f'export PATH="{made.folder}/bin:$PATH"\n')
         sys.stdout.flush()
         signal.pause()
 

@@ -7,6 +7,8 @@ NODE_ADDRESS = "10.99.0.1"
 API = "https://localhost:6443"
 PODS = "10.244.0.0/16"
 SERVICES = "10.96.0.0/16"
+# Where pods reach the API server.
+API_SERVICE = "10.96.0.1"
 STORAGE_CLASS = "tests"
 # Keeps the network of a pod.
 PAUSE_IMAGE = "service-registry-pause:test"

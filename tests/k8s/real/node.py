@@ -9,9 +9,10 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
-from tests.integration.links.certificates import Authority
+from registry.kubernetes.authority import issue, new_authority
 from tests.k8s.real.layout import (
     API,
+    API_SERVICE,
     CONTAINERD,
     NODE,
     NODE_ADDRESS,
@@ -178,11 +179,15 @@ class Node:
 
     def _write_configs(self) -> None:
         folder, access = self._folder, access_file(self._folder)
-        names = ("localhost", "kubernetes.default.svc")
-        Authority(folder).issue("server", dns=names)
+        names = ("localhost", "kubernetes.default.svc", API_SERVICE)
+        files = issue(new_authority("cluster"), "server", names)
+        (folder / "ca.pem").write_bytes(files["ca.crt"])
+        (folder / "server.crt").write_bytes(files["tls.crt"])
+        (folder / "server.key").write_bytes(files["tls.key"])
         token = secrets.token_hex()
         (folder / "tokens.csv").write_text(f'{token},admin,admin,"system:masters"\n')
         self._write(access.name, _access(folder / "ca.pem", token))
+        access.chmod(0o600)
         kubelet = shutil.which("kubelet")
         assert kubelet is not None
         plugins = os.environ.get("CNI_PATH") or Path(kubelet).parents[1] / "lib" / "cni"

@@ -20,8 +20,8 @@ ANSWER_S = 10.0
 CERTIFICATES = "/apis/cert-manager.io/v1/certificates"
 CLAIMS = "/api/v1/persistentvolumeclaims"
 VOLUMES = "/api/v1/persistentvolumes"
-# docs/kubernetes.md makes one of our alerts.
-RULE = ("monitoring.coreos.com/v1", "PrometheusRule")
+# The scheduler marks a claim so when its first pod has a node.
+SCHEDULED = "volume.kubernetes.io/selected-node"
 
 
 class Api:
@@ -65,7 +65,8 @@ class Storage:
         volumes = {one["metadata"]["name"]: one for one in self._api.items(VOLUMES)}
         for claim in self._api.items(CLAIMS):
             name = f"pvc-{claim['metadata']['uid']}"
-            if name not in volumes and claim["status"]["phase"] == "Pending":
+            is_needed = SCHEDULED in claim["metadata"].get("annotations", {})
+            if is_needed and name not in volumes:
                 self._api.ask("POST", VOLUMES, self._make(name, claim))
         for name, volume in volumes.items():
             if volume["status"].get("phase") == "Released":
@@ -144,8 +145,11 @@ def objects() -> Document:
             "annotations": {"storageclass.kubernetes.io/is-default-class": "true"},
         },
         "provisioner": "tests/volumes",
+        # As in most clouds.
+        "volumeBindingMode": "WaitForFirstConsumer",
+        "allowVolumeExpansion": True,
     }
-    kinds = [_kind(*kind) for kind in sorted(CUSTOM | {RULE})]
+    kinds = [_kind(*kind) for kind in sorted(CUSTOM)]
     return {"apiVersion": "v1", "kind": "List", "items": [storage, *kinds]}
 
 

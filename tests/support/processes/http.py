@@ -1,6 +1,7 @@
 """One HTTP request on a connection of its own, blocking, for asking replicas."""
 
 import http.client
+import ssl
 from collections.abc import Mapping
 from dataclasses import dataclass
 from urllib.parse import urlsplit
@@ -30,6 +31,23 @@ class Reply:
         return self.json[field]
 
 
+def connection_to(url: str, timeout_s: float) -> http.client.HTTPConnection:
+    """With https, SSL_CERT_FILE names the authority. The host may be any address."""
+    parts = urlsplit(url)
+    place = (parts.hostname or "", parts.port)
+    if parts.scheme != "https":
+        return http.client.HTTPConnection(*place, timeout=timeout_s)
+    context = ssl.create_default_context()
+    context.check_hostname = False
+    return http.client.HTTPSConnection(*place, timeout=timeout_s, context=context)
+
+
+def login_of(url: str) -> dict[str, str]:
+    """Return the header for a URL such as ``https://TOKEN@host``."""
+    token = urlsplit(url).username
+    return {"Authorization": f"Bearer {token}"} if token else {}
+
+
 def ask(
     url: str,
     path: str,
@@ -40,13 +58,12 @@ def ask(
     timeout_s: float = TIMEOUT_S,
 ) -> Reply:
     """Send one request. Raises OSError or HTTPException when there is no answer."""
-    parts = urlsplit(url)
-    connection = http.client.HTTPConnection(
-        parts.hostname or "", parts.port, timeout=timeout_s
-    )
+    connection = connection_to(url, timeout_s)
     data = None if body is None else orjson.dumps(body)
     try:
-        connection.request(method, path, body=data, headers=dict(headers or {}))
+        connection.request(
+            method, path, body=data, headers=login_of(url) | dict(headers or {})
+        )
         with connection.getresponse() as answer:  # a last one has the socket
             index = int(answer.getheader("X-Registry-Index", "0"))
             return Reply(answer.status, answer.read(), index)

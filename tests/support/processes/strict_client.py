@@ -14,11 +14,11 @@ from functools import partial
 from itertools import count
 from types import TracebackType
 from typing import Self
-from urllib.parse import urlsplit
 
 import orjson
 
 from tests.support.processes.duties import register, wait_listed
+from tests.support.processes.http import connection_to, login_of
 
 # Seconds between the starts of two requests, one connection for each. The registry asks
 # for a use every 5 s; the rest is room for a busy machine.
@@ -67,7 +67,7 @@ class KeptConnection:
         self.asked = 0
         self._pick = pick
         self._http: http.client.HTTPConnection | None = None
-        self._replica = ""
+        self._replica = self._url = ""
         self._answers = 0
         self._answered_s = 0.0
 
@@ -105,16 +105,13 @@ class KeptConnection:
     def _exchange(self, method: str, path: str, body: object) -> tuple[int, bytes]:
         if self._http is None:
             self._answers = 0
-            self._replica, url = self._pick()
-            parts = urlsplit(url)
-            self._http = http.client.HTTPConnection(
-                parts.hostname or "", parts.port, timeout=ANSWER_S
-            )
+            self._replica, self._url = self._pick()
+            self._http = connection_to(self._url, ANSWER_S)
             self._http.connect()
             # From now on http.client must not connect by itself.
             self._http.auto_open = 0
         data = None if body is None else orjson.dumps(body)
-        self._http.request(method, path, body=data)
+        self._http.request(method, path, body=data, headers=login_of(self._url))
         with self._http.getresponse() as answer:  # a last one has the socket
             text = answer.read()
         if answer.will_close:

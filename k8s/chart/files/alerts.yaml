@@ -1,0 +1,272 @@
+# Prometheus rules for a cluster whose replicas are scraped as job `service-registry`.
+# Severity page: act now, also at night. Severity ticket: it can wait until morning.
+# `runbook` names the section of this repository's docs that says what to do.
+groups:
+  - name: service-registry
+    rules:
+      - alert: RegistryHasNoLeader
+        # If all replicas are down, no metric of theirs is left. `up` still has their targets. If only the leader cannot be
+        # scraped, the others still hear it.
+        expr: >-
+          (sum by (job) (registry_raft_is_leader{job="service-registry"}) or 0 * sum by (job) (up{job="service-registry"})) == 0
+          unless min by (job) (registry_raft_contact_age_seconds{job="service-registry"}) < 5
+        for: 10s
+        labels:
+          severity: page
+        annotations:
+          summary: No replica leads. Writes fail; reads work where a replica runs
+          try: "`registry doctor` names the replicas that are missing. Start a majority of them again, with their data."
+          runbook: docs/operations.md#no-replica-leads
+      - alert: RegistryReplicaAlone
+        # A replica that has not heard any leader since its start has no contact age.
+        expr: registry_raft_contact_age_seconds{job="service-registry"} > 5 or (registry_raft_is_leader{job="service-registry"} == 0 unless registry_raft_contact_age_seconds{job="service-registry"})
+        for: 30s
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} hears no leader, so its answers get old"
+          try: Check the network between this replica and the others; `registry doctor` says which of them it cannot reach.
+          runbook: docs/operations.md#a-replica-hears-no-leader
+      - alert: RegistryReplicaDown
+        expr: up{job="service-registry"} == 0
+        for: 2m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} does not answer; of three replicas, none more may fail"
+          try: "Start it again on its data directory. If that is lost, ask `registry doctor` before you start it empty."
+          runbook: docs/operations.md#a-replica-is-down
+      - alert: RegistryReplicaRestarts
+        # A replica whose disk fails ends, and its supervisor starts it again. Between two scrapes nothing else shows that.
+        expr: changes(process_start_time_seconds{job="service-registry"}[1h]) > 3
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} has ended again and again in the last hour"
+          try: "Its log says why, in the last line `Replica must end` before each start."
+          runbook: docs/operations.md#a-replica-ends-again-and-again
+      - alert: RegistryReplicaNotReady
+        # One that hears no leader has an alert of its own.
+        expr: registry_raft_caught_up{job="service-registry"} == 0 and registry_raft_contact_age_seconds{job="service-registry"} < 5
+        for: 10m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} hears the leader, but does not catch up, so it answers no reads"
+          try: "`registry doctor` says what it waits for."
+          runbook: docs/operations.md#a-replica-does-not-start-or-does-not-become-ready
+      - alert: RegistryReplicaDegraded
+        # Every problem that a replica knows of itself, but for those that have an alert of their own here.
+        expr: registry_degraded{job="service-registry", code!~"leader_silent|joining|disk_low|evictions_held|checks_late|logs_not_shipped|(http|raft)_certificate_ends"} > 0
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} reports a problem of its own: {{ $labels.code }}"
+          try: "`registry doctor` says what that means, and what to do."
+          runbook: docs/operations.md#a-replica-reports-a-problem
+      - alert: RegistryReplicaNotWatched
+        # Where targets are discovered, as in Kubernetes, a lost replica has no `up` any more.
+        expr: count by (job) (up{job="service-registry"}) < max by (job) (count by (job, instance) (registry_raft_peer_up{job="service-registry"})) + 1
+        for: 10m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The cluster has more replicas than the {{ $value }} that Prometheus scrapes, so no alert comes for the others"
+          try: "`registry status` shows all members. Start the missing one again, or add it to the scrape job."
+          runbook: docs/operations.md#a-replica-is-down
+      - alert: RegistryNotWatched
+        expr: absent(up{job="service-registry"})
+        for: 5m
+        labels:
+          severity: page
+        annotations:
+          summary: Prometheus knows no replica, so no other alert of the registry can come
+          try: Check that replicas run, and that the scrape job is called service-registry.
+          runbook: docs/operations.md#prometheus-knows-no-replica
+      - alert: RegistryOutcomesUnknown
+        expr: sum by (instance) (rate(registry_proposals_total{job="service-registry", result="outcome_unknown"}[5m])) > 0
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Writes at {{ $labels.instance }} end without an answer from the cluster"
+          try: Look for slow syncs and for leader changes at the same time.
+          runbook: docs/operations.md#writes-end-with-an-unknown-outcome
+      - alert: RegistryDiskSlow
+        expr: increase(registry_raft_slow_syncs_total{job="service-registry"}[10m]) > 3
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is slower than an election, which costs it the leadership"
+          try: Find the other programs that write there, or give the data directory a disk of its own.
+          runbook: docs/operations.md#a-disk-is-slow
+      - alert: RegistryDiskNearlyFull
+        # It stays for an hour if the replica ends because of it.
+        expr: >-
+          min by (job, instance) (last_over_time(registry_raft_disk_free_bytes{job="service-registry"}[1h])) < 256 * 1024 * 1024
+          or min by (job, instance) (last_over_time(registry_raft_disk_free_inodes{job="service-registry"}[1h])) < 1000
+          or max by (job, instance) (registry_degraded{job="service-registry", code="disk_low"}) > 0
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $labels.instance }} has little room left on its disk (bytes, inodes or a quota); without any it refuses writes"
+          try: Make room on that disk, but delete nothing in the data directory; or give it a larger volume.
+          runbook: docs/operations.md#a-disk-is-nearly-full
+      - alert: RegistryDiskNotChecked
+        expr: up{job="service-registry"} == 1 unless registry_raft_disk_free_bytes{job="service-registry"}
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} does not know how much space its disk has left, so no alert comes when it is full"
+          try: "Its log says why: `Could not check the free disk space`. Look at the disk of its data directory."
+          runbook: docs/operations.md#a-disk-is-nearly-full
+      - alert: RegistryDiskWentBack
+        # It is found at the start, and may be over within a second. So this stays for a day.
+        expr: registry_raft_rollbacks_found_total{job="service-registry"} > 0 and on (job, instance) time() - process_start_time_seconds{job="service-registry"} < 86400
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The disk of {{ $labels.instance }} held an older state than before, as after the restore of a machine's image"
+          try: "Find out what put the old state there. `registry doctor` says whether something is lost."
+          runbook: docs/operations.md#a-disk-went-back-in-time
+      - alert: RegistryNotBackedUp
+        # The time is lost when all replicas restart, so an alert that has come once also stays until there is a new
+        # snapshot. What curl or an older `registry` has read counts, too, although nobody knows if it was stored.
+        expr: >-
+          (max by (job) (max_over_time(registry_snapshot_saved_timestamp_seconds{job="service-registry"}[3d]) > 0)
+          or max by (job) (max_over_time(ALERTS{alertname="RegistryNotBackedUp", alertstate="firing", job="service-registry"}[1d])))
+          unless max by (job) (max_over_time(registry_snapshot_saved_timestamp_seconds{job="service-registry"}[3d])) > time() - 26 * 3600
+        labels:
+          severity: ticket
+        annotations:
+          summary: No snapshot was saved for more than a day, and there were some before
+          try: "Run `registry snapshot save` by hand: it says why it fails. In Kubernetes read the log of the job service-registry-backup."
+          runbook: docs/operations.md#no-snapshot-was-saved-for-a-day
+      - alert: RegistryNeverBackedUp
+        expr: >-
+          count by (job) (up{job="service-registry"})
+          unless max by (job) (max_over_time(registry_snapshot_saved_timestamp_seconds{job="service-registry"}[3d])) > 0
+          unless max by (job) (max_over_time(ALERTS{alertname="RegistryNotBackedUp", alertstate="firing", job="service-registry"}[1d]))
+        for: 1d
+        labels:
+          severity: ticket
+        annotations:
+          summary: No snapshot was ever saved, as far as Prometheus knows
+          try: "Run `registry snapshot save` every hour, and look whether that job works. If you need no backups, silence this alert."
+          runbook: docs/operations.md#no-snapshot-was-saved-for-a-day
+      - alert: RegistryStrangersAtRaftPort
+        expr: increase(registry_raft_links_rejected_total{job="service-registry"}[10m]) > 10
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} rejects connections to its Raft port"
+          try: "Its log names their addresses: a replica with another key or member list, or a program that should not reach the port."
+          runbook: docs/operations.md#strangers-connect-to-the-raft-port
+      - alert: RegistryCertificateEnds
+        # It stays for a day if the certificate ends and Prometheus can no longer read the metrics.
+        expr: last_over_time(registry_certificate_ends_soon{job="service-registry"}[1d]) > 0
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} for its {{ $labels.purpose }} port ends soon, or has ended"
+          try: Replace the certificate and its key; no restart is needed.
+          runbook: docs/security.md#renew-the-certificates
+      - alert: RegistryEvictionsHeld
+        expr: max by (job) (registry_evictions_held{job="service-registry"}) > 0
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: Many services went silent at once, or cannot reach the registry
+          try: Check the network between the services and the registry; they stay listed for one more TTL.
+          runbook: docs/operations.md#many-services-went-silent-at-once
+      - alert: RegistryServicesVanish
+        # Only the leader's number counts: a replica that is cut off keeps an old one.
+        expr: >-
+          max by (job) (registry_services_healthy{job="service-registry"} and on (job, instance) registry_raft_is_leader{job="service-registry"} == 1)
+          < 0.7 * max by (job) (registry_services_healthy{job="service-registry"} offset 10m and on (job, instance) registry_raft_is_leader{job="service-registry"} offset 10m == 1)
+        for: 2m
+        labels:
+          severity: page
+        annotations:
+          summary: Three of ten healthy instances are gone within ten minutes
+          try: "`registry services`, then `registry why NAME`: it shows the cause of each change."
+          runbook: docs/operations.md#many-instances-disappeared
+      - alert: RegistryChecksLate
+        expr: max by (job) (registry_health_check_lag_seconds{job="service-registry"}) > 5
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: The leader cannot keep up with its health checks
+          try: Set longer intervals, or give the replicas more processor time.
+          runbook: docs/operations.md#health-checks-run-late
+      - alert: RegistryAskedTooMuch
+        expr: >-
+          sum by (job, instance) (increase(registry_requests_shed_total{job="service-registry"}[5m])) > 0
+          or increase(registry_connections_refused_total{job="service-registry"}[5m]) > 0
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} refuses requests or connections, as it gets more than it can answer"
+          try: "`registry_requests_total` by `route` shows the frequent requests. Clients can watch lists (`GET /events`) instead of polling them."
+          runbook: docs/operations.md#a-replica-refuses-requests
+      - alert: RegistryBreakersStayOpen
+        expr: max by (job) (registry_breaker_state{job="service-registry", state="open"}) > 0
+        for: 10m
+        labels:
+          severity: ticket
+        annotations:
+          summary: Instances have been cut off for ten minutes, as calls to them fail
+          try: "`registry breakers` lists them with the reasons."
+          runbook: docs/operations.md#instances-stay-cut-off
+      - alert: RegistryPanics
+        expr: max by (job) (registry_panic{job="service-registry"}) > 0
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: Calls to every healthy instance of a service fail; they are listed all the same
+          try: Look at what its instances have in common, such as a new version or a slow database; `registry breakers` lists them.
+          runbook: docs/operations.md#every-healthy-instance-is-cut-off
+      - alert: RegistryXdsRejected
+        expr: sum by (job, type) (increase(registry_xds_rejections_total{job="service-registry"}[10m])) > 0
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Envoy or a gRPC client has rejected a configuration ({{ $labels.type }}), and goes on with an older one"
+          try: The log of the replicas names the client and its reason.
+          runbook: docs/operations.md#an-xds-client-rejects-its-configuration
+      - alert: RegistryMemoryGrows
+        expr: deriv(process_resident_memory_bytes{job="service-registry"}[6h]) * 86400 > 1e8 and deriv(registry_registrations{job="service-registry"}[6h]) <= 0
+        for: 6h
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} takes 100 MB more a day without more registrations"
+          try: "Report it with the output of `GET /metrics`; a restart helps until it is fixed."
+          runbook: docs/operations.md#memory-grows
+      - alert: RegistryLogsNotShipped
+        expr: hana_log_oldest_unsent_seconds{job="service-registry"} > 900
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Log lines of {{ $labels.instance }} have not reached SAP HANA for a quarter of an hour"
+          try: "Run `registry hana check` on that machine: it says why. The last 64 MiB of them wait on its disk."
+          runbook: docs/operations.md#log-lines-do-not-reach-sap-hana
+      - alert: RegistryLogsLost
+        expr: >-
+          increase(hana_log_dropped_spool_full_total{job="service-registry"}[10m])
+          + increase(hana_log_dropped_queue_full_total{job="service-registry"}[10m])
+          + increase(hana_log_dead_lettered_total{job="service-registry"}[10m]) > 0
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Log lines of {{ $labels.instance }} are lost to SAP HANA: there was no room for more, or it refused them for good"
+          try: "`registry hana check` on that machine says why SAP HANA takes none. Its stdout had them."
+          runbook: docs/operations.md#log-lines-do-not-reach-sap-hana

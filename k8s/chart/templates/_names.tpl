@@ -1,0 +1,81 @@
+{{/*
+The name of the StatefulSet, and the beginning of all other names. A release's name may have dots, begin with a digit,
+or leave no room for "-backup" in a CronJob's 52 characters. Such a name is changed, and a hash keeps it unique.
+*/}}
+{{- define "registry.name" -}}
+{{- $name := .Values.fullnameOverride | default (ternary .Release.Name (printf "%s-%s" .Release.Name .Chart.Name) .Chart.IsRoot) -}}
+{{- if regexMatch "^[a-z][-a-z0-9]{0,44}$" $name -}}
+{{ $name }}
+{{- else -}}
+{{ printf "registry-%s" $name | lower | replace "." "-" | trunc 36 | trimSuffix "-" }}-{{ sha256sum $name | trunc 8 }}
+{{- end -}}
+{{- end }}
+
+{{/* What follows from the values. Each template begins with: $r := include "registry.release" . | fromYaml */}}
+{{- define "registry.release" -}}
+{{- $name := include "registry.name" . -}}
+{{- $on := dict -}}
+{{- range list "tokens" "tls" "networkPolicy" -}}
+{{- $enabled := (get $.Values .).enabled -}}
+{{- $_ := set $on . (ternary $enabled $.Values.secure (kindIs "bool" $enabled)) -}}
+{{- end -}}
+{{- $scheme := ternary "https" "http" $on.tls -}}
+{{- $host := printf "%s.%s.svc" $name .Release.Namespace -}}
+{{ toYaml $on }}
+name: {{ quote $name }}
+scheme: {{ $scheme }}
+host: {{ $host }}
+url: {{ $scheme }}://{{ $host }}:8100
+job: {{ .Values.monitoring.job | default (printf "%s/%s" .Release.Namespace $name) | quote }}
+raftSecret: {{ .Values.raft.existingSecret | default (print $name "-raft") | quote }}
+tlsSecret: {{ .Values.tls.existingSecret | default (print $name "-tls") | quote }}
+adminSecret: {{ .Values.tokens.existingAdminSecret | default (print $name "-admin") | quote }}
+backupSecret: {{ .Values.tokens.existingBackupSecret | default (print $name "-backup") | quote }}
+backupClaim: {{ .Values.backup.existingClaim | default (print $name "-backup") | quote }}
+pods:
+{{- range until (int .Values.replicas) }}
+  - {{ $name }}-{{ . }}
+{{- end }}
+# The certificates to make: for each authority its secrets, and for each secret its names.
+certificates:
+{{- if and $on.tls (not .Values.tls.existingSecret) }}
+  {{ $name }}-tls:
+    {{- $names := list "localhost" $name (print $name "." .Release.Namespace) $host (print $host "." .Values.clusterDomain) }}
+    {{- $names = append $names (printf "*.%s-headless.%s.svc" $name .Release.Namespace) }}
+    {{ $name }}-tls: {{ concat $names .Values.tls.extraNames | uniq | toJson }}
+{{- end }}
+{{- if and .Values.raft.certificates (not .Values.raft.existingCertificates) }}
+  {{ $name }}-raft:
+  {{- range until (int .Values.replicas) }}
+    {{ $name }}-raft-{{ . }}: [{{ $name }}-{{ . }}]
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* These labels stand in selectors, which cannot be changed. So they hold no version. */}}
+{{- define "registry.labels" -}}
+app.kubernetes.io/name: service-registry
+app.kubernetes.io/instance: {{ include "registry.name" . | quote }}
+{{- end }}
+
+{{- define "registry.replicaLabels" -}}
+{{ include "registry.labels" . }}
+app.kubernetes.io/component: replica
+{{- end }}
+
+{{/* Takes: list $ SUFFIX, and optionally a dict with more labels. */}}
+{{- define "registry.metadata" -}}
+{{- $ := first . -}}
+{{- $labels := set (include "registry.labels" $ | fromYaml) "app.kubernetes.io/managed-by" $.Release.Service -}}
+metadata:
+  name: {{ print (include "registry.name" $) (index . 1) | quote }}
+  namespace: {{ quote $.Release.Namespace }}
+  labels:
+    {{- mergeOverwrite $labels (index (append . dict) 2) | toYaml | nindent 4 }}
+{{- end }}
+
+{{- define "registry.tokensToml" -}}
+# From tokens.entries and tokens.issuers of the release's values.
+{{ with .Values.tokens.issuers }}{{ toToml (dict "issuer" .) }}{{ end }}
+{{ with .Values.tokens.entries }}{{ toToml (dict "token" .) }}{{ end }}
+{{- end }}

@@ -1,0 +1,41 @@
+{{- $r := include "registry.release" . | fromYaml -}}
+{{- if .Values.backup.enabled }}
+{{- $claims := dict "backups" $r.backupClaim }}
+apiVersion: batch/v1
+kind: CronJob
+{{ include "registry.metadata" (list . "-backup") }}
+spec:
+  schedule: {{ quote .Values.backup.schedule }}
+  concurrencyPolicy: Forbid
+  startingDeadlineSeconds: 600
+  successfulJobsHistoryLimit: 1
+  jobTemplate:
+    spec:
+      backoffLimit: 3
+      activeDeadlineSeconds: 1800
+      template:
+        {{- $args := list "snapshot" "save" "/backups" "--keep" (toJson .Values.backup.keep) "--url" $r.url }}
+        {{- include "registry.jobPod" (dict "root" . "component" "backup" "args" $args "claims" $claims "tokenSecret" $r.backupSecret) | nindent 8 }}
+{{- if not .Values.backup.existingClaim }}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+{{ include "registry.metadata" (list . "-backup") }}
+  annotations:
+    helm.sh/resource-policy: keep
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+spec:
+  {{- include "registry.claim" .Values.backup | nindent 2 }}
+---
+# Most storage classes bind a volume when a pod first uses it. Without this job, `helm install --wait`, Flux and Argo CD
+# would wait for the first backup. A job cannot be changed, so its name follows its content.
+{{- $pod := include "registry.jobPod" (dict "root" . "component" "bind" "command" (list "test") "args" (list "-w" "/backups") "claims" $claims) }}
+apiVersion: batch/v1
+kind: Job
+{{ include "registry.metadata" (list . (print "-bind-" (sha256sum $pod | trunc 8))) }}
+spec:
+  activeDeadlineSeconds: 1800
+  template:
+    {{- $pod | nindent 4 }}
+{{- end }}
+{{- end }}

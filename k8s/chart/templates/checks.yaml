@@ -1,0 +1,60 @@
+{{- /* Refuses values that do not fit together, or do not fit the running release. It renders nothing. */ -}}
+{{- $r := include "registry.release" . | fromYaml -}}
+{{- $replicas := int .Values.replicas -}}
+
+{{- if regexMatch "[:@][^/]*$" .Values.image.repository -}}
+{{- fail "image.repository must not hold a tag or a digest: put that into image.tag or image.digest" -}}
+{{- end -}}
+
+{{- range $part := list "tokens" "tls" "networkPolicy" -}}
+{{- $values := get $.Values $part -}}
+{{- range $field, $value := omit $values "enabled" "checked" -}}
+{{- if and $value (not (get $r $part)) (not (kindIs "bool" $values.enabled)) -}}
+{{- fail (printf "%s.%s has no effect: set secure=true or %s.enabled=true" $part $field $part) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{- if and .Values.certManager.issuerRef (not .Values.certManager.enabled) -}}
+{{- fail "certManager.issuerRef has no effect: set certManager.enabled=true" -}}
+{{- end -}}
+
+{{- with .Values.raft.existingCertificates -}}
+{{- if or (lt (len .) $replicas) (not $.Values.raft.certificates) -}}
+{{- fail (printf "raft.existingCertificates needs raft.certificates=true, and a secret for each of the %d replicas" $replicas) -}}
+{{- end -}}
+{{- end -}}
+
+{{- with .Values.ingress -}}
+{{- if and .enabled (not .host) -}}
+{{- fail "the ingress needs ingress.host" -}}
+{{- else if and .enabled (not $r.tokens) (not .withoutTokens) -}}
+{{- fail "everybody who reaches the ingress could register services: set secure=true, or ingress.withoutTokens=true" -}}
+{{- end -}}
+{{- end -}}
+
+{{- with .Values.monitoring -}}
+{{- if and (or .alerts .dashboard) (not .serviceMonitor) (not .job) -}}
+{{- fail "the alerts and the dashboard would find no metrics: set monitoring.serviceMonitor=true, or name your own scrape job in monitoring.job" -}}
+{{- end -}}
+{{- end -}}
+
+{{- $started := sub $replicas .Values.stoppedReplicas -}}
+{{- if lt $started 3 -}}
+{{- fail "stoppedReplicas is only for five replicas: set stoppedReplicas=0" -}}
+{{- end -}}
+
+{{- /* `helm template`, and so Argo CD, finds nothing here. */ -}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $r.name -}}
+{{- if gt (int64 .spec.replicas) (min $replicas (add1 $started)) -}}
+{{- fail (printf "%v replicas run, and these values leave %d. To keep them set replicas=5; to remove them one by one see docs/kubernetes.md#from-three-replicas-to-five-and-back" .spec.replicas $started) -}}
+{{- end -}}
+{{- $settings := dict "SERVICE_REGISTRY_TOKENS_FILE" "tokens" "SERVICE_REGISTRY_TLS_CERT_FILE" "tls" -}}
+{{- range (first .spec.template.spec.containers).env -}}
+{{- with get $settings .name -}}
+{{- if not (or (get $r .) (kindIs "bool" (get $.Values .).enabled)) -}}
+{{- fail (printf "these values would turn %s off. Pass the release's values (--values, or --reset-then-reuse-values), or set %s.enabled=false if you mean it" . .) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}

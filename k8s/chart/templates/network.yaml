@@ -1,0 +1,59 @@
+{{- $r := include "registry.release" . | fromYaml -}}
+{{- if $r.networkPolicy }}
+{{- $replicas := dict "podSelector" (dict "matchLabels" (include "registry.replicaLabels" . | fromYaml)) }}
+{{- $ownPods := dict "podSelector" (dict "matchLabels" (include "registry.labels" . | fromYaml)) }}
+{{- $dns := list }}
+{{- range ternary (list 53 5353) (list 53) .Values.openshift }}
+{{- $dns = concat $dns (list (dict "port" . "protocol" "UDP") (dict "port" . "protocol" "TCP")) }}
+{{- end }}
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+{{ include "registry.metadata" (list . "") }}
+spec:
+  podSelector: {{ toJson $replicas.podSelector }}
+  policyTypes: [Ingress, Egress]
+  ingress:
+    - ports:
+        - port: http
+        {{- if .Values.dns.enabled }}
+        - {port: 8600, protocol: UDP}
+        - {port: 8600, protocol: TCP}
+        {{- end }}
+        {{- if .Values.xds.enabled }}
+        - port: grpc-xds
+        {{- end }}
+      {{- with .Values.networkPolicy.clients }}
+      from: {{ append . $ownPods | toJson }}
+      {{- end }}
+    - ports: [{port: raft}]
+      from: [{{ toJson $replicas }}]
+  egress:
+    - ports: {{ toJson $dns }}
+    - ports: [{port: 8100}, {port: 8101}]
+      to: [{{ toJson $replicas }}]
+    {{- with .Values.networkPolicy.checked }}
+    - to: {{ toJson . }}
+    {{- end }}
+    # Logs to SAP HANA Cloud.
+    - ports: [{port: 443}]
+      to: [{ipBlock: {cidr: 0.0.0.0/0, except: [169.254.0.0/16]}}]
+    {{- if $r.tokens }}
+    # The API server, for its keys. With Cilium no ipBlock matches it.
+    - ports: [{port: 443}, {port: 6443}]
+    {{- end }}
+---
+# Lets the test and the backups reach the replicas in a namespace that denies all other traffic.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+{{ include "registry.metadata" (list . "-jobs") }}
+spec:
+  podSelector:
+    matchLabels: {{ toJson $ownPods.podSelector.matchLabels }}
+    matchExpressions:
+      - {key: app.kubernetes.io/component, operator: In, values: [backup, doctor]}
+  policyTypes: [Egress]
+  egress:
+    - ports: {{ toJson $dns }}
+    - ports: [{port: 8100}]
+      to: [{{ toJson $replicas }}]
+{{- end }}

@@ -1,0 +1,4 @@
+apiVersion: v1
+kind: ServiceAccount
+{{ include "registry.metadata" (list . "") }}
+automountServiceAccountToken: false

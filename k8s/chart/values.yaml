@@ -1,0 +1,176 @@
+# docs/kubernetes.md is the manual. NAME stands for the name of the release.
+
+image:
+  # Your own copy, 0.3.0 or newer: make image HDBCLI=0 IMAGE=YOUR.REGISTRY/service-registry:0.3.0
+  repository: service-registry
+  # Default: the chart's appVersion.
+  tag: ""
+  # sha256:...; it replaces the tag.
+  digest: ""
+  pullPolicy: IfNotPresent
+# For example [{name: my-login}].
+imagePullSecrets: []
+
+# Another NAME for all objects. Never change it later: the volumes are found by it.
+fullnameOverride: ""
+
+# 3 or 5. To change it for a running cluster, follow docs/kubernetes.md.
+replicas: 3
+# Stops the last one or two of five replicas, on the way back to three.
+stoppedReplicas: 0
+
+# Turns on tokens, tls and networkPolicy. The `enabled` of each overrides it.
+secure: false
+
+tokens:
+  enabled: null
+  # The [[token]] entries of docs/security.md. A change needs no restart. For example:
+  #   - {name: shop, service_account: "shop/*", register: ["{name}"], discover: ["*"]}
+  entries: []
+  # The [[issuer]] entries. The ServiceAccounts of this cluster need none.
+  issuers: []
+  # A secret with further entries, in its key tokens.toml.
+  existingSecret: ""
+  # Secrets to use instead of NAME-admin and NAME-backup. The key `token` holds the token. Its entry
+  # is in the key tokens.toml of the same secret, or among the entries above.
+  existingAdminSecret: ""
+  existingBackupSecret: ""
+
+# https for clients.
+tls:
+  enabled: null
+  # Further DNS names and IP addresses for the certificate.
+  extraNames: []
+  # A secret to use instead of NAME-tls, with tls.crt, tls.key and ca.crt.
+  # The certificate must name NAME.NAMESPACE.svc and *.NAME-headless.NAMESPACE.svc.
+  existingSecret: ""
+
+# The connections between the replicas are always encrypted.
+raft:
+  # A secret to use instead of NAME-raft, with the key raft.key.
+  existingSecret: ""
+  # A certificate for each replica, instead of the shared key.
+  certificates: false
+  # Secrets to use instead of NAME-raft-0, NAME-raft-1 and so on, with tls.crt, tls.key and ca.crt.
+  # Each certificate has the name of its pod as a DNS name.
+  existingCertificates: []
+
+certManager:
+  # cert-manager makes and renews the certificates, instead of the chart's job.
+  enabled: false
+  # Signs the certificate for clients, such as {kind: ClusterIssuer, name: company}.
+  # Default: an authority of this release.
+  issuerRef: {}
+
+networkPolicy:
+  enabled: null
+  # Who may connect, as the `from` of a NetworkPolicy. Include Prometheus. Default: everybody.
+  clients: []
+  # Where health checks may go, as the `to` of a NetworkPolicy. Checked instances elsewhere turn
+  # unhealthy. The exception is an address at which a cloud answers with credentials.
+  checked:
+    - namespaceSelector: {}
+    - ipBlock: {cidr: 10.0.0.0/8}
+    - ipBlock: {cidr: 172.16.0.0/12}
+    - ipBlock: {cidr: 192.168.0.0/16}
+    - ipBlock: {cidr: "fc00::/7", except: ["fd00:ec2::254/128"]}
+
+# Environment variables of docs/configuration.md. A change restarts the replicas one by one.
+settings:
+  SERVICE_REGISTRY_LOG_LEVEL: info
+  SERVICE_REGISTRY_LOG_FORMAT: json
+  # Pod addresses are used again. A new pod replaces the entry that still claims its address.
+  SERVICE_REGISTRY_EXCLUSIVE_ADDRESS: replace
+# The settings file, for those without a variable: {load_balancing: {strategy: p2c}}.
+config: {}
+# For secret settings, such as HANA_PASSWORD: [{secretRef: {name: hana}}].
+envFrom: []
+extraVolumes: []
+extraVolumeMounts: []
+
+# The Service NAME, with port 8100.
+service:
+  type: ClusterIP
+  annotations: {}
+
+# DNS at port 53 of the Service NAME-dns. DNS has no tokens: it answers everybody.
+dns:
+  enabled: false
+  # A fixed address, for the forwarding rule of CoreDNS.
+  clusterIP: ""
+
+# xDS over gRPC, at port 18000 of the Service NAME.
+xds:
+  enabled: false
+
+ingress:
+  enabled: false
+  host: ""
+  className: ""
+  # With tls, the controller must call the replicas by https. The chart tells ingress-nginx so.
+  annotations: {}
+  # The secret with the certificate for the host.
+  tlsSecret: ""
+  # Allows an ingress without tokens. Then everybody who reaches it may register services.
+  withoutTokens: false
+
+monitoring:
+  # Scraping and alerts, by the Prometheus operator.
+  serviceMonitor: false
+  alerts: false
+  # The labels by which your Prometheus selects these two, such as {release: kube-prometheus-stack}.
+  labels: {}
+  # A ConfigMap for Grafana's sidecar.
+  dashboard: false
+  dashboardLabels:
+    grafana_dashboard: "1"
+  # The scrape job that the alerts and the dashboard look at. Default: NAMESPACE/NAME.
+  job: ""
+
+# Snapshots of the catalog, on the volume NAME-backup.
+backup:
+  enabled: false
+  schedule: "17 * * * *"
+  keep: 48
+  size: 2Gi
+  # Choose one that does not fail together with the replicas' disks.
+  storageClass: ""
+  existingClaim: ""
+
+# Room for 10,000 instances; docs/kubernetes.md has other sizes, and how to enlarge volumes.
+storage:
+  size: 2Gi
+  storageClass: ""
+# Set no CPU limit: to the others, a throttled replica looks like a dead one.
+resources:
+  requests: {cpu: 100m, memory: 256Mi}
+  limits: {memory: 512Mi}
+
+# `preferred` or `required`. In production require the nodes: two replicas on one node fail together.
+spread:
+  nodes: preferred
+  zones: preferred
+priorityClassName: ""
+nodeSelector: {}
+tolerations: []
+podLabels: {}
+podAnnotations: {}
+# If you raise SERVICE_REGISTRY_CONNECTION_DRAIN, raise this, too.
+terminationGracePeriodSeconds: 30
+
+# The pods that end by themselves: set-up, test, backup, restore and recovery.
+jobs:
+  # Backup and restore hold the whole catalog in memory.
+  resources:
+    requests: {cpu: 50m, memory: 128Mi}
+    limits: {memory: 1Gi}
+  podLabels: {}
+  podAnnotations: {}
+
+# Lets OpenShift choose the user and group ids.
+openshift: false
+# Overrides fields of the security context of all pods.
+podSecurityContext: {}
+# Listens on IPv6, too. Pods that have only IPv6 addresses need it.
+ipv6: false
+clusterDomain: cluster.local

@@ -1,0 +1,1 @@
+"""What the registry asks of the Kubernetes cluster in which it runs."""

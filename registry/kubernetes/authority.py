@@ -1,0 +1,132 @@
+"""Makes a certificate authority and its certificates, as the files of TLS secrets."""
+
+import ipaddress
+from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime, timedelta
+
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
+from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+
+# Nothing renews these certificates, so a short life would end in an outage.
+LIFETIME = timedelta(days=3650)
+# For nodes whose clocks are behind.
+VALID_SINCE = timedelta(hours=1)
+CERTIFICATE, KEY, AUTHORITY = "tls.crt", "tls.key", "ca.crt"
+
+Files = Mapping[str, bytes]
+
+
+def new_authority(name: str) -> Files:
+    """Return an authority that has signed itself."""
+    key = ec.generate_private_key(ec.SECP256R1())
+    certificate = (
+        _builder(name, key, is_authority=True)
+        .issuer_name(_subject(name))
+        .not_valid_after(datetime.now(UTC) + LIFETIME)
+        .sign(key, hashes.SHA256())
+    )
+    return _files(certificate, key, certificate)
+
+
+def issue(authority: Files, name: str, hosts: Sequence[str]) -> Files:
+    """Return a certificate for DNS names and IP addresses. It ends with its authority.
+
+    Raises ValueError if the authority cannot sign.
+    """
+    signer = _certificate_in(authority)
+    try:
+        signing_key = serialization.load_pem_private_key(authority[KEY], None)
+    except (KeyError, TypeError, ValueError):
+        signing_key = None
+    if not isinstance(signing_key, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey):
+        raise ValueError(f"its {KEY} is not an RSA or ECDSA key without a password")
+    if signer.not_valid_after_utc <= datetime.now(UTC):
+        raise ValueError("its certificate has expired")
+    key = ec.generate_private_key(ec.SECP256R1())
+    usages = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
+    builder = (
+        _builder(name, key, is_authority=False)
+        .issuer_name(signer.subject)
+        .not_valid_after(signer.not_valid_after_utc)
+        .add_extension(x509.SubjectAlternativeName(map(_host, hosts)), critical=False)
+        .add_extension(x509.ExtendedKeyUsage(usages), critical=False)
+    )
+    for extension in signer.extensions:
+        if isinstance(extension.value, x509.SubjectKeyIdentifier):
+            key_id = x509.AuthorityKeyIdentifier(extension.value.digest, None, None)
+            builder = builder.add_extension(key_id, critical=False)
+    return _files(builder.sign(signing_key, hashes.SHA256()), key, signer)
+
+
+def missing_hosts(files: Files, hosts: Sequence[str]) -> list[str]:
+    """Return the hosts that a certificate does not name. Raises ValueError."""
+    named = [
+        name
+        for extension in _certificate_in(files).extensions
+        if isinstance(extension.value, x509.SubjectAlternativeName)
+        for name in extension.value
+    ]
+    return [host for host in hosts if _host(host) not in named]
+
+
+def _certificate_in(files: Files) -> x509.Certificate:
+    try:
+        return x509.load_pem_x509_certificate(files[CERTIFICATE])
+    except (KeyError, ValueError):
+        raise ValueError(f"it has no certificate in {CERTIFICATE}") from None
+
+
+def _builder(
+    name: str, key: ec.EllipticCurvePrivateKey, *, is_authority: bool
+) -> x509.CertificateBuilder:
+    """Begin a certificate with the extensions that strict clients demand."""
+    usage = x509.KeyUsage(
+        digital_signature=True,
+        key_cert_sign=is_authority,
+        crl_sign=is_authority,
+        content_commitment=False,
+        key_encipherment=False,
+        data_encipherment=False,
+        key_agreement=False,
+        encipher_only=False,
+        decipher_only=False,
+    )
+    key_id = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
+    return (
+        x509.CertificateBuilder()
+        .subject_name(_subject(name))
+        .public_key(key.public_key())
+        .serial_number(x509.random_serial_number())
+        .not_valid_before(datetime.now(UTC) - VALID_SINCE)
+        .add_extension(x509.BasicConstraints(is_authority, None), critical=True)
+        .add_extension(usage, critical=True)
+        .add_extension(key_id, critical=False)
+    )
+
+
+def _subject(name: str) -> x509.Name:
+    return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
+
+
+def _host(text: str) -> x509.GeneralName:
+    try:
+        return x509.IPAddress(ipaddress.ip_address(text))
+    except ValueError:
+        return x509.DNSName(text.lower())
+
+
+def _files(
+    certificate: x509.Certificate,
+    key: ec.EllipticCurvePrivateKey,
+    signer: x509.Certificate,
+) -> Files:
+    pem = serialization.Encoding.PEM
+    return {
+        CERTIFICATE: certificate.public_bytes(pem),
+        KEY: key.private_bytes(
+            pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+        ),
+        AUTHORITY: signer.public_bytes(pem),
+    }

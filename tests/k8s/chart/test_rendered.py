@@ -1,0 +1,258 @@
+"""What the chart renders, and which values it refuses."""
+
+import json
+import re
+import shutil
+import tomllib
+
+import pytest
+import yaml
+
+from registry.config.load import read_unchecked
+from registry.http.access import token_file
+from tests.k8s.chart.rendering import CHART, NAME, helm, parsed, rendered
+from tests.k8s.manifests import NEWEST, OLDEST, render_with, schema_mistakes
+from tests.k8s.mistakes import mistakes_in
+from tests.support.pages import TOP, steps
+
+pytestmark = pytest.mark.clients
+
+ON = {"enabled": True}
+ENTRIES, _ = steps(
+    "Services log in with their ServiceAccount", "docs/kubernetes.md", "yaml"
+)
+SECURE = {"secure": True, "backup": ON} | yaml.safe_load(ENTRIES)
+EVERYTHING = SECURE | {
+    "replicas": 5,
+    "image": {"repository": "images.example:5000/a", "digest": f"sha256:{'0' * 64}"},
+    "imagePullSecrets": [{"name": "login"}],
+    "raft": {"certificates": True},
+    "tls": {"extraNames": ["registry.example", "192.0.2.1"]},
+    "networkPolicy": {"clients": [{"podSelector": {}}]},
+    "dns": ON | {"clusterIP": "10.96.0.53"},
+    "xds": ON,
+    "ingress": ON | {"host": "registry.example", "className": "a", "tlsSecret": "b"},
+    "monitoring": {"serviceMonitor": True, "alerts": True, "dashboard": True},
+    "config": {"load_balancing": {"strategy": "p2c"}},
+    "storage": {"size": "7Gi", "storageClass": "fast"},
+    "spread": {"nodes": "required", "zones": "required"},
+    "priorityClassName": "high",
+    "tolerations": [{"operator": "Exists"}],
+    "openshift": True,
+    "ipv6": True,
+}
+OWN_SECRETS = SECURE | {
+    "raft": {"certificates": True, "existingCertificates": ["r0", "r1", "r2"]},
+    "tls": {"existingSecret": "https"},
+    "tokens": {
+        "existingSecret": "entries",
+        "existingAdminSecret": "ops",
+        "existingBackupSecret": "saver",
+    },
+}
+VALUES = {
+    "none": {},
+    "secure": SECURE,
+    "everything": EVERYTHING,
+    "cert-manager": EVERYTHING | {"certManager": ON},
+    "own secrets": OWN_SECRETS,
+}
+
+
+def names_in(manifests):
+    return {(one["kind"], one["metadata"]["name"]) for one in manifests.documents}
+
+
+def rebuilding(manifests, key):
+    return parsed(manifests.find("ConfigMap", f"{NAME}-rebuild")["data"][key])
+
+
+@pytest.mark.parametrize("values", VALUES.values(), ids=VALUES)
+def test_objects_pass_the_linter_the_schemas_and_our_rules(values):
+    helm("lint", "--strict", CHART, values=values)
+    manifests = rendered(values, "blue", "platform")
+    assert list(mistakes_in(manifests)) == []
+    assert schema_mistakes(manifests, OLDEST) == []
+    assert schema_mistakes(manifests, NEWEST) == []
+
+
+def test_rendering_again_changes_nothing_and_shows_no_secret():
+    first = rendered(EVERYTHING)
+    assert rendered(EVERYTHING).documents == first.documents
+    assert list(first.of("Secret", "Namespace")) == []
+
+
+def test_new_version_of_the_chart_alone_changes_nothing(tmp_path):
+    newer = shutil.copytree(CHART, tmp_path / "chart")
+    about = yaml.safe_load((newer / "Chart.yaml").read_text())
+    project = tomllib.loads((TOP / "pyproject.toml").read_text())["project"]
+    assert about["appVersion"] == project["version"]
+    (newer / "Chart.yaml").write_text(yaml.safe_dump(about | {"version": "99.0.0"}))
+    assert rendered(SECURE, chart=newer).documents == rendered(SECURE).documents
+
+
+def test_any_releases_fit_into_one_namespace():
+    taken, replicas = set(), []
+    for release in ("no", "1", "a.b", "a-b", "x" * 45, "x" * 52 + "a", "x" * 52 + "b"):
+        manifests = rendered(EVERYTHING, release, "123")
+        assert list(mistakes_in(manifests)) == []
+        assert {one["metadata"]["namespace"] for one in manifests.documents} == {"123"}
+        for kind, name in names_in(manifests):
+            assert re.fullmatch("[a-z][-a-z0-9]*", name)
+            assert len(name) <= (52 if kind in ("CronJob", "StatefulSet") else 63)
+        assert taken.isdisjoint(names_in(manifests))
+        taken |= names_in(manifests)
+        for _, service in manifests.of("Service"):
+            wanted = service["spec"]["selector"].items()
+            assert not any(wanted <= other.labels.items() for other in replicas)
+        replicas += manifests.servers()
+
+
+def test_subchart_leaves_the_releases_name_to_its_parent(tmp_path):
+    shutil.copytree(CHART, tmp_path / "charts" / NAME)
+    (tmp_path / "Chart.yaml").write_text("{apiVersion: v2, name: all, version: 1.0.0}")
+    manifests = rendered({"global": {"a": 1}}, "shop", chart=tmp_path)
+    assert manifests.find("StatefulSet", f"shop-{NAME}")
+
+
+def test_set_up_job_may_read_only_its_secrets_and_change_none():
+    create, get = rendered(SECURE, "a").find("Role", "a-setup")["rules"]
+    assert (create["verbs"], get["verbs"]) == (["create"], ["get"])
+    made = {"a-raft", "a-admin", "a-backup", "a-tls", "a-tls-authority"}
+    assert set(get["resourceNames"]) == made
+
+
+def test_named_secrets_need_no_set_up_job():
+    manifests = rendered(OWN_SECRETS)
+    assert not [name for _, name in names_in(manifests) if name.endswith("-setup")]
+    text = json.dumps(manifests.documents)
+    for secret in ("r0", "r2", "https", "entries", "ops", "saver"):
+        assert f'"{secret}"' in text
+
+
+def test_replicas_understand_the_entries_and_settings():
+    entries = [{"name": "it's: #1", "sha256": "a" * 64, "per_second": 1_000_000}]
+    settings = {"SERVICE_TTL": 2_000_000, "HANA_USERNAME": "a$$: $(SERVICE_TTL)"}
+    values = EVERYTHING | {"tokens": {"entries": entries}, "settings": settings}
+    manifests = rendered(values)
+    text = manifests.find("ConfigMap", f"{NAME}-tokens")["data"]["values.toml"]
+    (grant,) = token_file.read(text).grants
+    assert (grant.name, grant.rate_limit.per_second) == ("it's: #1", 1_000_000)
+    (pods,) = manifests.servers()
+    environment = pods.environment(f"{NAME}-0", NAME)
+    assert environment["SERVICE_TTL"] == "2000000"
+    config = read_unchecked(environment)
+    assert config.hana.username == settings["HANA_USERNAME"]
+    assert str(config.xds.bind_address) == "[::]:18000"
+
+
+def test_restore_and_recovery_have_the_values_of_the_release():
+    manifests = rendered(EVERYTHING)
+    (replicas,) = manifests.servers()
+    assert not {"runAsUser", "fsGroup"} & replicas.spec["securityContext"].keys()
+    for key in ("recover-4", "restore"):
+        objects = rebuilding(manifests, key)
+        assert schema_mistakes(objects, OLDEST) == []
+        (job,) = objects.jobs()
+        for field in ("securityContext", "imagePullSecrets", "priorityClassName"):
+            assert job.spec[field] == replicas.spec[field]
+        assert job.spec["containers"][0]["image"].startswith("images.example:5000/a@")
+    claim = objects.find("PersistentVolumeClaim", f"data-{NAME}-0")
+    assert claim["spec"] == replicas.maker["spec"]["volumeClaimTemplates"][0]["spec"]
+
+
+def test_alerts_and_dashboard_look_at_their_own_release():
+    manifests = rendered(EVERYTHING, "blue", "platform")
+    (endpoint,) = manifests.find("ServiceMonitor", "blue")["spec"]["endpoints"]
+    assert endpoint["relabelings"][0]["replacement"] == "platform/blue"
+    (dashboard,) = manifests.find("ConfigMap", "blue-dashboard")["data"].values()
+    for found in (manifests.find("PrometheusRule", "blue"), json.loads(dashboard)):
+        jobs = set(re.findall(r'job=\\"([^\\]*)', json.dumps(found)))
+        assert jobs - {"registered-services"} == {"platform/blue"}
+
+
+@pytest.mark.parametrize(
+    ("copy", "source"),
+    [
+        ("alerts.yaml", "prometheus/alerts.yaml"),
+        ("dashboard.json", "grafana/dashboards/service-registry.json"),
+    ],
+)
+def test_copied_files_are_current(copy, source):
+    copied = (CHART / "files" / copy).read_text()
+    assert copied == (TOP / "deploy" / source).read_text(), "run `make chart-files`"
+
+
+@pytest.mark.parametrize(
+    ("values", "reason"),
+    [
+        ({"replicas": 4}, "replicas"),
+        ({"replicaCount": 3}, "replicaCount"),
+        ({"secure": "false"}, "secure"),
+        ({"tls": {"enable": True}}, "enable"),
+        ({"stoppedReplicas": 1}, "only for five"),
+        ({"image": {"repository": "a/b:1"}}, "image.tag"),
+        (yaml.safe_load(ENTRIES), "tokens.entries has no effect"),
+        ({"ingress": ON | {"host": "a.example"}}, "could register services"),
+        ({"monitoring": {"alerts": True}}, "no metrics"),
+        ({"settings": {"SERVICE_REGISTRY_DNS_BIND": ":53"}}, "the chart sets"),
+        (OWN_SECRETS | {"replicas": 5}, "each of the 5 replicas"),
+    ],
+)
+def test_wrong_values_are_refused_with_the_reason(values, reason):
+    with pytest.raises(AssertionError, match=reason):
+        rendered(values)
+
+
+def comparable(value):
+    """Leave out labels, the release's name in selectors, and defaults."""
+    if isinstance(value, list):
+        return [comparable(one) for one in value]
+    if not isinstance(value, dict):
+        return value
+    added = ("app.kubernetes.io/instance", "apiVersion", "kind", "labels")
+    return {
+        key: comparable(one)
+        for key, one in value.items()
+        if key not in added and one not in ("HTTP", "IfNotPresent", "ClusterIP")
+    }
+
+
+def behaviour(manifests):
+    """Return the specifications, with settings in place of how a pod gets them."""
+    (pods,) = manifests.servers()
+    settings = pods.environment(f"{NAME}-1", NAME)
+    found = {k: v for k, v in settings.items() if k.startswith("SERVICE_REGISTRY_")}
+    # The chart has a folder of token files.
+    found.pop("SERVICE_REGISTRY_TOKEN_FILE", None)
+    found["has tokens"] = bool(found.pop("SERVICE_REGISTRY_TOKENS_FILE", None))
+    for one in manifests.pods():
+        del one.template["metadata"]
+        one.template["spec"].pop("volumes", None)
+        for field in ("env", "envFrom", "terminationMessagePolicy"):
+            one.spec["containers"][0].pop(field, None)
+        del one.spec["containers"][0].get("args", [])[-1:]  # The URL of a backup.
+    kinds = ("StatefulSet", "Service", "PodDisruptionBudget", "CronJob")
+    found |= {name: one["spec"] for name, one in manifests.of(*kinds)}
+    return comparable(found | manifests.find("NetworkPolicy", NAME)["spec"])
+
+
+@pytest.mark.parametrize(
+    ("components", "values"),
+    [
+        ((), {"networkPolicy": ON}),
+        (
+            (
+                *("backup", "five", "raft-tls", "raft-tls-five"),
+                *("tokens", "service-accounts", "tls"),
+            ),
+            SECURE | {"replicas": 5, "raft": {"certificates": True}},
+        ),
+    ],
+    ids=["base", "components"],
+)
+def test_chart_and_kustomize_describe_the_same_cluster(components, values, tmp_path):
+    images = [{"name": NAME, "newTag": "same"}]
+    by_kustomize = render_with("base", components, tmp_path, images=images)
+    same = {"image": {"tag": "same"}, "spread": {"nodes": "required"}}
+    assert behaviour(rendered(values | same)) == behaviour(by_kustomize)

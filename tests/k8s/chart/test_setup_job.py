@@ -1,0 +1,142 @@
+"""The set-up job with its rendered arguments and role, at a real API server."""
+
+import base64
+import itertools
+import ssl
+import subprocess
+
+import pytest
+from click.testing import CliRunner
+
+from registry.commands.root import root
+from registry.http.access import token_file
+from registry.http.access.grants import EVERY, Right
+from registry.kubernetes.pod import Pod
+from registry.kubernetes.secrets import ApiFailed, Secrets
+from tests.clients.api_server import api_server
+from tests.k8s.chart.rendering import rendered
+
+pytestmark = [pytest.mark.clients, pytest.mark.xdist_group("set-up job")]
+
+SECURE = {"secure": True, "backup": {"enabled": True}}
+CERTIFICATES = {"raft": {"certificates": True}}
+_numbers = itertools.count()
+
+
+class Namespace:
+    """Holds the release `blue`."""
+
+    def __init__(self, api):
+        self._http = api.http
+        self.name = f"space-{next(_numbers)}"
+        self.pod = api.pod(f"{self.name}/blue-setup")
+        self._secrets = f"/api/v1/namespaces/{self.name}/secrets"
+
+    def set_up(self, values):
+        manifests = rendered(values, "blue", self.name)
+        for _, one in manifests.of("Role", "RoleBinding"):
+            kinds = f"namespaces/{self.name}/{one['kind'].lower()}s"
+            path = f"/apis/{one['apiVersion']}/{kinds}/blue-setup"
+            self._http.put(path, json=one).raise_for_status()
+        pod = manifests.find("Job", "blue-setup")["spec"]["template"]["spec"]
+        return CliRunner().invoke(root, pod["containers"][0]["args"])
+
+    def secrets(self):
+        return {
+            one["metadata"]["name"]: {
+                key: base64.b64decode(text).decode()
+                for key, text in one["data"].items()
+            }
+            for one in self._http.get(self._secrets).json()["items"]
+        }
+
+    def delete(self, secret):
+        self._http.delete(f"{self._secrets}/{secret}").raise_for_status()
+
+
+@pytest.fixture(scope="module")
+def api(tmp_path_factory):
+    with api_server(tmp_path_factory.mktemp("api")) as running:
+        yield running
+
+
+@pytest.fixture
+def space(api, monkeypatch):
+    space = Namespace(api)
+    # The folder of a pod's token cannot be chosen.
+    monkeypatch.setattr(Pod, "here", lambda _: space.pod)
+    return space
+
+
+def test_second_run_changes_nothing(space):
+    assert space.set_up(SECURE).output.count("created") == 5
+    first = space.secrets()
+    again = space.set_up(SECURE)
+    assert (again.exit_code, again.output) == (0, "")
+    assert space.secrets() == first
+
+
+def test_tokens_have_their_rights_and_stay_out_of_the_log(space):
+    log = space.set_up(SECURE).output
+    for name, is_admin in (("blue-admin", True), ("blue-backup", False)):
+        secret = space.secrets()[name]
+        grant = token_file.read(secret["tokens.toml"]).of_token(secret["token"])
+        assert grant.allows(Right.BACKUP, EVERY)
+        assert grant.is_admin == is_admin
+        assert secret["token"] not in log
+
+
+def test_new_name_needs_a_new_certificate_of_the_same_authority(space, tmp_path):
+    space.set_up(SECURE)
+    (tmp_path / "ca.crt").write_text(space.secrets()["blue-tls"]["ca.crt"])
+    more = SECURE | {"tls": {"extraNames": ["192.0.2.1"]}}
+    refused = space.set_up(more)
+    assert refused.exit_code == 1
+    assert "does not name 192.0.2.1" in refused.output
+
+    space.delete("blue-tls")
+    assert space.set_up(more).output == "created blue-tls\n"
+
+    for name, text in space.secrets()["blue-tls"].items():
+        (tmp_path / f"new.{name}").write_text(text)
+    server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    server.load_cert_chain(tmp_path / "new.tls.crt", tmp_path / "new.tls.key")
+    verify = (
+        "openssl verify -x509_strict -purpose sslserver -CAfile ca.crt -verify_ip"
+        f" 192.0.2.1 -verify_hostname blue-4.blue-headless.{space.name}.svc new.tls.crt"
+    )
+    subprocess.run(verify.split(), cwd=tmp_path, check=True)
+
+
+def test_new_replicas_get_no_certificates_that_the_others_would_refuse(space):
+    space.set_up(CERTIFICATES)
+    space.delete("blue-raft-authority")
+    assert space.set_up(CERTIFICATES).exit_code == 0
+    refused = space.set_up(CERTIFICATES | {"replicas": 5})
+    assert "blue-raft-authority is missing" in refused.output
+    assert list(space.secrets()) == ["blue-raft-0", "blue-raft-1", "blue-raft-2"]
+
+
+def test_secret_that_another_job_has_just_created_stays(space):
+    space.set_up({})
+    key = space.secrets()["blue-raft"]["raft.key"]
+    stored = Secrets(space.pod, {}).create("blue-raft", {"raft.key": b"other"})
+    assert stored == {"raft.key": key.encode()}
+
+
+def test_refusal_does_not_count_as_a_missing_secret(space):
+    with pytest.raises(ApiFailed, match=r'403: .* cannot get resource "secrets"'):
+        Secrets(space.pod, {}, retry_for_s=0).read("blue-raft")
+
+
+def test_wrong_token_entry_ends_the_job(space, tmp_path):
+    entry = {"name": "all", "service_account": "*/*", "register": ["{name}"]}
+    manifests = rendered(SECURE | {"tokens": {"entries": [entry]}}, "blue")
+    pod = manifests.find("Job", "blue-setup")["spec"]["template"]
+    (text,) = pod["metadata"]["annotations"].values()
+    (tmp_path / "tokens.entries").write_text(text)
+    words = pod["spec"]["containers"][0]["args"]
+    words = [word.replace("/values", str(tmp_path)) for word in words]
+    refused = CliRunner().invoke(root, words)
+    assert refused.exit_code == 2
+    assert "{namespace}" in refused.output

@@ -1,0 +1,252 @@
+"""The steps of docs/kubernetes.md, on a real Kubernetes (`make test-kubernetes`).
+
+The tests share a release with the page's values, and each leaves three replicas.
+"""
+
+import json
+import shlex
+import shutil
+from dataclasses import dataclass
+
+import pytest
+import yaml
+
+from tests.k8s.manifests import K8S
+from tests.k8s.real.client import calling
+from tests.k8s.real.cluster import Kubernetes, running
+from tests.support.pages import replaced, steps
+from tests.support.processes.waiting import wait_until
+
+pytestmark = pytest.mark.kubernetes
+
+PAGE = "docs/kubernetes.md"
+LOGIN = "Services log in with their ServiceAccount"
+UPGRADE, ROLL_BACK, FINALIZE = steps("Upgrade, and go back", PAGE)
+NAMESPACE = "platform"
+ANY = "kubectl -n $ns exec statefulset/$name --"
+# Pods see a changed secret or ConfigMap a minute or two later.
+VOLUMES_S = 180.0
+
+
+@dataclass
+class Release:
+    kubernetes: Kubernetes
+    variables: str
+
+    def paste(self, block):
+        # bash does not stop at a failure inside a chain of &&.
+        return self.kubernetes.paste(f"{self.variables}\n{block}\nexit $?")
+
+    def register(self, name):
+        self.paste(f"{ANY} registry register {name} 10.1.2.3 {len(name)} --ttl 0")
+
+    def lists(self, name):
+        return name in self.paste(f"{ANY} registry services").split()
+
+    def doctor(self):
+        # On a busy machine it complains of a slow disk.
+        return self.paste(f"{ANY} registry doctor || true")
+
+    def under_load(self, number):
+        read = "kubectl -n $ns get secret $name-admin -o jsonpath='{.data.token}'"
+        token = self.paste(f"{read} | base64 -d")
+        return calling(self.kubernetes, number, f"blue -n {NAMESPACE}", token)
+
+    def secrets(self):
+        selector = "--selector service-registry/secret-of=$name"
+        return json.loads(self.paste(f"kubectl -n $ns get secret {selector} -o json"))
+
+    def refresh_volumes(self):
+        """The kubelet renews a pod's volumes at once when the pod changes."""
+        self.paste("kubectl -n $ns annotate pod --all --overwrite seen=$RANDOM")
+
+
+@pytest.fixture(scope="module")
+def blue(tmp_path_factory):
+    (values,) = steps("Install", PAGE, "yaml")
+    values = replaced(values, {"YOUR.REGISTRY/": "", "required": "preferred"})
+    _, install, _ = steps("Install", PAGE)
+    with running(tmp_path_factory.mktemp("node")) as kubernetes:
+        (kubernetes.folder / "values.yaml").write_text(values)
+        release = Release(kubernetes, f"release=blue name=blue ns={NAMESPACE}")
+        release.paste(
+            "kubectl create namespace shop; kubectl create namespace $ns\n"
+            "kubectl label namespace $ns pod-security.kubernetes.io/enforce=restricted"
+        )
+        assert "all is well: 3 of 3" in release.paste(install)
+        release.paste(*steps(LOGIN, PAGE))
+        yield release
+
+
+def test_second_release_in_the_namespace_is_a_cluster_of_its_own(blue):
+    """Its name suits no Service, and its user id is one that OpenShift might choose."""
+    name = "2.registry-of-the-green-team-with-a-name-of-53-letter"
+    values = {
+        "openshift": True,
+        "podSecurityContext": {"runAsUser": 1000660000, "fsGroup": 1000660000},
+        "dns": {"enabled": True},
+        "xds": {"enabled": True},
+        "config": {"dns": {"zone": "green"}},
+        "monitoring": {"serviceMonitor": True, "alerts": True, "dashboard": True},
+    }
+    given = shlex.quote(json.dumps(values))
+    install = f"helm -n $ns install {name} k8s/chart --wait --values - <<< {given}"
+    green = Release(blue.kubernetes, blue.paste(install).splitlines()[-1])
+    assert "all is well: 3 of 3" in green.paste("helm -n $ns test $release --logs")
+    green.register("lime")
+    assert not blue.lists("lime")
+    address = green.paste("kubectl -n $ns get svc $name-dns -o jsonpath={..clusterIP}")
+    for way in ("+notcp", "+tcp"):
+        dig = ("dig", f"@{address}", "+short", way, "lime.service.green")
+        assert blue.paste(shlex.join(blue.kubernetes.inside(*dig))) == "10.1.2.3\n"
+
+    uninstall = "helm -n $ns uninstall $release --wait --cascade foreground"
+    green.paste(uninstall)
+    green.paste(install)
+    assert green.lists("lime")
+
+    green.paste(uninstall)
+    green.paste(*steps("Uninstall", PAGE))
+    kinds = "all,pvc,secret,configmap,serviceaccount,role,rolebinding"
+    assert "green" not in blue.paste(f"kubectl -n $ns get {kinds} -o name")
+    assert "3 of 3 replicas answer" in blue.doctor()
+
+
+def test_pod_registers_only_the_name_of_its_service_account(blue):
+    entries, pod = steps(LOGIN, PAGE, "yaml")
+    with (blue.kubernetes.folder / "values.yaml").open("a") as values:
+        values.write(entries)
+    blue.paste(UPGRADE)
+    blue.refresh_volumes()
+    host = {"service-registry.service-registry": f"blue.{NAMESPACE}"}
+    pod = replaced(pod, {"YOUR.REGISTRY/": ""} | host)
+    blue.paste(f"kubectl apply -f - <<< {shlex.quote(pod)}")
+
+    wait_until(lambda: blue.lists("payments"), "the pod", deadline_s=VOLUMES_S)
+    with pytest.raises(AssertionError, match="may not do this for orders"):
+        blue.paste("kubectl -n shop exec payments -- registry register orders a 80")
+
+
+def test_no_request_fails_in_an_upgrade_and_a_rollback(blue, tmp_path, tell):
+    """The client logs in as a ServiceAccount, so each new pod needs keys at once."""
+    chart = shutil.copytree(K8S / "chart", tmp_path / "chart")
+    about = yaml.safe_load((chart / "Chart.yaml").read_text())
+    (chart / "Chart.yaml").write_text(yaml.safe_dump(about | {"version": "99.0.0"}))
+    entry = {"name": "load", "service_account": "shop/default", "admin": True}
+    allowed = shlex.quote(f"--set-json=tokens.entries=[{json.dumps(entry)}]")
+    blue.paste(f"{UPGRADE.strip()} {allowed}")
+    blue.refresh_volumes()
+    token = blue.paste(
+        "kubectl -n shop create token default --audience=service-registry"
+    )
+    doctor = f"{ANY} env SERVICE_REGISTRY_TOKEN={token.strip()} registry doctor || true"
+    wait_until(lambda: "3 of 3" in blue.paste(doctor), "logins", deadline_s=VOLUMES_S)
+    secrets = blue.secrets()
+    images = "kubectl -n $ns get pod $name-{0,1,2} -o jsonpath={..containers[0].image}"
+
+    with calling(blue.kubernetes, 1, f"blue -n {NAMESPACE}", token.strip()) as seen:
+        newer = f"{chart} --set image.tag=dev {allowed}"
+        blue.paste(replaced(UPGRADE, {"k8s/chart": newer}))
+        assert blue.paste(images).split() == ["service-registry:dev"] * 3
+        blue.paste(ROLL_BACK)
+        assert blue.paste(images).split() == ["service-registry:0.3.0"] * 3
+
+    assert not seen.has_failed, seen.verdict
+    tell(seen.verdict)
+    assert blue.secrets() == secrets
+    assert "no upgrade is pending" in blue.paste(FINALIZE)
+
+
+@pytest.mark.parametrize(
+    ("options", "reason"),
+    [
+        ("--set image.tag=dev", "would turn tokens off"),
+        ("--reuse-values --set tokens.entries[0].name=x", r"token 1 \('x'\) needs"),
+        ("--reuse-values --set tls.extraNames={a.example}", "does not name a.example"),
+    ],
+)
+def test_harmful_upgrade_changes_nothing(blue, options, reason):
+    state = "kubectl -n $ns get statefulset/$name cm/$name-tokens -o jsonpath={..spec}{..data}"  # noqa: E501
+    before = blue.paste(state)
+    with pytest.raises(AssertionError, match=reason):
+        blue.paste(f"helm -n $ns upgrade $release k8s/chart {options}")
+    assert blue.paste(state) == before
+
+
+def test_volumes_are_enlarged_while_the_pods_run(blue):
+    pods = "kubectl -n $ns get pod $name-{0,1,2} -o jsonpath={.items[*].metadata.uid}"
+    before = blue.paste(pods)
+    blue.paste(*steps("Memory and disk", PAGE))
+    blue.paste("kubectl -n $ns rollout status statefulset/$name")
+    sizes = "kubectl -n $ns get pvc data-$name-{0,1,2} -o jsonpath={..requests.storage}"
+    assert blue.paste(sizes).split() == ["20Gi"] * 3
+    assert blue.paste(pods) == before
+
+
+def test_cluster_continues_from_one_volume_after_a_wrong_choice(blue):
+    blue.register("kept")
+    blue.paste("kubectl -n $ns delete pvc --wait=false data-$name-0 data-$name-1")
+    blue.paste("kubectl -n $ns delete pod $name-0 $name-1")
+    ready = "kubectl -n $ns get pod $name-0 -o jsonpath={..started} || true"
+    wait_until(lambda: blue.paste(ready) == "true", "an empty replica", deadline_s=120)
+    (recover,) = steps("When two of three volumes are lost", PAGE)
+
+    with pytest.raises(AssertionError, match="timed out"):
+        blue.paste(replaced(recover, {"NUMBER": "0"}))
+    blue.paste(replaced(recover, {"NUMBER": "2"}))
+
+    assert blue.lists("kept")
+    assert "3 of 3 replicas answer" in blue.doctor()
+
+
+def test_cluster_returns_from_a_backup(blue):
+    blue.register("saved")
+    blue.paste("kubectl -n $ns create job now --from=cronjob/$name-backup")
+    blue.paste("kubectl -n $ns wait --for=condition=complete --timeout=60s job/now")
+    said = blue.paste("kubectl -n $ns logs job/now")
+    file = said.partition("saved /backups/")[2].partition(": ")[0]
+    blue.register("too-late")
+    (restore,) = steps("When all volumes are lost", PAGE)
+
+    blue.paste(replaced(restore, {"snapshot=": f"snapshot={file}"}))
+
+    assert blue.lists("saved")
+    assert not blue.lists("too-late")
+    assert "3 of 3 replicas answer" in blue.doctor()
+
+
+def test_no_request_fails_while_the_raft_key_is_rotated(blue, tell):
+    (rotate,) = steps("Rotate the Raft key", PAGE)
+    sooner = """
+      kubectl -n $ns annotate pod --all --overwrite seen=$keys; changes=$((changes + 1))
+      for pod in $name-{0,1,2}; do
+        until [ $(kubectl -n $ns logs $pod | grep -c 'is in force') = $changes ]
+        do sleep 1; done
+      done"""
+    secrets = blue.secrets()
+    with blue.under_load(2) as seen:
+        blue.paste("changes=0\n" + replaced(rotate, {"sleep 200": sooner}))
+    assert not seen.has_failed, seen.verdict
+    tell(seen.verdict)
+    assert blue.secrets() != secrets
+
+
+def test_no_request_fails_to_certificates_and_five_replicas_and_back(blue, tell):
+    grow, shrink = steps("From three replicas to five, and back", PAGE)
+    with blue.under_load(3) as seen:
+        blue.paste(*steps("From the Raft key to certificates", PAGE))
+        blue.paste(grow)
+        assert "5 of 5 replicas answer" in blue.doctor()
+        with pytest.raises(AssertionError, match="5 replicas run"):
+            blue.paste(UPGRADE)
+        blue.paste(shrink)
+    assert not seen.has_failed, seen.verdict
+    tell(seen.verdict)
+    assert "3 of 3 replicas answer" in blue.doctor()
+
+
+def test_replica_with_a_lost_volume_gets_the_catalog_again(blue):
+    blue.register("copied")
+    blue.paste(*steps("When a volume is lost", PAGE))
+    blue.paste("kubectl -n $ns rollout status statefulset/$name")
+    assert "copied" in blue.paste("kubectl -n $ns exec $name-1 -- registry services")
