@@ -11,14 +11,17 @@ from registry.texts.enumerations import in_words, listed
 # The id of a restored cluster: a checksum of its first state, other digits, and where
 # its log begins. Older versions wrote random digits instead of the checksum.
 _RESTORED = re.compile(r"([0-9a-f]{8})[0-9a-f]{8}-[0-9a-f]+")
-_POD = re.compile(r"service-registry-\d+")
+# What a pod of a StatefulSet advertises: NAME-0.HEADLESS-SERVICE.NAMESPACE.svc.
+_POD_URL = re.compile(
+    r"https?://(?P<name>[a-z0-9-]+)-\d+\.[a-z0-9-]+\.(?P<namespace>[a-z0-9-]+)\.svc[.:]"
+)
 
 
 def clusters(state: ClusterState) -> Iterator[Finding]:
     """Data of several clusters."""
     conflicts, users = conflicts_of(state), in_use(state)
     for keep, *emptied in _copies(state, conflicts):
-        yield _restored_apart(keep, emptied)
+        yield _restored_apart(state, keep, emptied)
         conflicts = _without(conflicts, emptied)
         if not conflicts:
             return
@@ -124,12 +127,12 @@ def _copies(state: ClusterState, conflicts: Iterable[str]) -> Iterator[list[str]
     yield from (sorted(ids) for ids in same.values() if len(ids) > 1)
 
 
-def _restored_apart(keep: str, others: list[str]) -> Finding:
+def _restored_apart(state: ClusterState, keep: str, others: list[str]) -> Finding:
     """Advise to keep one of several equal copies, and to empty the others."""
     text = f"the same state was restored on {in_words([keep, *others])}. Each restore"
     text = f"{text} began a cluster of its own, so they refuse each other. Nothing was"
     text = f"{text} written since"
-    return finding("restored_apart", text, keep=keep, empty=_commands(others))
+    return finding("restored_apart", text, keep=keep, empty=_commands(state, others))
 
 
 def _restores_differ(
@@ -143,7 +146,7 @@ def _restores_differ(
     text = f"a state was restored on each of {in_words([keep, *others])}, perhaps not"
     text = f"{text} the same. Each restore began a cluster of its own, so they refuse"
     text = f"{text} each other"
-    yield finding("restores_differ", text, keep=keep, empty=_commands(others))
+    yield finding("restores_differ", text, keep=keep, empty=_commands(state, others))
 
 
 def _is_just_restored(state: ClusterState, node_id: str) -> bool:
@@ -165,11 +168,11 @@ def _first_state(status: ReplicaStatus) -> str:
     return restored[1] if restored and status.term == 0 else ""
 
 
-def _commands(node_ids: list[str]) -> str:
+def _commands(state: ClusterState, node_ids: list[str]) -> str:
     """Return the commands that empty the disks of these replicas, and only of these."""
-    if all(_POD.fullmatch(node_id) for node_id in node_ids):
+    if namespace := _namespace(state, node_ids):
         claims = " ".join(f"data-{node_id}" for node_id in node_ids)
-        kubectl = "kubectl -n service-registry delete"
+        kubectl = f"kubectl -n {namespace} delete"
         return (
             f"`{kubectl} pvc {claims} --wait=false &&"
             f" {kubectl} pod {' '.join(node_ids)}`"
@@ -179,3 +182,17 @@ def _commands(node_ids: list[str]) -> str:
         " /var/lib/service-registry/* && systemctl start service-registry` (adapt the"
         " commands and the data directory to your installation)"
     )
+
+
+def _namespace(state: ClusterState, node_ids: list[str]) -> str | None:
+    """Return the Kubernetes namespace of these replicas; None if they are not pods."""
+
+    def are_pods_of(name: str) -> bool:
+        return all(re.fullmatch(rf"{name}-\d+", node_id) for node_id in node_ids)
+
+    for _, member in state.views:
+        if (pod := _POD_URL.match(member.http)) and are_pods_of(pod["name"]):
+            return pod["namespace"]
+    # Pods may advertise other addresses. Do not guess the namespace then: the command
+    # could delete the volumes of another installation.
+    return "NAMESPACE" if are_pods_of("service-registry") else None

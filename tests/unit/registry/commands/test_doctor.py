@@ -547,10 +547,10 @@ def test_restored_replica_is_not_given_up_for_a_cluster_that_began_empty() -> No
     assert "lacks the catalog, keep c: stop a and b, empty" in found.advice
 
 
-def test_pods_are_emptied_by_their_claims() -> None:
-    pods = ["service-registry-0", "service-registry-1"]
+def advice_for_two_copies(name: str, url: str) -> str:
+    pods = [f"{name}-0", f"{name}-1"]
     trouble = "h:1: hello_refused: other_cluster"
-    both = tuple(MemberStatus(one, trouble=trouble) for one in pods)
+    both = tuple(MemberStatus(one, url.format(one), trouble=trouble) for one in pods)
     change = {**FORMER, "term": 0, "members": both}
     replicas = [
         Replica(
@@ -558,10 +558,28 @@ def test_pods_are_emptied_by_their_claims() -> None:
         )
         for n, pod in enumerate(pods)
     ]
-    advice = findings_of(ClusterState(tuple(replicas)))[0].advice
+    return findings_of(ClusterState(tuple(replicas)))[0].advice
 
-    assert "delete pvc data-service-registry-1 --wait=false && kubectl" in advice
-    assert "service-registry-0" not in advice.partition(": ")[2]
+
+@pytest.mark.parametrize(
+    ("name", "url", "namespace"),
+    [
+        ("service-registry", "http://{}.service-registry-headless.a.svc:8100", "a"),
+        ("blue-2", "https://{}.blue-2-headless.team-b.svc:8100", "team-b"),
+        ("blue-eu", "http://{}.blue-headless-eu.c.svc.cluster.local:8100", "c"),
+        ("service-registry", "https://{}.example.com", "NAMESPACE"),
+    ],
+)
+def test_pods_are_emptied_by_their_claims(name: str, url: str, namespace: str) -> None:
+    advice = advice_for_two_copies(name, url)
+
+    delete = f"kubectl -n {namespace} delete"
+    assert f"{delete} pvc data-{name}-1 --wait=false && {delete} pod {name}-1" in advice
+    assert f"{name}-0" not in advice.partition(": ")[2]
+
+
+def test_numbered_machines_are_not_taken_for_pods() -> None:
+    assert "systemctl" in advice_for_two_copies("host", "http://{}.example.com:8100")
 
 
 def test_replicas_that_refuse_the_only_one_that_was_asked_are_not_called_down() -> None:
