@@ -1,4 +1,4 @@
-# The registry does not use the Kubernetes API.
+# The registry uses the Kubernetes API only with components/service-accounts.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

@@ -1,11 +1,18 @@
 # For the loss of all volumes: fills the volume of replica 0 with the newest snapshot from
-# components/backup. docs/kubernetes.md has the steps. Set your image here.
+# components/backup. docs/kustomize.md has the steps. Set your image here or in an overlay.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: service-registry
 resources:
   - volume.yaml
   - job.yaml
+  - installed.yaml
 images:
   - name: service-registry
     newTag: 0.3.0
+# See ../base/kustomization.yaml.
+vars:
+  - name: REGISTRY_NAME
+    objref: {apiVersion: service-registry.local/v1, kind: Installed, name: service-registry}
+configurations:
+  - references.yaml

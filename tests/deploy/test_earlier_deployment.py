@@ -15,8 +15,8 @@ import pytest
 import yaml
 from testcontainers.core.container import DockerContainer
 
-from tests.k8s.pods import passes
 from tests.programs.chaos.beds import container_engine as engine
+from tests.support.processes.http import try_ask
 from tests.support.processes.ports import LOOPBACK, ReservedPorts
 from tests.support.processes.waiting import wait_until
 
@@ -68,6 +68,14 @@ def pod(stanza: Stanza, **settings: str) -> Iterator[tuple[Any, str]]:
     finally:
         made.stop()
         ports.close()
+
+
+def passes(url: str, probe: Stanza) -> bool:
+    """True if the kubelet would accept the answer to this probe."""
+    reply = try_ask(
+        url, probe["httpGet"]["path"], timeout_s=probe.get("timeoutSeconds", 1)
+    )
+    return reply is not None and 200 <= reply.status < 400
 
 
 def test_an_unchanged_deployment_fails_and_names_the_replacement(

@@ -1,10 +1,11 @@
 """Rendered manifests, and how their objects find each other."""
 
 import os
+import re
 import shutil
 import subprocess
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -17,10 +18,12 @@ OVERLAYS = ("dev", "prod")
 COMPONENTS = (
     "backup",
     "five",
+    "openshift",
     "raft-tls",
     "raft-tls-five",
     "servicemonitor",
     "tokens",
+    "service-accounts",
     "tls",
 )
 # Versions of Kubernetes that the manifests are for.
@@ -29,12 +32,14 @@ OLDEST, NEWEST = "1.27", "1.37"
 CUSTOM = frozenset(
     {
         ("monitoring.coreos.com/v1", "ServiceMonitor"),
+        ("monitoring.coreos.com/v1", "PrometheusRule"),
         ("cert-manager.io/v1", "Certificate"),
         ("cert-manager.io/v1", "Issuer"),
     }
 )
 RENDER_WITHIN_S = 60.0
 _UNITS = {"Ki": 2**10, "Mi": 2**20, "Gi": 2**30}
+_VARIABLE = re.compile(r"\$\$|\$\(([^)]+)\)")
 
 Document = dict[str, Any]
 
@@ -46,6 +51,8 @@ class Pods:
     name: str
     maker: Document
     template: Document
+    # The data of the ConfigMaps that the pods may refer to, by name.
+    config_maps: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
 
     @property
     def spec(self) -> Document:
@@ -61,6 +68,39 @@ class Pods:
         """Yield each container with a name for messages."""
         for one in (*self.spec["containers"], *self.spec.get("initContainers", ())):
             yield f"{self.name}/{one['name']}", one
+
+    def environment(self, pod_name: str, namespace: str) -> dict[str, str]:
+        """Return the variables of the first container, as the kubelet sets them.
+
+        Values that no manifest holds, such as secrets and the pod's IP, are left out.
+        """
+        container = self.spec["containers"][0]
+        fields = {"metadata.name": pod_name, "metadata.namespace": namespace}
+        for kind in ("labels", "annotations"):
+            for key, text in (self.template["metadata"].get(kind) or {}).items():
+                fields[f"metadata.{kind}['{key}']"] = text
+        found = self.imported(container)
+        for variable in container.get("env", ()):
+            value: str | None = None
+            match variable.get("valueFrom"):
+                case None:
+                    value = expanded(variable.get("value", ""), found)
+                case {"fieldRef": {"fieldPath": path}}:
+                    value = fields.get(path)
+                case {"configMapKeyRef": {"name": name, "key": key}}:
+                    value = self.config_maps.get(name, {}).get(key)
+            if value is not None:
+                found[variable["name"]] = value
+        return found
+
+    def imported(self, container: Document) -> dict[str, str]:
+        """Return the variables that ``envFrom`` takes from ConfigMaps."""
+        found = {}
+        for source in container.get("envFrom", ()):
+            name = source.get("configMapRef", {}).get("name")
+            for key, value in self.config_maps.get(name, {}).items():
+                found[source.get("prefix", "") + key] = value
+        return found
 
 
 class Manifests:
@@ -83,12 +123,12 @@ class Manifests:
     def servers(self) -> Iterator[Pods]:
         """Yield all objects that keep pods running."""
         for name, maker in self.of("StatefulSet", "Deployment", "DaemonSet"):
-            yield Pods(name, maker, maker["spec"]["template"])
+            yield Pods(name, maker, maker["spec"]["template"], self._config_maps())
 
     def jobs(self) -> Iterator[Pods]:
         """Yield all objects whose pods end by themselves."""
         for name, maker in self.of("CronJob", "Job"):
-            yield Pods(name, maker, job_of(maker)["template"])
+            yield Pods(name, maker, job_of(maker)["template"], self._config_maps())
 
     def pods(self) -> Iterator[Pods]:
         """Yield all objects that make pods."""
@@ -99,19 +139,31 @@ class Manifests:
         """Return the pods that a selector finds."""
         return [p for p in self.pods() if selector.items() <= p.labels.items()]
 
+    def _config_maps(self) -> dict[str, Mapping[str, str]]:
+        maps = (one for _, one in self.of("ConfigMap"))
+        return {one["metadata"]["name"]: one.get("data") or {} for one in maps}
 
-def secret_files(volume: Document) -> Iterator[tuple[str, str | None, bool]]:
-    """Yield the files that a volume takes from secrets.
 
-    Each is the secret's name, the file's path, and whether the secret may be missing.
-    None as a path stands for each key of the secret.
+def expanded(text: str, variables: Mapping[str, str]) -> str:
+    """Replace ``$(NAME)`` as the kubelet does: an unknown name stays as it is."""
+    return _VARIABLE.sub(
+        lambda used: variables.get(used[1], used[0]) if used[1] else "$", text
+    )
+
+
+def volume_files(volume: Document) -> Iterator[tuple[str, str | None, bool]]:
+    """Yield the files that a volume takes from secrets, ConfigMaps and tokens.
+
+    Each is the source's name, the file's path, and whether the source may be missing.
+    None as a path stands for each key of the source.
     """
-    own = volume.get("secret")
-    projected = volume.get("projected", {}).get("sources", ())
-    given = [own | {"name": own["secretName"]}] if own else []
-    for secret in (*given, *(source["secret"] for source in projected)):
-        for item in secret.get("items", [{"path": None}]):
-            yield secret["name"], item["path"], secret.get("optional", False)
+    for source in volume.get("projected", {}).get("sources", [volume]):
+        if token := source.get("serviceAccountToken"):
+            yield "the ServiceAccount", token["path"], False
+        elif given := source.get("secret") or source.get("configMap"):
+            name = given.get("secretName") or given["name"]
+            for item in given.get("items", [{"path": None}]):
+                yield name, item["path"], given.get("optional", False)
 
 
 def job_of(maker: Document) -> Document:
@@ -139,18 +191,24 @@ def render(folder: Path) -> Manifests:
     return Manifests([d for d in yaml.safe_load_all(done.stdout) if d])
 
 
-def render_with(overlay: str, components: tuple[str, ...], folder: Path) -> Manifests:
-    """Return an overlay with components, like that of a user."""
+def render_with(
+    overlay: str, components: tuple[str, ...], folder: Path, **fields: object
+) -> Manifests:
+    """Write and render a user's overlay, with more ``fields`` of a kustomization.
+
+    ``overlay`` is one of `OVERLAYS`, or another folder in k8s/.
+    """
+    base = K8S / "overlays" / overlay if overlay in OVERLAYS else K8S / overlay
     here = folder.resolve()
     kustomization = {
         "apiVersion": "kustomize.config.k8s.io/v1beta1",
         "kind": "Kustomization",
-        "resources": [os.path.relpath(K8S / "overlays" / overlay, here)],
+        "resources": [os.path.relpath(base, here)],
         "components": [
             os.path.relpath(K8S / "components" / name, here) for name in components
         ],
     }
-    (here / "kustomization.yaml").write_text(yaml.safe_dump(kustomization))
+    (here / "kustomization.yaml").write_text(yaml.safe_dump(kustomization | fields))
     return render(here)
 
 

@@ -6,6 +6,7 @@ docs/kubernetes.md gives the reasons.
 import ipaddress
 import re
 from collections.abc import Iterator
+from pathlib import PurePosixPath
 
 from registry.client.authorities import CA_SETTING
 from registry.client.credentials import TOKEN_SETTING
@@ -17,8 +18,9 @@ from tests.k8s.manifests import (
     Manifests,
     Pods,
     bytes_of,
+    expanded,
     job_of,
-    secret_files,
+    volume_files,
 )
 from tests.k8s.rules import Rule
 
@@ -26,6 +28,8 @@ LINK_LOCAL = ipaddress.ip_network("169.254.0.0/16")
 LIVENESS = "/health"
 READINESS = "/ready"
 JOB = "service-registry"
+URL_SETTING = "SERVICE_REGISTRY_URL"
+CLIENT_SETTINGS = (URL_SETTING, TOKEN_SETTING, f"{TOKEN_SETTING}_FILE", CA_SETTING)
 
 
 def replicas_keep_name_and_disk(manifests: Manifests) -> Iterator[str]:
@@ -46,8 +50,10 @@ def replicas_keep_name_and_disk(manifests: Manifests) -> Iterator[str]:
 
 def peers_are_the_replicas(manifests: Manifests) -> Iterator[str]:
     """Peers are listed by pod name and headless service."""
-    for name, maker in manifests.of("StatefulSet"):
-        spec, own = maker["spec"], maker["metadata"]["name"]
+    for pods in manifests.servers():
+        if pods.maker["kind"] != "StatefulSet":
+            continue
+        name, spec, own = pods.name, pods.maker["spec"], pods.maker["metadata"]["name"]
         headless = manifests.find("Service", spec["serviceName"])
         if headless is None:
             yield f"{name}: no Service {spec['serviceName']}"
@@ -59,7 +65,7 @@ def peers_are_the_replicas(manifests: Manifests) -> Iterator[str]:
             f"{own}-{n}={own}-{n}.{spec['serviceName']}:8101"
             for n in range(spec["replicas"])
         )
-        if _value(maker, "SERVICE_REGISTRY_PEERS") != expected:
+        if _value(pods, "SERVICE_REGISTRY_PEERS") != expected:
             yield f"{name}: SERVICE_REGISTRY_PEERS is not {expected}"
 
 
@@ -109,7 +115,7 @@ def replicas_have_time_to_stop(manifests: Manifests) -> Iterator[str]:
 def callers_use_the_scheme_of_the_replicas(manifests: Manifests) -> Iterator[str]:
     """Probes, scrapes and jobs use https if the replicas have a certificate."""
     for pods in manifests.servers():
-        has_tls = _value(pods.maker, "SERVICE_REGISTRY_TLS_CERT_FILE") is not None
+        has_tls = _value(pods, "SERVICE_REGISTRY_TLS_CERT_FILE") is not None
         expected = "https" if has_tls else "http"
         asked: dict[str, str] = {}
         for kind in ("startupProbe", "livenessProbe", "readinessProbe"):
@@ -118,9 +124,11 @@ def callers_use_the_scheme_of_the_replicas(manifests: Manifests) -> Iterator[str
         for name, monitor in manifests.of("ServiceMonitor"):
             asked[name] = monitor["spec"]["endpoints"][0].get("scheme", "http")
         for job in manifests.jobs():
-            for word in job.spec["containers"][0]["args"]:
-                if "://" in word:
-                    asked[job.name] = word.partition(":")[0]
+            variables = _environment(job)
+            words = job.spec["containers"][0].get("args", ())
+            for word in (variables.get(URL_SETTING, ""), *words):
+                if url := re.search(r"(https?)://", expanded(word, variables)):
+                    asked[job.name] = url[1]
         for name, scheme in asked.items():
             if scheme != expected:
                 yield f"{name}: asks by {scheme}, and {pods.name} answers {expected}"
@@ -179,7 +187,7 @@ def disks_are_larger_than_the_alert_for_full_ones(
 
 def settings_are_known(manifests: Manifests) -> Iterator[str]:
     """The registry only warns of an unknown name."""
-    known = {TOKEN_SETTING, CA_SETTING, *(setting.env for setting in SETTINGS)}
+    known = {*CLIENT_SETTINGS, *(setting.env for setting in SETTINGS)}
     given: list[tuple[str, str]] = []
     for name, one in manifests.of("ConfigMap"):
         given += [(name, key) for key in one.get("data", {})]
@@ -196,24 +204,18 @@ def settings_are_known(manifests: Manifests) -> Iterator[str]:
 def files_of_settings_are_mounted(manifests: Manifests) -> Iterator[str]:
     """Each replica finds its key and its certificates."""
     for pods in manifests.servers():
-        for name, container in pods.containers():
-            for one in container["env"]:
-                if not one["name"].endswith("_FILE"):
-                    continue
-                for n in range(pods.maker["spec"]["replicas"]):
-                    replica = f"{pods.maker['metadata']['name']}-{n}"
-                    path = one["value"].replace("$(SERVICE_REGISTRY_NODE_ID)", replica)
-                    if not _sources_of(pods, container, path):
-                        yield f"{name}: {one['name']}: {path} is not mounted"
+        name, container = next(pods.containers())
+        for n in range(pods.maker["spec"]["replicas"]):
+            for setting, path in _environment(pods, n).items():
+                if setting.endswith("_FILE") and not _sources_of(pods, container, path):
+                    yield f"{name}: {setting}: {path} is not mounted"
 
 
 def the_raft_key_can_be_deleted(manifests: Manifests) -> Iterator[str]:
     """With certificates, replicas start without the secret that holds the key."""
     for pods in manifests.servers():
-        path = _value(pods.maker, "SERVICE_REGISTRY_RAFT_KEY_FILE")
-        if path is None or not _value(
-            pods.maker, "SERVICE_REGISTRY_RAFT_TLS_CERT_FILE"
-        ):
+        path = _value(pods, "SERVICE_REGISTRY_RAFT_KEY_FILE")
+        if path is None or not _value(pods, "SERVICE_REGISTRY_RAFT_TLS_CERT_FILE"):
             continue
         for secret, is_optional in _sources_of(pods, pods.spec["containers"][0], path):
             if not is_optional:
@@ -237,16 +239,30 @@ def pods_are_restricted(manifests: Manifests) -> Iterator[str]:
     for pods in manifests.pods():
         if any(pods.spec.get(key) for key in ("hostNetwork", "hostPID", "hostIPC")):
             yield f"{pods.name}: shares something with its host"
-        if pods.spec.get("automountServiceAccountToken", True):
+        has_token = pods.spec.get("automountServiceAccountToken", True)
+        if has_token and not _calls_the_api_server(manifests, pods):
             yield f"{pods.name}: holds a token that it does not need"
         for name, container in pods.containers():
             yield from (f"{name}: {lack}" for lack in _lacks(pods, container))
 
 
+def _calls_the_api_server(manifests: Manifests, pods: Pods) -> bool:
+    """Replicas fetch the keys that sign tokens. Other pods would need a role."""
+    is_replica = pods.maker["kind"] == "StatefulSet"
+    if is_replica and _value(pods, "SERVICE_REGISTRY_TOKENS_FILE"):
+        return True
+    account = "ServiceAccount", pods.spec.get("serviceAccountName")
+    return any(
+        (subject["kind"], subject["name"]) == account
+        for _, binding in manifests.of("RoleBinding")
+        for subject in binding["subjects"]
+    )
+
+
 def _lacks(pods: Pods, container: Document) -> Iterator[str]:
     given = pods.spec.get("securityContext", {}) | container.get("securityContext", {})
-    if not given.get("runAsNonRoot") or not given.get("runAsUser"):
-        yield "runAsNonRoot and a numeric user"
+    if not given.get("runAsNonRoot") or given.get("runAsUser") == 0:
+        yield "runAsNonRoot and a user other than root"
     if given.get("allowPrivilegeEscalation") is not False:
         yield "allowPrivilegeEscalation: false"
     if not given.get("readOnlyRootFilesystem"):
@@ -257,24 +273,26 @@ def _lacks(pods: Pods, container: Document) -> Iterator[str]:
         yield "seccompProfile: RuntimeDefault"
 
 
-def _value(maker: Document, variable: str) -> str | None:
-    container = maker["spec"]["template"]["spec"]["containers"][0]
-    values = {one["name"]: one.get("value") for one in container["env"]}
-    return values.get(variable)
+def _environment(pods: Pods, number: int = 0) -> dict[str, str]:
+    own = pods.maker["metadata"]
+    return pods.environment(f"{own['name']}-{number}", own.get("namespace", "default"))
+
+
+def _value(pods: Pods, variable: str) -> str | None:
+    return _environment(pods).get(variable)
 
 
 def _sources_of(pods: Pods, container: Document, path: str) -> list[tuple[str, bool]]:
-    """Return the secrets that may hold a file, and whether each may be missing."""
+    """Return the sources of a file or a folder, and whether each may be missing."""
     volumes = {one["name"]: one for one in pods.spec["volumes"]}
+    wanted, found = PurePosixPath(path), []
     for mount in container["volumeMounts"]:
-        inside = path.removeprefix(f"{mount['mountPath']}/")
-        if inside != path:
-            return [
-                (secret, is_optional)
-                for secret, file, is_optional in secret_files(volumes[mount["name"]])
-                if inside == file or (file is None and "/" not in inside)
-            ]
-    return []
+        top = PurePosixPath(mount["mountPath"])
+        for source, file, is_optional in volume_files(volumes.get(mount["name"], {})):
+            held = top / (file or wanted.name)
+            if wanted.is_relative_to(top) and held.is_relative_to(wanted):
+                found.append((source, is_optional))
+    return found
 
 
 def _reaches_link_local(block: Document | None) -> bool:

@@ -105,9 +105,10 @@ def variables_are_known(manifests: Manifests) -> Iterator[str]:
     for pods in manifests.pods():
         for name, container in pods.containers():
             seen: set[str] = set()
+            imported = pods.imported(container)
             for variable in container.get("env", ()):
                 for used in _USED.findall(variable.get("value") or ""):
-                    if used not in seen:
+                    if used not in seen and used not in imported:
                         yield f"{name}: {variable['name']} uses $({used}) too early"
                 if variable["name"] in seen:
                     yield f"{name}: {variable['name']} twice"

@@ -73,7 +73,7 @@ JOB_HARMS: dict[str, tuple[Harm, str]] = {
     ),
     "root": (
         lambda m: _job_template(m)["spec"]["securityContext"].pop("runAsNonRoot"),
-        "a numeric user",
+        "runAsNonRoot",
     ),
 }
 

@@ -54,7 +54,12 @@ def test_every_component_is_tested() -> None:
 @pytest.mark.parametrize(
     "components",
     [
-        *((one,) for one in COMPONENTS if one != "raft-tls-five"),
+        *(
+            (one,)
+            for one in COMPONENTS
+            if one not in {"raft-tls-five", "service-accounts"}
+        ),
+        ("tokens", "service-accounts"),
         ("raft-tls", "tls"),
         ("five", "tokens", "tls"),
         ("raft-tls", "raft-tls-five", "five", "tls"),
@@ -294,8 +299,12 @@ HARMS: dict[str, tuple[Harm, str]] = {
         "service links",
     ),
     "root": (
-        lambda m: _spec(m)["securityContext"].pop("runAsUser"),
-        "a numeric user",
+        lambda m: _spec(m)["securityContext"].update(runAsUser=0),
+        "a user other than root",
+    ),
+    "a token without a use": (
+        lambda m: _spec(m).update(automountServiceAccountToken=True),
+        "holds a token that it does not need",
     ),
     "a root that can be written": (
         lambda m: _container(m)["securityContext"].pop("readOnlyRootFilesystem"),

@@ -16,7 +16,7 @@ from tests.k8s.manifests import (
     Manifests,
     render,
     render_with,
-    secret_files,
+    volume_files,
 )
 
 pytestmark = pytest.mark.slow
@@ -85,7 +85,7 @@ def test_replicas_start_with_what_apply_gives_them(
     if (live, last) == ("earlier", "earlier"):
         del secrets[KEY_SECRET]
     volume = _volume(result)
-    needed = {name for name, _, is_optional in secret_files(volume) if not is_optional}
+    needed = {name for name, _, is_optional in volume_files(volume) if not is_optional}
     assert needed <= secrets.keys()
     environ = _environ(result, _mounted(volume, secrets, tmp_path / "raft"))
 
@@ -125,7 +125,7 @@ def _mounted(
     volume: Document, secrets: dict[str, dict[str, str]], folder: Path
 ) -> Path:
     """Write the volume's files as the kubelet does."""
-    for secret, path, _ in secret_files(volume):
+    for secret, path, _ in volume_files(volume):
         for key, text in secrets.get(secret, {}).items():
             file = folder / (path or key)
             if path is None or file.name == key:

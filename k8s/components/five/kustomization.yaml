@@ -1,4 +1,4 @@
-# Five replicas instead of three. On a running cluster docs/kubernetes.md has the steps: the
+# Five replicas instead of three. On a running cluster docs/kustomize.md has the steps: the
 # cluster must admit the new replicas.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
@@ -18,4 +18,4 @@ patches:
                 env:
                   - name: SERVICE_REGISTRY_PEERS
                     value: >-
-                      service-registry-0=service-registry-0.service-registry-headless:8101,service-registry-1=service-registry-1.service-registry-headless:8101,service-registry-2=service-registry-2.service-registry-headless:8101,service-registry-3=service-registry-3.service-registry-headless:8101,service-registry-4=service-registry-4.service-registry-headless:8101
+                      $(REGISTRY_NAME)-0=$(REGISTRY_NAME)-0.$(REGISTRY_HEADLESS):8101,$(REGISTRY_NAME)-1=$(REGISTRY_NAME)-1.$(REGISTRY_HEADLESS):8101,$(REGISTRY_NAME)-2=$(REGISTRY_NAME)-2.$(REGISTRY_HEADLESS):8101,$(REGISTRY_NAME)-3=$(REGISTRY_NAME)-3.$(REGISTRY_HEADLESS):8101,$(REGISTRY_NAME)-4=$(REGISTRY_NAME)-4.$(REGISTRY_HEADLESS):8101

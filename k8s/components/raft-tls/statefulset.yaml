@@ -1,5 +1,5 @@
 # The replicas keep the key as well, so that this can be added to a running cluster: they prefer
-# certificates, and accept the key until its secret is deleted (docs/kubernetes.md). The paths
+# certificates, and accept the key until its secret is deleted (docs/kustomize.md). The paths
 # count positions in base/statefulset.yaml. The tests fail if they have moved. The key's setting
 # moves to the end, so that positions in your own patches stay right.
 - op: test
@@ -39,29 +39,29 @@
             name: service-registry-raft-0
             items:
               - key: tls.crt
-                path: service-registry-0/tls.crt
+                path: $(REGISTRY_NAME)-0/tls.crt
               - key: tls.key
-                path: service-registry-0/tls.key
+                path: $(REGISTRY_NAME)-0/tls.key
               - key: ca.crt
-                path: service-registry-0/ca.crt
+                path: $(REGISTRY_NAME)-0/ca.crt
         - secret:
             name: service-registry-raft-1
             items:
               - key: tls.crt
-                path: service-registry-1/tls.crt
+                path: $(REGISTRY_NAME)-1/tls.crt
               - key: tls.key
-                path: service-registry-1/tls.key
+                path: $(REGISTRY_NAME)-1/tls.key
               - key: ca.crt
-                path: service-registry-1/ca.crt
+                path: $(REGISTRY_NAME)-1/ca.crt
         - secret:
             name: service-registry-raft-2
             items:
               - key: tls.crt
-                path: service-registry-2/tls.crt
+                path: $(REGISTRY_NAME)-2/tls.crt
               - key: tls.key
-                path: service-registry-2/tls.key
+                path: $(REGISTRY_NAME)-2/tls.key
               - key: ca.crt
-                path: service-registry-2/ca.crt
+                path: $(REGISTRY_NAME)-2/ca.crt
         - secret:
             name: service-registry-raft
             optional: true

@@ -26,7 +26,7 @@ patches:
       - op: add
         path: /spec/endpoints/0/tlsConfig
         value:
-          serverName: service-registry
+          serverName: $(REGISTRY_NAME)
           ca:
             secret:
               name: service-registry-tls
@@ -35,3 +35,8 @@ patches:
       kind: CronJob
       name: service-registry-backup
     path: backup.yaml
+# See ../../base/kustomization.yaml.
+vars:
+  - name: REGISTRY_NAMESPACE
+    objref: {apiVersion: apps/v1, kind: StatefulSet, name: service-registry}
+    fieldref: {fieldPath: metadata.namespace}

@@ -1,4 +1,4 @@
-"""The commands of docs/kubernetes.md name what exists. No cluster runs them here."""
+"""The commands of docs/kustomize.md name what exists. No cluster runs them here."""
 
 import os
 import re
@@ -15,7 +15,7 @@ from tests.support.pages import block_with
 
 pytestmark = pytest.mark.slow
 
-PAGE = (K8S.parent / "docs" / "kubernetes.md").read_text()
+PAGE = (K8S.parent / "docs" / "kustomize.md").read_text()
 BLOCKS = [part.partition("```")[0] for part in PAGE.split("```bash\n")[1:]]
 _COMMAND = re.compile(
     r"(?:^|-- |/dev/stdin |`)registry ([a-z][^`#|&<\n]*)", re.MULTILINE
@@ -66,7 +66,7 @@ def test_each_named_object_is_in_a_manifest() -> None:
 
 
 def test_the_overlay_of_a_user_has_its_settings_and_image(tmp_path: Path) -> None:
-    overlay = block_with("yaml", "configMapGenerator", "docs/kubernetes.md")
+    overlay = block_with("yaml", "configMapGenerator", "docs/kustomize.md")
     own = overlay.replace("../k8s", os.path.relpath(K8S, tmp_path.resolve()))
     (tmp_path / "kustomization.yaml").write_text(own)
     manifests = render(tmp_path)
@@ -108,7 +108,7 @@ class NotingKubectl:
 def test_replicas_start_only_after_their_job_has_succeeded(
     job: str, tmp_path: Path
 ) -> None:
-    block = block_with("bash", f"apply -k k8s/{job}", "docs/kubernetes.md")
+    block = block_with("bash", f"apply -k k8s/{job}", "docs/kustomize.md")
     kubectl = NotingKubectl(tmp_path)
     calls = kubectl.paste(block)
 
@@ -123,7 +123,7 @@ def test_replicas_start_only_after_their_job_has_succeeded(
 
 @pytest.mark.parametrize("job", ["recover", "restore"])
 def test_volumes_of_removed_replicas_do_not_survive_their_cluster(job: str) -> None:
-    block = block_with("bash", f"apply -k k8s/{job}", "docs/kubernetes.md")
+    block = block_with("bash", f"apply -k k8s/{job}", "docs/kustomize.md")
 
     assert {f"data-service-registry-{n}" for n in (1, 2, 3, 4)} <= set(block.split())
 
@@ -131,7 +131,7 @@ def test_volumes_of_removed_replicas_do_not_survive_their_cluster(job: str) -> N
 @pytest.mark.parametrize("job", ["recover", "restore"])
 def test_the_steps_can_be_repeated_after_a_failed_job(job: str) -> None:
     """Its pod uses the claim, which would wait for ever to be deleted."""
-    block = block_with("bash", f"apply -k k8s/{job}", "docs/kubernetes.md")
+    block = block_with("bash", f"apply -k k8s/{job}", "docs/kustomize.md")
 
     assert block.index("delete job") < block.index("delete pvc")
 
@@ -146,7 +146,7 @@ def test_a_replica_is_removed_only_when_its_pod_is_gone(
     number: int, tmp_path: Path
 ) -> None:
     remove = f"member remove service-registry-{number}"
-    block = block_with("bash", remove, "docs/kubernetes.md")
+    block = block_with("bash", remove, "docs/kustomize.md")
     kubectl = NotingKubectl(tmp_path)
     scaled, waited, removed = kubectl.paste(block)
 

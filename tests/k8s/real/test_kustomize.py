@@ -1,10 +1,12 @@
-"""The steps of docs/kubernetes.md, on a real Kubernetes (`make test-kubernetes`).
+"""The steps of docs/kustomize.md, on a real Kubernetes (`make test-kubernetes`).
 
 The tests share one cluster, and each leaves three replicas. "No request fails" means
 those of a client that keeps its connections and repeats nothing.
 """
 
 import json
+import os
+import re
 import shlex
 import time
 from collections.abc import Callable, Iterator
@@ -12,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from registry.http.access import token_file
 from tests.k8s.manifests import (
     COMPONENTS,
     K8S,
@@ -29,7 +32,7 @@ from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.kubernetes
 
-PAGE = "docs/kubernetes.md"
+PAGE = "docs/kustomize.md"
 SETTLE = "rollout status statefulset/service-registry"
 ANY = "exec statefulset/service-registry --"
 # A secret that was deleted is gone from the pods a minute or two later.
@@ -111,6 +114,23 @@ def test_two_replicas_that_are_replaced_at_once_soon_take_writes(
     write_s = min(at_s for at_s in seen.acknowledged_s if at_s > started_s)
     record_property(FIGURE, f"writes after {write_s - started_s:.1f} s")
     assert write_s - started_s < WRITES_AGAIN_S
+    assert not re.match(r"[1-9]\d* of \d+ reads failed", seen.verdict), seen.verdict
+
+
+def test_the_last_replica_stays_ready(kubernetes: Kubernetes) -> None:
+    _register(kubernetes, "last")
+    kubernetes.kubectl("scale statefulset/service-registry --replicas=1")
+    kubernetes.kubectl(f"wait --for=delete --timeout=2m pod {OTHERS}")
+
+    def status(path: str) -> str:
+        curl = "curl --silent --output /dev/null --write-out '%{http_code}'"
+        return kubernetes.kubectl(f"{ANY} {curl} 'localhost:8100{path}'")
+
+    wait_until(lambda: status("/ready?leader=1") == "503", "the loss of the leader")
+    assert status("/ready") == status("/health") == "200"
+    assert _lists(kubernetes, "last")
+    kubernetes.kubectl("scale statefulset/service-registry --replicas=3")
+    kubernetes.kubectl(SETTLE)
 
 
 def test_a_cluster_continues_from_one_volume_of_three(kubernetes: Kubernetes) -> None:
@@ -149,6 +169,56 @@ def test_a_cluster_returns_from_a_backup_after_a_failed_try(
 
     kubernetes.kubectl(SETTLE)
     assert _lists(kubernetes, "saved")
+
+
+def test_a_renamed_cluster_with_certificates_and_tokens_returns_from_a_backup(
+    kubernetes: Kubernetes, tmp_path: Path
+) -> None:
+    name, kubectl = "blue-service-registry", "kubectl -n platform"
+    image = {"name": "service-registry", "newTag": "dev"}
+    own = {"namePrefix": "blue-", "namespace": "platform", "images": [image]}
+
+    def paste(block: str) -> str:
+        block = block.replace("kubectl -n service-registry", kubectl)
+        return kubernetes.paste(
+            block.replace("service-registry", name), overlay=tmp_path
+        )
+
+    components = ("backup", "raft-tls", "tokens", "service-accounts", "tls")
+    render_with("dev", components, tmp_path, **own)
+    paste("kubectl apply -k YOUR/OVERLAY")
+    token, digest = token_file.mint()
+    tokens = token_file.entry("ops", {}, admin=True) % digest
+    create = f"{kubectl} create secret generic"
+    kubernetes.paste(f"""
+        echo {token} > ops.token
+        echo {shlex.quote(tokens)} > tokens.toml
+        {create} service-registry-tokens --from-file=tokens.toml
+        {create} service-registry-backup --from-file=token=ops.token
+    """)
+    paste(f"{kubectl} {SETTLE} --timeout=3m")
+
+    _, doctor, doctor_with_token = map(str.strip, steps("Install", PAGE))
+    assert "not asked" in paste(f"{doctor} || true")
+    assert "3 of 3 replicas answer" in paste(f"{doctor_with_token} || true")
+    paste(
+        f"{kubectl} {ANY} test -s /var/run/secrets/kubernetes.io/serviceaccount/token"
+    )
+    curl = (
+        f"{kubectl} {ANY} curl --fail -sS --cacert /run/secrets/tls/ca.crt"
+        f" --oauth2-bearer {token} https://service-registry.platform:8100"
+    )
+    paste(f"{curl}/register --data {_registration('saved')}")
+    paste(f"{kubectl} create job saving --from=cronjob/service-registry-backup")
+    paste(f"{kubectl} wait --for=condition=complete --timeout=60s job/saving")
+
+    claim_name = os.path.relpath(K8S / "restore" / "claim-name", tmp_path.resolve())
+    render_with("restore", (), tmp_path, transformers=[claim_name], **own)
+    (restore,) = steps("When all volumes are lost", PAGE)
+    paste(replaced(restore, {"k8s/restore": "YOUR/OVERLAY"}))
+    paste(f"{kubectl} {SETTLE} --timeout=3m")
+    assert "10.1.2.3" in paste(f"{curl}/services/saved")
+    paste("kubectl delete namespace platform")
 
 
 def test_no_request_fails_from_the_key_to_certificates(
@@ -190,10 +260,14 @@ def _doctor_says(kubernetes: Kubernetes, words: str) -> bool:
     return words in kubernetes.kubectl(f"{ANY} registry doctor || true")
 
 
-def _register(kubernetes: Kubernetes, name: str) -> None:
+def _registration(name: str) -> str:
     body = json.dumps({"name": name, "host": "10.1.2.3", "port": 80, "ttl_seconds": 0})
+    return shlex.quote(body)
+
+
+def _register(kubernetes: Kubernetes, name: str) -> None:
     url = "localhost:8100/register"
-    kubernetes.kubectl(f"{ANY} curl --fail --silent {url} --data {shlex.quote(body)}")
+    kubernetes.kubectl(f"{ANY} curl --fail --silent {url} --data {_registration(name)}")
 
 
 def _lists(kubernetes: Kubernetes, name: str) -> bool:
