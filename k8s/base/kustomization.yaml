@@ -23,14 +23,5 @@ configMapGenerator:
       - SERVICE_REGISTRY_LOG_FORMAT=json
       # Pod addresses are used again. A new pod replaces the entry that still claims its address.
       - SERVICE_REGISTRY_EXCLUSIVE_ADDRESS=replace
-# The peer list, URLs and certificates contain names that your overlay may change. Kustomize fills
-# in `vars` after all overlays. It recommends `replacements` instead, but those would run here,
-# before your namePrefix, nameSuffix and namespace. Do not convert them.
-vars:
-  - name: REGISTRY_NAME
-    objref: {apiVersion: apps/v1, kind: StatefulSet, name: service-registry}
-  - name: REGISTRY_HEADLESS
-    objref: {apiVersion: apps/v1, kind: StatefulSet, name: service-registry}
-    fieldref: {fieldPath: spec.serviceName}
 configurations:
   - references.yaml

@@ -65,7 +65,7 @@ spec:
       containers:
         - name: service-registry
           image: service-registry
-          # Users' patches count positions in this list. For $(REGISTRY_...) see kustomization.yaml.
+          # Users' patches count positions in this list.
           env:
             - name: SERVICE_REGISTRY_NODE_ID
               valueFrom:
@@ -77,10 +77,10 @@ spec:
                   fieldPath: metadata.namespace
             - name: SERVICE_REGISTRY_PEERS
               value: >-
-                $(REGISTRY_NAME)-0=$(REGISTRY_NAME)-0.$(REGISTRY_HEADLESS):8101,$(REGISTRY_NAME)-1=$(REGISTRY_NAME)-1.$(REGISTRY_HEADLESS):8101,$(REGISTRY_NAME)-2=$(REGISTRY_NAME)-2.$(REGISTRY_HEADLESS):8101
+                service-registry-0=service-registry-0.service-registry-headless:8101,service-registry-1=service-registry-1.service-registry-headless:8101,service-registry-2=service-registry-2.service-registry-headless:8101
             # The full name, so that clients in other namespaces can use it.
             - name: SERVICE_REGISTRY_ADVERTISE
-              value: http://$(SERVICE_REGISTRY_NODE_ID).$(REGISTRY_HEADLESS).$(POD_NAMESPACE).svc:8100
+              value: http://$(SERVICE_REGISTRY_NODE_ID).service-registry-headless.$(POD_NAMESPACE).svc:8100
             - name: SERVICE_REGISTRY_DATA_DIR
               value: /data
             - name: SERVICE_REGISTRY_RAFT_KEY_FILE

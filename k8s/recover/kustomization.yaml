@@ -38,4 +38,4 @@ patches:
           - name: data
             persistentVolumeClaim:
               # The volume of the survivor.
-              claimName: data-$(REGISTRY_NAME)-0
+              claimName: data-service-registry-0

@@ -46,7 +46,7 @@ spec:
       volumes:
         - name: data
           persistentVolumeClaim:
-            claimName: data-$(REGISTRY_NAME)-0
+            claimName: data-service-registry-0
         - name: backups
           persistentVolumeClaim:
             claimName: service-registry-backup

@@ -10,9 +10,3 @@ resources:
 images:
   - name: service-registry
     newTag: 0.3.0
-# See ../base/kustomization.yaml.
-vars:
-  - name: REGISTRY_NAME
-    objref: {apiVersion: service-registry.local/v1, kind: Installed, name: service-registry}
-configurations:
-  - references.yaml

@@ -5,6 +5,7 @@ that would seem to work, but lose or leak data: an even number of voters, an ope
 port, or three independent replicas behind one name. `find_doubts` only warns.
 """
 
+import re
 from collections.abc import Mapping
 from collections.abc import Set as AbstractSet
 from pathlib import Path
@@ -111,9 +112,13 @@ def _node_id_mistakes(
             f"SERVICE_REGISTRY_NODE_ID is missing: which of the peers ({ids}) is this?"
         ]
     if cluster.node_id not in cluster.peers:
+        is_renamed = "service-registry-0" in cluster.peers and not re.fullmatch(
+            r"service-registry-[0-9]+", cluster.node_id
+        )
+        hint = "; an overlay that renames needs the transformer k8s/renamed"
         return [
             f"{_named('cluster.node_id', origins)} = {cluster.node_id!r}"
-            f" is not one of the peers ({ids})"
+            f" is not one of the peers ({ids}){hint if is_renamed else ''}"
         ]
     return []
 

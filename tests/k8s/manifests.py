@@ -196,7 +196,7 @@ def render_with(
 ) -> Manifests:
     """Write and render a user's overlay, with more ``fields`` of a kustomization.
 
-    ``overlay`` is one of `OVERLAYS`, or another folder in k8s/.
+    ``overlay`` is one of `OVERLAYS`, or another folder in k8s/. So are transformers.
     """
     base = K8S / "overlays" / overlay if overlay in OVERLAYS else K8S / overlay
     here = folder.resolve()
@@ -208,6 +208,9 @@ def render_with(
             os.path.relpath(K8S / "components" / name, here) for name in components
         ],
     }
+    if "transformers" in fields:
+        named = fields["transformers"]
+        fields["transformers"] = [os.path.relpath(K8S / name, here) for name in named]
     (here / "kustomization.yaml").write_text(yaml.safe_dump(kustomization | fields))
     return render(here)
 

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from registry.config.load import ConfigMistakes, load
 from tests.k8s.manifests import (
     COMPONENTS,
     K8S,
@@ -19,7 +20,8 @@ from tests.support.pages import block_with
 
 pytestmark = pytest.mark.slow
 
-RENAMED = {"namePrefix": "blue-", "nameSuffix": "-eu", "namespace": "platform"}
+NAMES = {"namePrefix": "blue-", "nameSuffix": "-eu", "namespace": "platform"}
+RENAMED = NAMES | {"transformers": ["renamed"]}
 NAME = "blue-service-registry-eu"
 HEADLESS = "blue-service-registry-headless-eu"
 PEERS = "SERVICE_REGISTRY_PEERS"
@@ -48,7 +50,25 @@ def test_addresses_follow_the_names(
     advertised = f"{scheme}://{NAME}-1.{HEADLESS}.platform.svc:8100"
     assert settings["SERVICE_REGISTRY_ADVERTISE"] == advertised
     assert backup.spec["containers"][0]["args"][-1] == f"{scheme}://{NAME}:8100"
-    assert "$(REGISTRY_" not in str(manifests.documents)
+
+
+def test_renamed_replica_names_the_missing_transformer(tmp_path: Path) -> None:
+    (replicas,) = render_with("prod", (), tmp_path, **NAMES).servers()
+    with pytest.raises(ConfigMistakes, match="k8s/renamed"):
+        load(replicas.environment(f"{NAME}-1", "platform"))
+
+
+def test_one_build_holds_two_installations_and_keeps_dollars(tmp_path: Path) -> None:
+    variable = {"name": "OWN", "value": "a$$b"}
+    add = {"op": "add", "path": f"{POD_SPEC}/containers/0/env/-", "value": variable}
+    for name, fields in (("a", {}), ("b", RENAMED)):
+        (tmp_path / name).mkdir()
+        render_with(
+            "prod", COMPONENTS, tmp_path / name, patches=[_patch([add])], **fields
+        )
+    both = render_with("prod", (), tmp_path, resources=["a", "b"]).servers()
+
+    assert [one.spec["containers"][0]["env"][-1] for one in both] == [variable] * 2
 
 
 def test_certificates_follow_the_names(renamed: Manifests) -> None:
@@ -93,8 +113,8 @@ def test_a_further_overlay_may_rename(renamed: Manifests, tmp_path: Path) -> Non
 def test_jobs_use_the_volumes_of_the_renamed_cluster(
     folder: str, claims: list[str], tmp_path: Path
 ) -> None:
-    """Also without the transformer: they never fill a volume that no replica uses."""
-    (job,) = render_with(folder, (), tmp_path, **RENAMED).jobs()
+    own = NAMES | {"transformers": ["restore/claim-name"]}
+    (job,) = render_with(folder, (), tmp_path, **own).jobs()
 
     assert [
         v["persistentVolumeClaim"]["claimName"] for v in job.spec["volumes"]

@@ -36,7 +36,7 @@ spec:
               image: service-registry
               # A file gets its name once it is synced to disk and was read back. Then the
               # oldest files are deleted. What fails ends the job with an error.
-              args: [snapshot, save, /backups, --keep, "48", --url, "http://$(REGISTRY_NAME):8100"]
+              args: [snapshot, save, /backups, --keep, "48", --url, "http://service-registry:8100"]
               # Only with components/tokens: a token from `registry token create --backup`.
               env:
                 - name: SERVICE_REGISTRY_TOKEN

@@ -18,4 +18,11 @@ patches:
                 env:
                   - name: SERVICE_REGISTRY_PEERS
                     value: >-
-                      $(REGISTRY_NAME)-0=$(REGISTRY_NAME)-0.$(REGISTRY_HEADLESS):8101,$(REGISTRY_NAME)-1=$(REGISTRY_NAME)-1.$(REGISTRY_HEADLESS):8101,$(REGISTRY_NAME)-2=$(REGISTRY_NAME)-2.$(REGISTRY_HEADLESS):8101,$(REGISTRY_NAME)-3=$(REGISTRY_NAME)-3.$(REGISTRY_HEADLESS):8101,$(REGISTRY_NAME)-4=$(REGISTRY_NAME)-4.$(REGISTRY_HEADLESS):8101
+                      service-registry-0=service-registry-0.service-registry-headless:8101,service-registry-1=service-registry-1.service-registry-headless:8101,service-registry-2=service-registry-2.service-registry-headless:8101,service-registry-3=service-registry-3.service-registry-headless:8101,service-registry-4=service-registry-4.service-registry-headless:8101
+  # For ../../renamed.
+  - target: {kind: StatefulSet, name: service-registry}
+    patch: |-
+      kind: StatefulSet
+      metadata:
+        name: service-registry
+        annotations: {service-registry/five: used}

@@ -5,7 +5,7 @@ metadata:
   namespace: service-registry
 spec:
   secretName: service-registry-raft-3
-  dnsNames: [$(REGISTRY_NAME)-3]
+  dnsNames: [service-registry-3]
   usages: [server auth, client auth]
   privateKey:
     algorithm: ECDSA
@@ -20,7 +20,7 @@ metadata:
   namespace: service-registry
 spec:
   secretName: service-registry-raft-4
-  dnsNames: [$(REGISTRY_NAME)-4]
+  dnsNames: [service-registry-4]
   usages: [server auth, client auth]
   privateKey:
     algorithm: ECDSA

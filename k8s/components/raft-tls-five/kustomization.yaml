@@ -19,11 +19,11 @@ patches:
             name: service-registry-raft-3
             items:
               - key: tls.crt
-                path: $(REGISTRY_NAME)-3/tls.crt
+                path: service-registry-3/tls.crt
               - key: tls.key
-                path: $(REGISTRY_NAME)-3/tls.key
+                path: service-registry-3/tls.key
               - key: ca.crt
-                path: $(REGISTRY_NAME)-3/ca.crt
+                path: service-registry-3/ca.crt
       - op: add
         path: /spec/template/spec/volumes/1/projected/sources/-
         value:
@@ -31,8 +31,15 @@ patches:
             name: service-registry-raft-4
             items:
               - key: tls.crt
-                path: $(REGISTRY_NAME)-4/tls.crt
+                path: service-registry-4/tls.crt
               - key: tls.key
-                path: $(REGISTRY_NAME)-4/tls.key
+                path: service-registry-4/tls.key
               - key: ca.crt
-                path: $(REGISTRY_NAME)-4/ca.crt
+                path: service-registry-4/ca.crt
+  # For ../../renamed.
+  - target: {kind: StatefulSet, name: service-registry}
+    patch: |-
+      kind: StatefulSet
+      metadata:
+        name: service-registry
+        annotations: {service-registry/raft-tls-five: used}

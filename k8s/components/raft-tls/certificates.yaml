@@ -6,7 +6,7 @@ metadata:
   namespace: service-registry
 spec:
   secretName: service-registry-raft-0
-  dnsNames: [$(REGISTRY_NAME)-0]
+  dnsNames: [service-registry-0]
   usages: [server auth, client auth]
   privateKey:
     algorithm: ECDSA
@@ -21,7 +21,7 @@ metadata:
   namespace: service-registry
 spec:
   secretName: service-registry-raft-1
-  dnsNames: [$(REGISTRY_NAME)-1]
+  dnsNames: [service-registry-1]
   usages: [server auth, client auth]
   privateKey:
     algorithm: ECDSA
@@ -36,7 +36,7 @@ metadata:
   namespace: service-registry
 spec:
   secretName: service-registry-raft-2
-  dnsNames: [$(REGISTRY_NAME)-2]
+  dnsNames: [service-registry-2]
   usages: [server auth, client auth]
   privateKey:
     algorithm: ECDSA

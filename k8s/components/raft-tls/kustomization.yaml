@@ -10,3 +10,10 @@ patches:
       kind: StatefulSet
       name: service-registry
     path: statefulset.yaml
+  # For ../../renamed.
+  - target: {kind: StatefulSet, name: service-registry}
+    patch: |-
+      kind: StatefulSet
+      metadata:
+        name: service-registry
+        annotations: {service-registry/raft-tls: used}

@@ -39,29 +39,29 @@
             name: service-registry-raft-0
             items:
               - key: tls.crt
-                path: $(REGISTRY_NAME)-0/tls.crt
+                path: service-registry-0/tls.crt
               - key: tls.key
-                path: $(REGISTRY_NAME)-0/tls.key
+                path: service-registry-0/tls.key
               - key: ca.crt
-                path: $(REGISTRY_NAME)-0/ca.crt
+                path: service-registry-0/ca.crt
         - secret:
             name: service-registry-raft-1
             items:
               - key: tls.crt
-                path: $(REGISTRY_NAME)-1/tls.crt
+                path: service-registry-1/tls.crt
               - key: tls.key
-                path: $(REGISTRY_NAME)-1/tls.key
+                path: service-registry-1/tls.key
               - key: ca.crt
-                path: $(REGISTRY_NAME)-1/ca.crt
+                path: service-registry-1/ca.crt
         - secret:
             name: service-registry-raft-2
             items:
               - key: tls.crt
-                path: $(REGISTRY_NAME)-2/tls.crt
+                path: service-registry-2/tls.crt
               - key: tls.key
-                path: $(REGISTRY_NAME)-2/tls.key
+                path: service-registry-2/tls.key
               - key: ca.crt
-                path: $(REGISTRY_NAME)-2/ca.crt
+                path: service-registry-2/ca.crt
         - secret:
             name: service-registry-raft
             optional: true

@@ -3,7 +3,7 @@
   value: --url
 - op: replace
   path: /spec/jobTemplate/spec/template/spec/containers/0/args/6
-  value: https://$(REGISTRY_NAME):8100
+  value: https://service-registry:8100
 # For an overlay that names an image before 0.3.0, which does not know the next setting.
 - op: add
   path: /spec/jobTemplate/spec/template/spec/containers/0/env/-

@@ -43,11 +43,11 @@ spec:
   secretName: service-registry-tls
   dnsNames:
     - localhost
-    - $(REGISTRY_NAME)
-    - $(REGISTRY_NAME).$(REGISTRY_NAMESPACE)
-    - $(REGISTRY_NAME).$(REGISTRY_NAMESPACE).svc
-    - $(REGISTRY_NAME).$(REGISTRY_NAMESPACE).svc.cluster.local
-    - "*.$(REGISTRY_HEADLESS).$(REGISTRY_NAMESPACE).svc"
+    - service-registry
+    - service-registry.service-registry
+    - service-registry.service-registry.svc
+    - service-registry.service-registry.svc.cluster.local
+    - "*.service-registry-headless.service-registry.svc"
   usages: [server auth]
   privateKey:
     algorithm: ECDSA

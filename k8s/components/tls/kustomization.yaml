@@ -26,7 +26,7 @@ patches:
       - op: add
         path: /spec/endpoints/0/tlsConfig
         value:
-          serverName: $(REGISTRY_NAME)
+          serverName: service-registry
           ca:
             secret:
               name: service-registry-tls
@@ -35,8 +35,10 @@ patches:
       kind: CronJob
       name: service-registry-backup
     path: backup.yaml
-# See ../../base/kustomization.yaml.
-vars:
-  - name: REGISTRY_NAMESPACE
-    objref: {apiVersion: apps/v1, kind: StatefulSet, name: service-registry}
-    fieldref: {fieldPath: metadata.namespace}
+  # For ../../renamed.
+  - target: {kind: ServiceMonitor, name: service-registry}
+    patch: |-
+      kind: ServiceMonitor
+      metadata:
+        name: service-registry
+        annotations: {service-registry/tls: used}

@@ -4,7 +4,7 @@
   value: SERVICE_REGISTRY_ADVERTISE
 - op: replace
   path: /spec/template/spec/containers/0/env/3/value
-  value: https://$(SERVICE_REGISTRY_NODE_ID).$(REGISTRY_HEADLESS).$(POD_NAMESPACE).svc:8100
+  value: https://$(SERVICE_REGISTRY_NODE_ID).service-registry-headless.$(POD_NAMESPACE).svc:8100
 - op: add
   path: /spec/template/spec/containers/0/env/-
   value:

@@ -105,10 +105,11 @@ class CertManager:
 
     def look(self) -> None:
         """Make the secrets that are missing."""
-        there = {one["metadata"]["name"] for one in self._api.items("/api/v1/secrets")}
+        secrets = [one["metadata"] for one in self._api.items("/api/v1/secrets")]
+        there = {(one["namespace"], one["name"]) for one in secrets}
         for certificate in self._api.items(CERTIFICATES):
             spec, space = certificate["spec"], certificate["metadata"]["namespace"]
-            if spec["secretName"] in there or spec.get("isCA"):
+            if (space, spec["secretName"]) in there or spec.get("isCA"):
                 continue  # `Authority` stands for that of an issuer.
             secret = {
                 "metadata": {"name": spec["secretName"]},

@@ -5,7 +5,6 @@ those of a client that keeps its connections and repeats nothing.
 """
 
 import json
-import os
 import re
 import shlex
 import time
@@ -185,7 +184,7 @@ def test_a_renamed_cluster_with_certificates_and_tokens_returns_from_a_backup(
         )
 
     components = ("backup", "raft-tls", "tokens", "service-accounts", "tls")
-    render_with("dev", components, tmp_path, **own)
+    render_with("dev", components, tmp_path, transformers=["renamed"], **own)
     paste("kubectl apply -k YOUR/OVERLAY")
     token, digest = token_file.mint()
     tokens = token_file.entry("ops", {}, admin=True) % digest
@@ -212,8 +211,7 @@ def test_a_renamed_cluster_with_certificates_and_tokens_returns_from_a_backup(
     paste(f"{kubectl} create job saving --from=cronjob/service-registry-backup")
     paste(f"{kubectl} wait --for=condition=complete --timeout=60s job/saving")
 
-    claim_name = os.path.relpath(K8S / "restore" / "claim-name", tmp_path.resolve())
-    render_with("restore", (), tmp_path, transformers=[claim_name], **own)
+    render_with("restore", (), tmp_path, transformers=["restore/claim-name"], **own)
     (restore,) = steps("When all volumes are lost", PAGE)
     paste(replaced(restore, {"k8s/restore": "YOUR/OVERLAY"}))
     paste(f"{kubectl} {SETTLE} --timeout=3m")
