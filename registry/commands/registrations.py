@@ -213,7 +213,7 @@ def drain(
     service_id: str | None, host: str | None, reason: str | None, seconds: int | None,
     url: str, output: str, *, every: bool,
 ) -> None:  # fmt: skip
-    """Take an instance, or all instances on a host, out of the list.
+    """Take an instance, or all instances on a host, off the list.
 
     SERVICE_ID is the id of the instance or its HOST:PORT.
     """

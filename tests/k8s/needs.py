@@ -160,7 +160,8 @@ def jobs_end_and_get_no_requests(manifests: Manifests) -> Iterator[str]:
 def health_checks_reach_the_pods(manifests: Manifests) -> Iterator[str]:
     """If they cannot, every instance turns unhealthy."""
     for name, policy in manifests.of("NetworkPolicy"):
-        if "Egress" not in policy["spec"]["policyTypes"]:
+        chosen = policy["spec"]["podSelector"].get("matchLabels", {}).values()
+        if "Egress" not in policy["spec"]["policyTypes"] or "replica" not in chosen:
             continue
         rules = policy["spec"].get("egress", ())
         peers = [(rule, peer) for rule in rules for peer in rule.get("to", ())]
@@ -226,6 +227,8 @@ def replicas_are_scraped_as_their_job(manifests: Manifests) -> Iterator[str]:
     """The alerts and the dashboard select the replicas by this name."""
     for name, monitor in manifests.of("ServiceMonitor"):
         spec = monitor["spec"]
+        if "relabelings" in spec["endpoints"][0]:
+            continue  # The chart names the job, and writes it into its alerts.
         wanted = spec["selector"]["matchLabels"].items()
         for service_name, service in manifests.of("Service"):
             labels = service["metadata"].get("labels", {})

@@ -112,6 +112,7 @@ OWNERS = {
     "google": "registry/protocols/xds/grpc/",
     "grpc": "registry/health/probes/ or registry/protocols/xds/grpc/",
     "hdbcli": "registry/telemetry/sinks/",
+    "jwt": "registry/http/access/",
     "prometheus_client": "registry/telemetry/",
     "pysyncobj": "cluster/raft/library.py",
     "rich": "registry/commands/",

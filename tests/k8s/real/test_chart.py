@@ -166,7 +166,8 @@ def test_no_request_fails_in_an_upgrade_and_a_rollback(blue, tmp_path, tell):
     ],
 )
 def test_harmful_upgrade_changes_nothing(blue, options, reason):
-    state = "kubectl -n $ns get statefulset/$name cm/$name-tokens -o jsonpath={..spec}{..data}"  # noqa: E501
+    objects = "statefulset/$name configmap/$name-tokens"
+    state = f"kubectl -n $ns get {objects} -o jsonpath={{..generation}}{{..data}}"
     before = blue.paste(state)
     with pytest.raises(AssertionError, match=reason):
         blue.paste(f"helm -n $ns upgrade $release k8s/chart {options}")

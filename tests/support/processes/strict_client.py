@@ -177,11 +177,6 @@ class StrictClient:
         """Wait until every connection was used again."""
         self._over.wait(SLOWEST_S + 0.2)
 
-    def first_write_s(self, since_s: float) -> float | None:
-        """Return when the first write after a moment was acknowledged."""
-        later = (at_s for at_s in list(self.acknowledged_s) if at_s > since_s)
-        return min(later, default=None)
-
     def check(self, urls: Iterable[str]) -> str:
         """No request failed, and nothing acknowledged is lost. Return the counts."""
         counts = f"{self._failures(self._readers, 'reads')}, "
@@ -190,10 +185,6 @@ class StrictClient:
             for name, ids in self._registered.items():
                 wait_listed([url], name, set(ids))
         return counts
-
-    def check_reads(self) -> str:
-        """No read failed or was wrong. Return how many there were."""
-        return self._failures(self._readers, "reads")
 
     def _failures(self, connections: list[KeptConnection], what: str) -> str:
         failures = [failure for c in connections for failure in c.failures]
