@@ -27,13 +27,14 @@ LINK_METRICS = {
     "registry_raft_links_rejected_total",
     "registry_raft_links_up",
 }
-# These have samples only with peers, certificates, probes, calls or trouble.
+# These have samples only with peers, certificates, issuers, probes, calls or trouble.
 MAY_BE_EMPTY = {
     "registry_breaker_transitions_total",
     "registry_certificate_ends_soon",
     "registry_certificate_ends_timestamp_seconds",
     "registry_degraded",
     "registry_health_check_duration_seconds",
+    "registry_issuer_keys",
     "registry_opinions_total",
     "registry_raft_peer_lag",
     "registry_raft_peer_up",
