@@ -130,6 +130,16 @@ def grant_of(request: Request, gate: Gate, authorization: str | None) -> Grant |
     return gate.admit(caller_of(request), token)
 
 
+def admit_again(request: Request, gate: Gate, authorization: str | None) -> None:
+    """After a handler's own wait: the token may have expired, or lost rights.
+
+    Raises like ``Gate.admit``. From now on ``permit`` and ``may`` use the new rights.
+    """
+    if _JUDGED in request:
+        grant = grant_of(request, gate, authorization)
+        request[_JUDGED] = Judged(grant, judged_service(request))
+
+
 def page_obstacle(request: web.Request, gate: Gate) -> str:
     """Return why the console may not write under this request's address.
 

@@ -26,7 +26,7 @@ from registry.texts.redaction import redact
 FILE_NAME = "issuer-keys.json"
 RENEW_EVERY_S = 300.0
 # Unknown key ids cause at most one fetch in this time.
-ON_DEMAND_EVERY_S = 60.0
+ON_DEMAND_EVERY_S = 10.0
 # The pause after a failure doubles from the first value to the second.
 FIRST_RETRY_S, LAST_RETRY_S = 0.5, 60.0
 # A replica without keys waits so long for them before it joins the cluster.

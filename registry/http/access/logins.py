@@ -23,10 +23,8 @@ from registry.http.access.accounts import KUBERNETES, Account, Issuer, KeySource
 from registry.http.access.grants import Grant
 from registry.http.access.token_file import Tokens
 
-ALGORITHMS = (
-    "RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512",
-    "EdDSA",
-)  # fmt: skip
+RSA_ALGORITHMS = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512")
+ALGORITHMS = (*RSA_ALGORITHMS, "ES256", "ES384", "ES512", "EdDSA")
 MIN_RSA_BITS = 2048
 # The issuer's clock may be ahead by this much. The expiry has no such allowance.
 CLOCK_SKEW_S = 60
@@ -45,6 +43,7 @@ class Key(NamedTuple):
     """A public key of an issuer."""
 
     jwk: jwt.PyJWK
+    algorithms: tuple[str, ...]
     # Equal for the same key from two fetches.
     text: bytes
 
@@ -61,7 +60,10 @@ def usable_keys(listed: Iterable[dict[str, Any]]) -> list[Key]:
                 and "d" not in fields  # Anyone could sign with a published private key.
                 and (jwk.key_type != "RSA" or jwk.key.key_size >= MIN_RSA_BITS)
             ):
-                keys.append(Key(jwk, msgspec.json.encode(fields, order="sorted")))
+                takes_any = jwk.key_type == "RSA" and "alg" not in fields
+                algorithms = RSA_ALGORITHMS if takes_any else (jwk.algorithm_name,)
+                text = msgspec.json.encode(fields, order="sorted")
+                keys.append(Key(jwk, algorithms, text))
     return keys
 
 
@@ -240,7 +242,7 @@ def _verify(token: str, login: _Login, audience: str, key: Key) -> str:
         jwt.decode(
             token,
             key.jwk.key,
-            algorithms=[key.jwk.algorithm_name],
+            algorithms=key.algorithms,
             audience=audience,
             leeway=CLOCK_SKEW_S,
             options={"require": ["exp"]},

@@ -14,7 +14,7 @@ from registry.http.access.grants import EVERY, Right
 from registry.http.access.rules import Rule
 from registry.http.answers import AGE_HEADER, pieces_response
 from registry.http.connections.request_queue import Priority
-from registry.http.guard import grant_of, judged_grant, permit
+from registry.http.guard import admit_again, judged_grant, permit
 from registry.http.mounts import Mount, Route
 from registry.http.problems import error_response
 from registry.http.request import Request
@@ -113,8 +113,8 @@ class RestDiscovery:
             if kind is Kind.ROUTE and asked.version:
                 await self._let_clusters_go_first(request, answer, until_s)
             headers = await self._reach()
-            if WAS_HELD in request:  # Its token may have become invalid meanwhile.
-                grant_of(request, gate, request.headers.get("Authorization"))
+            if WAS_HELD in request:
+                admit_again(request, gate, request.headers.get("Authorization"))
             if answer.version in (asked.version, unwanted):
                 return web.Response(status=304, headers=headers)
             if self._is_behind(asked):

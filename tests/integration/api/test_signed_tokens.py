@@ -73,3 +73,24 @@ async def test_replica_without_keys_asks_for_a_retry():
         answer = await api.request("GET", "/services/web", headers=BEARER)
     assert (answer.status, answer.json["code"]) == (503, "keys_missing")
     assert answer.headers["Retry-After"] == "1"
+
+
+async def test_consuls_wait_for_another_hash_ends_with_its_token():
+    gate = trusting()
+    async with running_protocol(ConsulFrontend, gate=gate) as api:
+        path = "/v1/agent/service"
+        service = {"Name": "web", "Address": "10.0.0.1", "Port": 80}
+        await api.request("PUT", f"{path}/register", body=service, headers=BEARER)
+        first = await api.request("GET", f"{path}/web", headers=BEARER)
+        waiting = f"{path}/web?hash={first.json['ContentHash']}&wait=5m"
+        gate.wall_s = lambda: EXPIRES_S - END_EARLY_S - 0.05
+        assert (await api.request("GET", waiting, headers=BEARER)).status == 200
+
+        gate.wall_s = time.time
+        query = asyncio.create_task(api.request("GET", waiting, headers=BEARER))
+        await until(lambda: api.context.watchers.count == 1)
+        gate.wall_s = lambda: EXPIRES_S
+        renewed = {"X-Consul-Token": CLUSTER.token(exp=EXPIRES_S + 1)}
+        service["Port"] = 81
+        await api.request("PUT", f"{path}/register", body=service, headers=renewed)
+        assert b"claim exp" in (await query).body

@@ -19,12 +19,12 @@ from registry.http.access.grants import Right
 from registry.http.access.rules import KNOWN
 from registry.http.answers import pieces_response
 from registry.http.connections.request_queue import Priority
-from registry.http.guard import may
+from registry.http.guard import admit_again, judged_grant, may
 from registry.http.mounts import Route
 from registry.model import Registration
 from registry.pacer import Lane
 from registry.protocols.consul import annotations, nodes
-from registry.protocols.consul.conventions import json_response
+from registry.protocols.consul.conventions import authorization, json_response
 from registry.protocols.consul.reading import documents, options
 from registry.protocols.consul.reading.catalog_paths import NAMED
 from registry.protocols.consul.reading.checks import CRITICAL, PASSING, WARNING, worst
@@ -156,9 +156,12 @@ class AgentPaths:
         known, wait_s = request.query.get("hash"), options.blocking(request).wait_s
         registration = await self._in_path(request)
         if known == self._hashed(registration)["ContentHash"]:
+            gate = self._context.gate
+            wait_s = gate.longest_wait_s(judged_grant(request), wait_s)
             deadline_s = self._context.clock.now_s() + wait_s
             waiting = self._until_changed(registration, self._catalog.index, deadline_s)
             await self._context.watchers.hold(request, asyncio.ensure_future(waiting))
+            admit_again(request, gate, authorization(request))
             registration = await self._in_path(request)
         document = self._hashed(registration)
         response = json_response(request, document)

@@ -64,13 +64,13 @@ async def test_new_key_works_at_once_and_a_withdrawn_one_stops(tmp_path):
 
 
 @virtually
-async def test_unknown_key_ids_cause_one_fetch_a_minute(tmp_path):
+async def test_unknown_key_ids_cannot_cause_many_fetches(tmp_path):
     replica = Replica(tmp_path, [CLUSTER])
     await replica.keys.wait_for_first()
     for number in range(20):
         assert replica.status(Signer(str(number)).token()) == 503
         await asyncio.sleep(5)
-    assert replica.fetches == 1 + 2
+    assert replica.fetches == 1 + 10
 
 
 @virtually

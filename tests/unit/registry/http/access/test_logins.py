@@ -2,10 +2,12 @@
 
 import time
 from itertools import product
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 import jwt
 import pytest
+from cryptography.hazmat.primitives.asymmetric import rsa
+from jwt.algorithms import RSAAlgorithm
 
 from registry.errors import UnknownToken
 from registry.http.access import logins, token_file
@@ -163,3 +165,13 @@ def test_no_confined_pattern_gives_a_service_to_two_namespaces():
 
 def test_logs_hide_signed_tokens():
     assert redact(f"got '{CLUSTER.token()}' here") == "got 'eyJ(hidden)' here"
+
+
+def test_rsa_key_takes_other_algorithms_only_if_it_names_none():
+    key = rsa.generate_private_key(65537, 2048)
+    public = RSAAlgorithm.to_jwk(key.public_key(), as_dict=True)
+    claims = jwt.decode(CLUSTER.token(padding=""), options={"verify_signature": False})
+    token = jwt.encode(claims, key, "PS256")
+    assert admit(trusting(kubernetes=Mock(jwk=public)), token).name == "shop/web"
+    with pytest.raises(UnknownToken, match="alg"):
+        admit(trusting(kubernetes=Mock(jwk=public | {"alg": "RS256"})), token)
