@@ -67,7 +67,8 @@ networkPolicy:
   # Who may connect, as the `from` of a NetworkPolicy. Include Prometheus. Default: everybody.
   clients: []
   # Where health checks may go, as the `to` of a NetworkPolicy. Checked instances elsewhere turn
-  # unhealthy. The exception is an address at which a cloud answers with credentials.
+  # unhealthy. Port 443, and with tokens 6443, stays open for SAP HANA and the API server.
+  # The default leaves out the addresses at which clouds answer with credentials.
   checked:
     - namespaceSelector: {}
     - ipBlock: {cidr: 10.0.0.0/8}

@@ -1,4 +1,4 @@
-# The components mark what they have changed with annotations, by which these select.
+# The components mark what they have changed with labels, by which these select.
 apiVersion: builtin
 kind: PatchTransformer
 metadata:
@@ -24,7 +24,7 @@ apiVersion: builtin
 kind: PatchTransformer
 metadata:
   name: five-peers
-target: {kind: StatefulSet, name: service-registry, annotationSelector: service-registry/five}
+target: {kind: StatefulSet, name: service-registry, labelSelector: service-registry/five}
 patch: |-
   apiVersion: apps/v1
   kind: StatefulSet
@@ -53,31 +53,31 @@ replacements:
       - select: {kind: Certificate, name: service-registry-raft-0}
         fieldPaths: [spec.dnsNames.0]
         options: {delimiter: "-0", index: 0}
-      - select: {kind: StatefulSet, annotationSelector: service-registry/raft-tls}
+      - select: {kind: StatefulSet, labelSelector: service-registry/raft-tls}
         fieldPaths: ["spec.template.spec.volumes.[name=raft-key].projected.sources.0.secret.items.*.path"]
         options: {delimiter: "-0", index: 0}
       - select: {kind: Certificate, name: service-registry-raft-1}
         fieldPaths: [spec.dnsNames.0]
         options: {delimiter: "-1", index: 0}
-      - select: {kind: StatefulSet, annotationSelector: service-registry/raft-tls}
+      - select: {kind: StatefulSet, labelSelector: service-registry/raft-tls}
         fieldPaths: ["spec.template.spec.volumes.[name=raft-key].projected.sources.1.secret.items.*.path"]
         options: {delimiter: "-1", index: 0}
       - select: {kind: Certificate, name: service-registry-raft-2}
         fieldPaths: [spec.dnsNames.0]
         options: {delimiter: "-2", index: 0}
-      - select: {kind: StatefulSet, annotationSelector: service-registry/raft-tls}
+      - select: {kind: StatefulSet, labelSelector: service-registry/raft-tls}
         fieldPaths: ["spec.template.spec.volumes.[name=raft-key].projected.sources.2.secret.items.*.path"]
         options: {delimiter: "-2", index: 0}
       - select: {kind: Certificate, name: service-registry-raft-3}
         fieldPaths: [spec.dnsNames.0]
         options: {delimiter: "-3", index: 0}
-      - select: {kind: StatefulSet, annotationSelector: service-registry/raft-tls-five}
+      - select: {kind: StatefulSet, labelSelector: service-registry/raft-tls-five}
         fieldPaths: ["spec.template.spec.volumes.[name=raft-key].projected.sources.4.secret.items.*.path"]
         options: {delimiter: "-3", index: 0}
       - select: {kind: Certificate, name: service-registry-raft-4}
         fieldPaths: [spec.dnsNames.0]
         options: {delimiter: "-4", index: 0}
-      - select: {kind: StatefulSet, annotationSelector: service-registry/raft-tls-five}
+      - select: {kind: StatefulSet, labelSelector: service-registry/raft-tls-five}
         fieldPaths: ["spec.template.spec.volumes.[name=raft-key].projected.sources.5.secret.items.*.path"]
         options: {delimiter: "-4", index: 0}
   - source: {kind: Service, name: service-registry}
@@ -85,7 +85,7 @@ replacements:
       - select: {kind: Certificate, name: service-registry-tls}
         fieldPaths: [spec.dnsNames.1, spec.dnsNames.2, spec.dnsNames.3, spec.dnsNames.4]
         options: {delimiter: ".", index: 0}
-      - select: {kind: ServiceMonitor, annotationSelector: service-registry/tls}
+      - select: {kind: ServiceMonitor, labelSelector: service-registry/tls}
         fieldPaths: [spec.endpoints.0.tlsConfig.serverName]
       # This drops the URL's port, and the next replacement appends it again.
       - select: {kind: CronJob, name: service-registry-backup}

@@ -136,7 +136,6 @@ def test_the_documented_restore_makes_the_first_replicas_claim(tmp_path: Path) -
     ("folder", "components"),
     [
         ("prod", ("backup", "openshift")),
-        ("prod", ("openshift", "backup")),
         ("restore", ("openshift",)),
         ("recover", ("openshift",)),
     ],

@@ -20,6 +20,8 @@ spec:
   isCA: true
   commonName: {{ $issuer }}-authority
   secretName: {{ $issuer }}-authority
+  secretTemplate:
+    labels: {service-registry/secret-of: {{ quote $r.name }}}
   duration: 87600h0m0s
   # With the same key, copies of ca.crt stay valid when the authority is renewed.
   privateKey: {algorithm: ECDSA, rotationPolicy: Never}
@@ -43,6 +45,8 @@ kind: Certificate
 {{ include "registry.metadata" (list $ (trimPrefix $r.name $secret)) }}
 spec:
   secretName: {{ $secret }}
+  secretTemplate:
+    labels: {service-registry/secret-of: {{ quote $r.name }}}
   {{- toYaml $names | nindent 2 }}
   usages: [server auth{{ if not $isForClients }}, client auth{{ end }}]
   privateKey: {algorithm: ECDSA, rotationPolicy: Always}

@@ -19,6 +19,14 @@
 {{- fail "certManager.issuerRef has no effect: set certManager.enabled=true" -}}
 {{- end -}}
 
+{{- if and .Values.certManager.enabled (not $r.certificates) -}}
+{{- fail "certManager.enabled has no certificate to make: set secure, tls.enabled or raft.certificates, without existing secrets" -}}
+{{- end -}}
+
+{{- if and .Values.backup.existingClaim (not .Values.backup.enabled) -}}
+{{- fail "backup.existingClaim has no effect: set backup.enabled=true" -}}
+{{- end -}}
+
 {{- with .Values.raft.existingCertificates -}}
 {{- if or (lt (len .) $replicas) (not $.Values.raft.certificates) -}}
 {{- fail (printf "raft.existingCertificates needs raft.certificates=true, and a secret for each of the %d replicas" $replicas) -}}
@@ -36,6 +44,8 @@
 {{- with .Values.monitoring -}}
 {{- if and (or .alerts .dashboard) (not .serviceMonitor) (not .job) -}}
 {{- fail "the alerts and the dashboard would find no metrics: set monitoring.serviceMonitor=true, or name your own scrape job in monitoring.job" -}}
+{{- else if and .serviceMonitor $r.tokens (hasKey $.Values.settings "SERVICE_REGISTRY_OPEN_METRICS") -}}
+{{- fail "the ServiceMonitor sends no token: remove SERVICE_REGISTRY_OPEN_METRICS from settings, or scrape with a job of your own" -}}
 {{- end -}}
 {{- end -}}
 

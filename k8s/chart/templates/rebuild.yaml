@@ -23,6 +23,10 @@ data:
   {{- end }}
   {{- if .Values.backup.enabled }}
   {{- $first := print "data-" (first $r.pods) }}
+  {{- /* To choose a snapshot, the steps put its name behind "/backups/". */}}
+  check-backup: |
+    {{- $check := list "sh" "-c" "if test -d $0; then ls $0; registry snapshot newest $0; else registry snapshot inspect $0; fi" }}
+    {{- include "registry.rebuildJob" (dict "root" . "command" $check "args" (list "/backups/") "claims" (dict "backups" $r.backupClaim)) | nindent 4 }}
   restore: |
     apiVersion: v1
     kind: PersistentVolumeClaim
@@ -37,7 +41,6 @@ data:
     spec:
       {{- include "registry.claim" .Values.storage | nindent 6 }}
     ---
-    {{- /* To choose a snapshot, the steps put its name behind "/backups/". */}}
     {{- $args := list "snapshot" "restore" "/backups/" "--data-dir" "/data" }}
     {{- include "registry.rebuildJob" (dict "root" . "args" $args "claims" (dict "data" $first "backups" $r.backupClaim)) | nindent 4 }}
   {{- end }}

@@ -197,7 +197,7 @@ spec:
                   optional: true
               {{- end }}
               {{- with .Values.tokens.existingSecret }}
-              {{- if ne . $r.adminSecret }}
+              {{- if not (or (eq . $r.adminSecret) (and $.Values.backup.enabled (eq . $r.backupSecret))) }}
               - secret:
                   name: {{ quote . }}
                   items: [{key: tokens.toml, path: tokens.toml}]

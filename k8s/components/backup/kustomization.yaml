@@ -4,12 +4,3 @@ kind: Component
 resources:
   - volume.yaml
   - cronjob.yaml
-# The job runs as the replicas' user, also if components/openshift comes before this component.
-replacements:
-  - source:
-      kind: StatefulSet
-      name: service-registry
-      fieldPath: spec.template.spec.securityContext
-    targets:
-      - select: {kind: CronJob, name: service-registry-backup}
-        fieldPaths: [spec.jobTemplate.spec.template.spec.securityContext]

@@ -25,4 +25,4 @@ patches:
       kind: StatefulSet
       metadata:
         name: service-registry
-        annotations: {service-registry/five: used}
+        labels: {service-registry/five: used}

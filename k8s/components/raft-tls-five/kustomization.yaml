@@ -42,4 +42,4 @@ patches:
       kind: StatefulSet
       metadata:
         name: service-registry
-        annotations: {service-registry/raft-tls-five: used}
+        labels: {service-registry/raft-tls-five: used}

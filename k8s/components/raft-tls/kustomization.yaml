@@ -16,4 +16,4 @@ patches:
       kind: StatefulSet
       metadata:
         name: service-registry
-        annotations: {service-registry/raft-tls: used}
+        labels: {service-registry/raft-tls: used}

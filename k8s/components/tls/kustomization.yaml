@@ -41,4 +41,4 @@ patches:
       kind: ServiceMonitor
       metadata:
         name: service-registry
-        annotations: {service-registry/tls: used}
+        labels: {service-registry/tls: used}

@@ -11,7 +11,13 @@ import yaml
 from registry.config.load import read_unchecked
 from registry.http.access import token_file
 from tests.k8s.chart.rendering import CHART, NAME, helm, parsed, rendered
-from tests.k8s.manifests import NEWEST, OLDEST, render_with, schema_mistakes
+from tests.k8s.manifests import (
+    NEWEST,
+    OLDEST,
+    render_with,
+    schema_mistakes,
+    volume_files,
+)
 from tests.k8s.mistakes import mistakes_in
 from tests.support.pages import TOP, steps
 
@@ -130,6 +136,16 @@ def test_named_secrets_need_no_set_up_job():
         assert f'"{secret}"' in text
 
 
+@pytest.mark.parametrize("other", ["existingAdminSecret", "existingBackupSecret"])
+def test_entries_of_a_secret_that_is_named_twice_count_once(other):
+    named = {"existingSecret": "both", other: "both"}
+    (pods,) = rendered(SECURE | {"tokens": named}).servers()
+    files = [file for volume in pods.spec["volumes"] for file in volume_files(volume)]
+    assert (
+        sum(name == "both" and path.endswith(".toml") for name, path, _ in files) == 1
+    )
+
+
 def test_replicas_understand_the_entries_and_settings():
     entries = [{"name": "it's: #1", "sha256": "a" * 64, "per_second": 1_000_000}]
     settings = {"SERVICE_TTL": 2_000_000, "HANA_USERNAME": "a$$: $(SERVICE_TTL)"}
@@ -150,7 +166,7 @@ def test_restore_and_recovery_have_the_values_of_the_release():
     manifests = rendered(EVERYTHING)
     (replicas,) = manifests.servers()
     assert not {"runAsUser", "fsGroup"} & replicas.spec["securityContext"].keys()
-    for key in ("recover-4", "restore"):
+    for key in ("recover-4", "check-backup", "restore"):
         objects = rebuilding(manifests, key)
         assert schema_mistakes(objects, OLDEST) == []
         (job,) = objects.jobs()
@@ -190,6 +206,12 @@ def test_copied_files_are_current(copy, source):
         ({"replicaCount": 3}, "replicaCount"),
         ({"secure": "false"}, "secure"),
         ({"tls": {"enable": True}}, "enable"),
+        ({"certManager": ON}, "no certificate to make"),
+        ({"backup": {"existingClaim": "a"}}, "backup.enabled"),
+        (
+            EVERYTHING | {"settings": {"SERVICE_REGISTRY_OPEN_METRICS": False}},
+            "no token",
+        ),
         ({"stoppedReplicas": 1}, "only for five"),
         ({"image": {"repository": "a/b:1"}}, "image.tag"),
         (yaml.safe_load(ENTRIES), "tokens.entries has no effect"),

@@ -200,7 +200,7 @@ def test_cluster_continues_from_one_volume_after_a_wrong_choice(blue):
     assert "3 of 3 replicas answer" in blue.doctor()
 
 
-def test_cluster_returns_from_a_backup(blue):
+def test_cluster_returns_from_a_backup_only_if_there_is_one(blue):
     blue.register("saved")
     blue.paste("kubectl -n $ns create job now --from=cronjob/$name-backup")
     blue.paste("kubectl -n $ns wait --for=condition=complete --timeout=60s job/now")
@@ -209,6 +209,9 @@ def test_cluster_returns_from_a_backup(blue):
     blue.register("too-late")
     (restore,) = steps("When all volumes are lost", PAGE)
 
+    with pytest.raises(AssertionError, match="timed out"):
+        blue.paste(replaced(restore, {"snapshot=": "snapshot=missing"}))
+    assert blue.lists("too-late")
     blue.paste(replaced(restore, {"snapshot=": f"snapshot={file}"}))
 
     assert blue.lists("saved")
