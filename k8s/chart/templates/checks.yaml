@@ -54,7 +54,10 @@
 {{- fail "stoppedReplicas is only for five replicas: set stoppedReplicas=0" -}}
 {{- end -}}
 
-{{- /* `helm template`, and so Argo CD, finds nothing here. */ -}}
+{{- /* `helm template`, and so Argo CD, finds nothing from here on. */ -}}
+{{- if and .Release.IsInstall (not $r.tokens) (not (kindIs "bool" .Values.tokens.enabled)) (lookup "v1" "Secret" .Release.Namespace $r.adminSecret) -}}
+{{- fail "a former release of this name had tokens, and these values would serve its catalog without. Pass its values, or set tokens.enabled=false if you mean it" -}}
+{{- end -}}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $r.name -}}
 {{- if gt (int64 .spec.replicas) (min $replicas (add1 $started)) -}}
 {{- fail (printf "%v replicas run, and these values leave %d. To keep them set replicas=5; to remove them one by one see docs/kubernetes.md#from-three-replicas-to-five-and-back" .spec.replicas $started) -}}

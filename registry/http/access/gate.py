@@ -166,7 +166,9 @@ def _missing(grant: Grant, right: Right, services: list[str]) -> str:
         missing, present, what = [EVERY], (), "all services"
     # The advised line replaces the present one, so it repeats its services.
     entry = f"{right} = [{_quoted([*present, *missing])}]"
-    if len(present) > MAX_ADVISED:
+    if grant.expires_s is not None:  # Its entry may hold for other accounts, too.
+        entry = f"an entry of its own with {right} = [{_quoted(missing)}]"
+    elif len(present) > MAX_ADVISED:
         entry = f"also {_quoted(missing)} in {right}"
     return f"may not do this for {what}: it needs {entry} in the tokens file"
 

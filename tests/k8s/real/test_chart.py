@@ -47,6 +47,12 @@ class Release:
         # On a busy machine it complains of a slow disk.
         return self.paste(f"{ANY} registry doctor || true")
 
+    def wait_well(self):
+        """DNS may not know new pods for 30 s."""
+        test = "helm -n $ns test $release --logs || true"
+        well = "all is well: 3 of 3"
+        wait_until(lambda: well in self.paste(test), "helm test", deadline_s=60)
+
     def under_load(self, number):
         read = "kubectl -n $ns get secret $name-admin -o jsonpath='{.data.token}'"
         token = self.paste(f"{read} | base64 -d")
@@ -73,7 +79,8 @@ def blue(tmp_path_factory):
             "kubectl create namespace shop; kubectl create namespace $ns\n"
             "kubectl label namespace $ns pod-security.kubernetes.io/enforce=restricted"
         )
-        assert "all is well: 3 of 3" in release.paste(install)
+        release.paste(install.splitlines()[0])
+        release.wait_well()
         release.paste(*steps(LOGIN, PAGE))
         yield release
 
@@ -92,7 +99,7 @@ def test_second_release_in_the_namespace_is_a_cluster_of_its_own(blue):
     given = shlex.quote(json.dumps(values))
     install = f"helm -n $ns install {name} k8s/chart --wait --values - <<< {given}"
     green = Release(blue.kubernetes, blue.paste(install).splitlines()[-1])
-    assert "all is well: 3 of 3" in green.paste("helm -n $ns test $release --logs")
+    green.wait_well()
     green.register("lime")
     assert not blue.lists("lime")
     address = green.paste("kubectl -n $ns get svc $name-dns -o jsonpath={..clusterIP}")
@@ -212,7 +219,7 @@ def test_cluster_returns_from_a_backup_only_if_there_is_one(blue):
     with pytest.raises(AssertionError, match="timed out"):
         blue.paste(replaced(restore, {"snapshot=": "snapshot=missing"}))
     assert blue.lists("too-late")
-    blue.paste(replaced(restore, {"snapshot=": f"snapshot={file}"}))
+    assert f"restoring {file}" in blue.paste(restore)
 
     assert blue.lists("saved")
     assert not blue.lists("too-late")
@@ -254,3 +261,11 @@ def test_replica_with_a_lost_volume_gets_the_catalog_again(blue):
     blue.paste(*steps("When a volume is lost", PAGE))
     blue.paste("kubectl -n $ns rollout status statefulset/$name")
     assert "copied" in blue.paste("kubectl -n $ns exec $name-1 -- registry services")
+
+
+def test_new_install_does_not_open_the_kept_catalog(blue):
+    blue.paste("helm -n $ns uninstall $release --wait --cascade foreground")
+    with pytest.raises(AssertionError, match="former release of this name had tokens"):
+        blue.paste("helm -n $ns install $release k8s/chart")
+    blue.paste("helm -n $ns install $release k8s/chart --values values.yaml --wait")
+    blue.wait_well()

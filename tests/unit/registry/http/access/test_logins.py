@@ -9,9 +9,10 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 from jwt.algorithms import RSAAlgorithm
 
-from registry.errors import UnknownToken
+from registry.errors import NotPermitted, UnknownToken
 from registry.http.access import logins, token_file
 from registry.http.access.accounts import Account, is_confined
+from registry.http.access.gate import demand
 from registry.http.access.grants import EVERY, Grant, Right
 from registry.texts.redaction import redact
 from tests.support.api.issuer import CLUSTER, SHOP, URL, Signer, admit, entry, trusting
@@ -175,3 +176,8 @@ def test_rsa_key_takes_other_algorithms_only_if_it_names_none():
     assert admit(trusting(kubernetes=Mock(jwk=public)), token).name == "shop/web"
     with pytest.raises(UnknownToken, match="alg"):
         admit(trusting(kubernetes=Mock(jwk=public | {"alg": "RS256"})), token)
+
+
+def test_refusal_does_not_advise_to_widen_a_shared_entry():
+    with pytest.raises(NotPermitted, match=r'its own with register = \["orders"\]'):
+        demand(admit(trusting(), CLUSTER.token()), Right.REGISTER, "orders")
