@@ -76,7 +76,7 @@ class KeySet:
     keys: list[Key] = field(default_factory=list)
     # Unknown key ids that tokens have named since the last fetch.
     wanted: set[str] = field(default_factory=set)
-    # Those that were wanted before the last fetch: if still unknown, they are wrong.
+    # The key ids that the last fetch looked for. If still unknown, they are wrong.
     looked_for: set[str] = field(default_factory=set)
 
 

@@ -48,7 +48,7 @@ from registry.texts.text_files import decode, parse_toml
 MAX_HOLDERS = 10_000
 MAX_PER_SECOND = 1_000_000
 MAX_ISSUERS = 32
-# Of a file, or of all files in a folder.
+# The size of a file, or of all files in a folder together.
 MAX_FILE_BYTES = 8 * 1024 * 1024
 MAX_FILES = 100
 # An error shows at most this many mistakes of a file.

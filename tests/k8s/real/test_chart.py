@@ -139,12 +139,12 @@ def test_no_request_fails_in_an_upgrade_and_a_rollback(blue, tmp_path, tell):
     chart = shutil.copytree(K8S / "chart", tmp_path / "chart")
     about = yaml.safe_load((chart / "Chart.yaml").read_text())
     (chart / "Chart.yaml").write_text(yaml.safe_dump(about | {"version": "99.0.0"}))
-    entry = {"name": "load", "service_account": "shop/default", "admin": True}
+    entry = {"name": "load", "service_account": "default/default", "admin": True}
     allowed = shlex.quote(f"--set-json=tokens.entries=[{json.dumps(entry)}]")
     blue.paste(f"{UPGRADE.strip()} {allowed}")
     blue.refresh_volumes()
     token = blue.paste(
-        "kubectl -n shop create token default --audience=service-registry"
+        "kubectl -n default create token default --audience=service-registry"
     )
     doctor = f"{ANY} env SERVICE_REGISTRY_TOKEN={token.strip()} registry doctor || true"
     wait_until(lambda: "3 of 3" in blue.paste(doctor), "logins", deadline_s=VOLUMES_S)
