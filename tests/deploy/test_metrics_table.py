@@ -14,7 +14,7 @@ from tests.support.pages import TOP
 
 # Labels with few values. Only the first 1,000 services are counted by name.
 BOUNDED = {
-    "cause", "code", "from", "kind", "method", "outcome", "peer", "policy",
+    "cause", "code", "from", "issuer", "kind", "method", "outcome", "peer", "policy",
     "purpose", "python", "rcode", "reason", "result", "route", "schema", "service",
     "state", "status", "task", "to", "type", "version",
 }  # fmt: skip
