@@ -140,12 +140,10 @@ def test_replicas_end_when_dev_is_killed(parent: subprocess.Popen[str]) -> None:
 
 def test_all_ports_in_use_are_named_at_once() -> None:
     members = plan(free_base())
-    with socket.socket() as one, socket.socket() as two:
-        one.bind((HOST, members[0].http_port))
-        one.listen()
-        two.bind((HOST, members[2].raft_port))
-        two.listen()
-
+    with (
+        socket.create_server((HOST, members[0].http_port)),
+        socket.create_server((HOST, members[2].raft_port)),
+    ):
         taken = taken_ports(members)
 
     assert len(taken) == 2
@@ -172,9 +170,7 @@ def test_a_port_beyond_the_last_one_is_named() -> None:
 
 def test_taken_ports_come_with_a_command_for_free_ones(tmp_path: Path) -> None:
     base = free_base()
-    with socket.socket() as holder:
-        holder.bind((HOST, base))
-        holder.listen()
+    with socket.create_server((HOST, base)):
         arguments = ["dev", "--base-port", str(base), "--data-dir", str(tmp_path)]
         result = CliRunner().invoke(root, arguments)
         offered = re.search(

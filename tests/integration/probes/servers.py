@@ -10,6 +10,7 @@ from pathlib import Path
 from registry.health.networks import NetworkRules
 from registry.health.probes.prober import TableProber, tls_context
 from registry.ports import Target
+from tests.support.processes.ports import reserved_port
 
 Reader = asyncio.StreamReader
 Writer = asyncio.StreamWriter
@@ -129,7 +130,4 @@ def reset(writer: Writer) -> None:
 
 def closed_port() -> int:
     """Return a port on which nothing listens."""
-    with socket.socket() as listener:
-        listener.bind(("127.0.0.1", 0))
-        port: int = listener.getsockname()[1]
-    return port
+    return reserved_port()
