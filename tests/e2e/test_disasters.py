@@ -52,9 +52,10 @@ def cluster_id(replica: ReplicaProcess) -> str:
 def unknown(heartbeats: Heartbeats) -> list[Reply]:
     """Return the answers that make a service register again.
 
-    Others may come: without a quorum, a replica that stops says so (503).
+    Others may come: without a quorum, a replica that stops says so (503), or that the
+    outcome of a heartbeat that it had already proposed is unknown (504).
     """
-    return [reply for reply in heartbeats.refused if reply.status != 503]
+    return [reply for reply in heartbeats.refused if reply.status not in (503, 504)]
 
 
 def test_two_of_three_disks_are_lost_and_the_survivor_goes_on(
