@@ -116,6 +116,7 @@ OWNERS = {
     "prometheus_client": "registry/telemetry/",
     "pysyncobj": "cluster/raft/library.py",
     "rich": "registry/commands/",
+    "yaml": "registry/commands/syncing/",
 }
 
 
