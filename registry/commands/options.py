@@ -13,6 +13,11 @@ from registry.texts import scalars
 
 F = TypeVar("F", bound=Callable[..., object])
 
+CHECK_KINDS = ("http", "tcp", "grpc")
+# The bounds of the API. Its parser takes too long to import; a test compares them.
+INTERVAL_S = (0.1, 86_400.0)
+TIMEOUT_S = (0.05, 300.0)
+
 
 class _InSeconds:
     """Lets the numbers of a range be written with units: 90, 1.5, 5m, 1m30s."""
@@ -48,7 +53,31 @@ def reason_option(*, required: bool = False) -> Callable[[F], F]:
 
 _INSTANCE_OPTIONS = (
     click.option(
+        "--ttl",
+        "ttl_seconds",
+        type=Seconds(min=0),
+        metavar="TIME",
+        help="How long it lasts without a heartbeat or a passing check; 0 is forever.",
+    ),
+    click.option(
         "--health-endpoint", default="", help="Path to check, such as /health."
+    ),
+    click.option(
+        "--check",
+        type=click.Choice(CHECK_KINDS, case_sensitive=False),
+        help="How the registry checks its port; tcp only connects.",
+    ),
+    click.option(
+        "--interval",
+        type=Seconds(*INTERVAL_S),
+        metavar="TIME",
+        help="Time between two checks, such as 5s.",
+    ),
+    click.option(
+        "--timeout",
+        type=Seconds(*TIMEOUT_S),
+        metavar="TIME",
+        help="How long a check waits for its answer.",
     ),
     click.option("--tag", "tags", multiple=True, help="A tag; may be repeated."),
     click.option(
@@ -59,10 +88,47 @@ _INSTANCE_OPTIONS = (
 
 
 def instance_options(command: F) -> F:
-    """Add what `register` and `run` pass on, named like a registration's fields."""
+    """Add what `register` and `run` pass on; ``instance_fields`` reads it."""
     for option in reversed(_INSTANCE_OPTIONS):
         command = option(command)
     return command
+
+
+def instance_fields(given: dict[str, Any]) -> dict[str, Any]:
+    """Turn ``instance_options`` into a registration's fields. Raises WrongSetting."""
+    fields = given | {"metadata": parse_metadata(given["metadata"])}
+    times = fields.pop("interval"), fields.pop("timeout")
+    try:
+        check = check_of("--", fields["check"], fields["health_endpoint"], *times)
+    except ValueError as error:
+        raise WrongSetting(str(error)) from None
+    return fields | {"check": check}
+
+
+def check_of(
+    prefix: str,
+    kind: str | None,
+    endpoint: str | None,
+    interval_s: float | None,
+    timeout_s: float | None,
+) -> dict[str, object] | None:
+    """Return the field ``check``, to be sent beside ``health_endpoint``.
+
+    Raises ValueError, whose text has the ``prefix`` before the name of each setting.
+    """
+    if endpoint and kind not in (None, "http"):
+        raise ValueError(
+            f"{prefix}health-endpoint is checked by http, but {prefix}check is {kind};"
+            " leave out one of them"
+        )
+    given = {"kind": kind, "interval_seconds": interval_s, "timeout_seconds": timeout_s}
+    check: dict[str, object] = {k: v for k, v in given.items() if v is not None}
+    if check and not (kind or endpoint):
+        raise ValueError(
+            f"{prefix}{'timeout' if interval_s is None else 'interval'} needs a check:"
+            f" add {prefix}check=tcp or {prefix}health-endpoint=PATH"
+        )
+    return check or None
 
 
 def key_and_value(option: str, pair: str) -> tuple[str, str]:

@@ -134,20 +134,12 @@ def _refuse_option(
 @click.option("--id", "service_id", default="", help="Its id. Default: a new one.")
 @options.instance_options
 @click.option("--weight", type=click.IntRange(min=0), help="Its share of the calls.")
-@click.option(
-    "--ttl",
-    "ttl_seconds",
-    type=options.Seconds(min=0),
-    help="Seconds that it lasts without a heartbeat or a passing check; 0 is forever.",
-)
 @target_options
-def register(
-    service_id: str, metadata: tuple[str, ...], url: str, output: str, **fields: object
-) -> None:
+def register(service_id: str, url: str, output: str, **given: object) -> None:
     """Register an instance and print its service id."""
+    fields = options.instance_fields(given)
     # With an id of our own, the same request may be sent to the next replica.
     fields["service_id"] = service_id or str(uuid4())
-    fields["metadata"] = options.parse_metadata(metadata)
     body = {name: v for name, v in fields.items() if v not in (None, "", (), {})}
     answer = ask(parse_urls(url), "POST", "/register", body, has="service_id")
     made = answer.name("service_id")

@@ -18,8 +18,9 @@ from typing import TYPE_CHECKING, Any, Unpack
 import click
 
 from registry.addresses import is_wildcard
-from registry.commands.failures import CommandFailed
-from registry.commands.options import Seconds, instance_options, parse_metadata
+from registry.catalog.limits import MAX_TTL_SECONDS, MIN_TTL_SECONDS
+from registry.commands.failures import CommandFailed, WrongSetting
+from registry.commands.options import Seconds, instance_fields, instance_options
 from registry.commands.output import say, show_warnings
 from registry.commands.own_replica import named_authorities
 from registry.commands.replicas import authorization_for, parse_urls, target_options
@@ -62,15 +63,19 @@ NOT_FOUND, NOT_EXECUTABLE, KILLED = 127, 126, 128
 )
 @click.argument("command", nargs=-1, required=True, metavar="-- COMMAND...")
 @target_options
-def run(command: tuple[str, ...], url: str, output: str, **fields: Any) -> None:
+def run(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
     """Run a program, and keep it registered while it runs.
 
     It is listed as soon as its port takes connections, and leaves the list before it
     gets SIGTERM. Signals and its exit code are passed through.
     """
     urls = parse_urls(url)
-    fields["metadata"] = parse_metadata(fields["metadata"])
-    # A bad token or authority must be noticed before the program is started.
+    fields = instance_fields(given)
+    fields["ttl_s"] = ttl_s = fields.pop("ttl_seconds")
+    # A bad TTL, token or authority must be noticed before the program is started.
+    if ttl_s and not MIN_TTL_SECONDS <= ttl_s <= MAX_TTL_SECONDS:
+        bounds = f"{MIN_TTL_SECONDS:.0f} to {MAX_TTL_SECONDS:.0f} seconds"
+        raise WrongSetting(f"--ttl must be {bounds}, or 0 for forever")
     authorization_for(urls)
     named_authorities(urls)
     show_warnings()

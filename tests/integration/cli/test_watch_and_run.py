@@ -121,6 +121,20 @@ async def test_run_registers_what_has_another_address_outside(
     assert registered["host"] == {"0.0.0.0": "127.0.0.1"}.get(host, host)
 
 
+async def test_run_sends_its_lease_and_check(port: str) -> None:
+    options = ("--ttl", "1m", "--check", "tcp", "--interval", "2s")
+    async with scripted_registry() as replica:
+        command = (*REGISTRY, "run", "--url", replica.url, "--name", "web", "--port")
+        service = (sys.executable, "-c", SERVICE, port)
+        async with program(*command, port, *options, "--", *service):
+            await until(lambda: "POST /register" in replica.asked)
+        registered = replica.bodies[replica.asked.index("POST /register")]
+
+    assert isinstance(registered, dict)
+    assert registered["ttl_seconds"] == 60
+    assert registered["check"] == {"kind": "tcp", "interval_seconds": 2}
+
+
 async def test_run_ends_with_a_program_that_cannot_be_started() -> None:
     async with scripted_registry() as replica:
         command = (*REGISTRY, "run", "--url", replica.url, "--name", "web", "--port")
