@@ -28,6 +28,10 @@
     +- UnknownInstance        404  the service has no such instance
     +- UnknownMember          404  the cluster has no such member
     +- UnknownMachine         404  no machine has this name or address
+    +- UnknownSync            404  no sync has this name
+    +- SyncHeld               409  only the process that holds a sync changes its copies
+    +- SyncNameTaken          409  the name belongs to the sync of another source
+    +- SelfRegistered         409  the instance has registered itself: it needs no copy
     +- ServiceIdTaken         409  the id belongs to a service of another name
     +- RegistrationChanged    409  the registration changed since it was read
     +- NotDrained             409  the instance is not drained
@@ -41,6 +45,7 @@
     |  +- TooManyBytes
     |  +- TooManyDrains
     |  +- TooManyPolicies
+    |  +- TooManySyncs
     +- NotReplicated          503  certainly not in the log; a retry is safe
     |  +- NoLeader                 the cluster had no leader until the deadline
     |  +- Overloaded               too many requests are waiting
@@ -309,6 +314,42 @@ class UnknownMachine(RegistryError):
     retry_safe = True
 
 
+class UnknownSync(RegistryError):
+    """No sync has this name; a repeated removal gets this, too."""
+
+    status = 404
+    code = "unknown_sync"
+    title = "There is no such sync"
+    retry_safe = True
+
+
+class SyncHeld(RegistryError):
+    """Only the process that holds a sync changes its copies."""
+
+    status = 409
+    code = "sync_held"
+    title = "Another process holds the sync"
+    retry_safe = True
+
+
+class SyncNameTaken(RegistryError):
+    """A sync of another source has this name."""
+
+    status = 409
+    code = "sync_name_taken"
+    title = "The name belongs to another sync"
+    retry_safe = True
+
+
+class SelfRegistered(RegistryError):
+    """The service has a registration of its own at the address of a copy."""
+
+    status = 409
+    code = "self_registered"
+    title = "The instance has registered itself"
+    retry_safe = True
+
+
 class ServiceIdTaken(RegistryError):
     """The id is registered under another service name."""
 
@@ -406,6 +447,12 @@ class TooManyPolicies(CatalogFull):
     """Too many services have a policy."""
 
     code = "too_many_policies"
+
+
+class TooManySyncs(CatalogFull):
+    """Too many syncs have a record."""
+
+    code = "too_many_syncs"
 
 
 class NotReplicated(RegistryError):

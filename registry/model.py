@@ -147,6 +147,21 @@ class CheckResult(
     since_ms: int
 
 
+class Copy(
+    msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
+):
+    """The mark of a registration that a sync keeps: see ``catalog.syncs``."""
+
+    # The name of the sync.
+    sync: str
+    # The pod, container or file, for people.
+    origin: str
+    # By this the sync knows whether the copy is still right.
+    digest: str
+    # Why the source finds the instance unhealthy; empty: it does not.
+    trouble: str
+
+
 class InstanceDescription(msgspec.Struct, frozen=True, gc=False):
     """What a service says of its instance when it registers.
 
@@ -180,6 +195,8 @@ class InstanceDescription(msgspec.Struct, frozen=True, gc=False):
     machine: tuple[str, ...] = ()
     # The address that it was registered from, if a check may keep bodies from there.
     origin: str = ""
+    # Schema 10.
+    copy: Copy | None = None
 
     @property
     def has_lenient_check(self) -> bool:

@@ -17,6 +17,7 @@ SEPARATED = "an instance of its own since schema 9"
 ELSEWHERE = "registered elsewhere"
 SPELLINGS_MERGED = "merged with another spelling of its address"
 ALL_EXPIRED = "lease_expired: only expired registrations are left"
+GAVE_WAY = "deregistered: the instance has registered itself, and needs no copy"
 POLICY_SET = "policy set"
 POLICY_REPLACED = "policy replaced"
 POLICY_REMOVED = "policy removed"
@@ -87,3 +88,23 @@ def expired_again(after_s: float) -> str:
 def with_former(cause: str, former: str) -> str:
     """Return a cause together with the one that it replaces."""
     return f"{cause}{BEFORE}{former}"[:MAX_CAUSE_LENGTH]
+
+
+def by_source(trouble: str) -> str:
+    """Return the cause of a copy that its source finds unhealthy."""
+    return f"{REPORTED}unhealthy by its source: {trouble}"[:MAX_CAUSE_LENGTH]
+
+
+def left_source(sync: str) -> str:
+    """Return the cause of the end of a copy by its sync."""
+    return f"deregistered: the source of the sync {sync} no longer has it"
+
+
+def sync_expired(sync: str, ttl_s: float) -> str:
+    """Return the cause of the end of a copy whose sync is silent."""
+    return f"lease_expired: no report of the sync {sync} for {ttl_s:g} s"
+
+
+def sync_removed(sync: str) -> str:
+    """Return the cause of the end of a copy whose sync an operator has removed."""
+    return f"deregistered: the sync {sync} was removed"

@@ -32,12 +32,14 @@ BRINGS = {
     8: "checks of another port, or that cannot be made, keep an instance alive",
     9: "an instance for each id of Consul and Eureka, machines, `checks` in our API,"
     " bodies of failed checks, two services at an exclusive address",
+    10: "`registry sync`: copies of pods, containers and files",
 }
 # From this schema on, the catalog compares addresses by value.
 ADDRESSES_BY_VALUE = 6
 NAMED_CHECKS = 7
 LENIENT_CHECKS = 8
 SEPARATE_INSTANCES = 9
+SYNCS = 10
 # The newest schema that this version writes and understands.
 SCHEMA = max(BRINGS)
 
@@ -53,6 +55,8 @@ SeparateKey = tuple[ServiceName, str, int, ServiceId]
 # Any instance. That of an address's other registrations has the key of the address.
 # ``key[:3]`` is the address in both cases.
 InstanceKey = Key | SeparateKey
+# The term of a sync's holder, and the number of its request.
+Fence = tuple[int, int]
 
 
 class Command(msgspec.Struct, frozen=True, gc=False, tag_field="type", kw_only=True):
@@ -88,6 +92,8 @@ class Register(
     # Schema 7: the generation that it replaces; 0: the id must be free; -1: whatever it
     # is. For a proposer that has read the registration, and changes a part of it.
     expected: int = -1
+    # Schema 10, for a copy.
+    fence: Fence = (0, 0)
 
 
 class Deregister(Command, frozen=True, gc=False, tag="deregister", kw_only=True):
@@ -396,6 +402,60 @@ class Separate(Command, frozen=True, gc=False, tag="separate", kw_only=True):
     at_ms: int
 
 
+class SyncReport(msgspec.Struct, frozen=True, gc=False, kw_only=True):
+    """What a process of a sync says of itself and of its source."""
+
+    kind: str
+    # The name of the process.
+    holder: str
+    # How long the copies outlive this report; 0: for ever.
+    ttl_seconds: float
+    # The name of its token.
+    client: str = ""
+    # Differs between sources; empty: not known.
+    identity: str = ""
+    # Why the source cannot be read, and for how long that has been so.
+    source_error: str = ""
+    source_age_s: float = 0.0
+    # The first problems, and the number of all.
+    problems: tuple[str, ...] = ()
+    problem_count: int = 0
+    is_stopping: bool = False
+
+
+class ReportSync(Command, frozen=True, gc=False, tag="report_sync", kw_only=True):
+    """Store the report of a sync. One by another process begins a new term."""
+
+    schema: int = SYNCS
+    name: str
+    report: SyncReport
+    # The position of the report that it replaces; 0: there is none.
+    expected: int
+    at_ms: int
+
+
+class EndCopies(Command, frozen=True, gc=False, tag="end_copies", kw_only=True):
+    """End copies that the source of their sync no longer has."""
+
+    schema: int = SYNCS
+    name: str
+    fence: Fence
+    service_ids: tuple[ServiceId, ...]
+    at_ms: int
+
+
+class EndSync(Command, frozen=True, gc=False, tag="end_sync", kw_only=True):
+    """End a sync and some of its copies; the proposer repeats it for the others."""
+
+    schema: int = SYNCS
+    name: str
+    # The position of its last report. A newer report voids the command.
+    expected: int
+    # False: its lease ran out, and the record stays to show that.
+    removes_record: bool
+    at_ms: int
+
+
 AnyCommand = (
     Register
     | Deregister
@@ -416,6 +476,9 @@ AnyCommand = (
     | ExpireChecks
     | SetMaintenance
     | Separate
+    | ReportSync
+    | EndCopies
+    | EndSync
 )
 
 
@@ -468,6 +531,8 @@ def _demand_known(command: bytes, error: msgspec.ValidationError) -> None:
 def needing(command: AnyCommand) -> int:
     """Return the schema that a command needs, by the fields that it uses."""
     if type(command) is Register:
+        if command.copy is not None:
+            return SYNCS
         if not command.name:  # It describes a machine.
             return SEPARATE_INSTANCES
         if command.check is not None and command.check.is_lenient:

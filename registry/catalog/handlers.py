@@ -14,7 +14,13 @@ from itertools import islice
 from msgspec.structs import replace
 
 from registry.addresses import host_port
-from registry.catalog import cause_texts, event_log, merging, named_checks
+from registry.catalog import (
+    cause_texts,
+    event_log,
+    merging,
+    named_checks,
+    sync_handlers,
+)
 from registry.catalog.commands import (
     UNUSED_ID,
     CheckExpiry,
@@ -95,8 +101,13 @@ def register(
     known = state.leases.get(service_id)
     # An expired registration keeps its id while a heartbeat can revive it.
     gone = state.gone.get(service_id) if known is None else None
-    claim = known or gone
-    if claim is not None and claim.registration.name != command.name:
+    claim, copy = known or gone, command.copy
+    if copy is not None:
+        if not sync_handlers.is_by_holder(state, copy.sync, command.fence):
+            return Outcome(Code.NOT_THE_HOLDER)
+        if obstacle := sync_handlers.obstacle(state, copy.sync, service_id, command):
+            return Outcome(obstacle)
+    elif claim is not None and claim.registration.name != command.name:
         return Outcome(Code.SERVICE_ID_TAKEN)
     if command.expected == UNUSED_ID and state.separates:
         if claim is not None or service_id in state.ended.entries:
@@ -113,6 +124,10 @@ def register(
     slot = state.slot(instance_key(registration))
     if slot is not None and _keeps(slot.status, status):
         status, cause = slot.status, slot.cause
+    if copy is not None:
+        sync_handlers.advance(state, copy.sync, command.fence)
+        first = sync_handlers.first_status(state, command, slot)
+        status, cause = first or (status, cause)
     # An id is in one of the three maps at most: leases, gone, ended.
     if gone is not None:
         _take_back(state, service_id)
@@ -199,12 +214,11 @@ def _full_for(
 ) -> Code | None:
     """Return the limit that a registration would exceed; ``former`` is replaced."""
     limits = state.limits
-    if former is None:
-        if len(state.leases) >= limits.registrations:
-            return Code.TOO_MANY_REGISTRATIONS
-        is_new_service = bool(name) and name not in state.services
-        if is_new_service and len(state.services) >= limits.services:
-            return Code.TOO_MANY_SERVICES
+    if former is None and len(state.leases) >= limits.registrations:
+        return Code.TOO_MANY_REGISTRATIONS
+    is_new_service = bool(name) and name not in state.services
+    if is_new_service and len(state.services) >= limits.services:
+        return Code.TOO_MANY_SERVICES
     growth = size_bytes - (0 if former is None else former.size_bytes)
     # A replacement that does not grow is always accepted, so that the services of a
     # full catalog can go on registering.

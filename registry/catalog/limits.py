@@ -64,6 +64,9 @@ MAX_TTL_SECONDS = 2_592_000.0
 
 MAX_CAUSE_LENGTH = 256
 
+# Where a copy comes from, and why its source finds it unhealthy.
+MAX_ORIGIN_LENGTH = 512
+
 MAX_CHECKS = 16
 MAX_CHECK_ID_LENGTH = 256
 # All named checks of a registration together, as they stand in the log.
@@ -98,6 +101,14 @@ MAX_CLEARED = 100
 # It looks at so many, as it passes over those that share their address.
 MAX_LOOKED_AT_TO_CLEAR = 1_000
 
+MAX_SYNCS = 5_000
+# How many of its problems the report of a sync names.
+MAX_SYNC_PROBLEMS = 10
+# The copies in one request, and those that one EndSync ends.
+MAX_COPIES_AT_ONCE = 100
+MAX_COPIES_BYTES = 512 * 1024
+MAX_COPIES_ENDED = 500
+
 MAX_DRAINS = 10_000
 MAX_POLICIES = 10_000
 MAX_REASON_LENGTH = 200
@@ -131,6 +142,8 @@ class Limits:
     history: int = MAX_HISTORY
     history_of_service: int = MAX_HISTORY_OF_SERVICE
     events: int = MAX_EVENTS
+    syncs: int = MAX_SYNCS
+    copies_ended: int = MAX_COPIES_ENDED
 
 
 LIMITS = Limits()

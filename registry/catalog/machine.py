@@ -12,11 +12,13 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
-from registry.catalog import handlers, outcomes, snapshot
+from registry.catalog import handlers, outcomes, snapshot, sync_handlers
 from registry.catalog.commands import (
     AnyCommand,
     Deregister,
     Drain,
+    EndCopies,
+    EndSync,
     Expire,
     ExpireChecks,
     Forget,
@@ -27,6 +29,7 @@ from registry.catalog.commands import (
     Register,
     Renew,
     ReportCheck,
+    ReportSync,
     Respell,
     Separate,
     SetBreaker,
@@ -71,6 +74,9 @@ _HANDLERS: dict[type, Handler] = {
     ReportCheck: handlers.report_check,
     ExpireChecks: handlers.expire_checks,
     SetMaintenance: handlers.set_maintenance,
+    ReportSync: sync_handlers.report_sync,
+    EndCopies: sync_handlers.end_copies,
+    EndSync: sync_handlers.end_sync,
 }
 
 
@@ -82,7 +88,8 @@ class Listener(ABC):
         after a snapshot     restored
 
     1. These calls announce every change that a reader can see, except the time of the
-       last heartbeat, the output of a check that passes again, and bodies of checks.
+       last heartbeat, the output of a check that passes again, bodies of checks, and
+       the reports of syncs.
     2. A listener reads the catalog and never another listener, so the order of
        ``CatalogMachine.listeners`` does not matter. Within an entry it must not read
        the catalog either.

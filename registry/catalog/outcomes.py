@@ -36,6 +36,11 @@ class Code(IntEnum):
     TOO_MANY_POLICIES = 15
     # The registration has no reported check with this id.
     UNKNOWN_CHECK = 16
+    # The command for a copy is not from the process that holds its sync, or is late.
+    NOT_THE_HOLDER = 17
+    # The service has a registration of its own at the address of this copy.
+    SELF_REGISTERED = 18
+    TOO_MANY_SYNCS = 19
 
 
 class Outcome(
@@ -43,7 +48,7 @@ class Outcome(
 ):
     """One command's answer. ``items`` holds one code per item of a command with many.
 
-    For Forget, ``generation`` is the number of removed records.
+    For Forget and EndSync, ``generation`` is the number of removed records.
     """
 
     code: Code

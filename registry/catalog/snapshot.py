@@ -2,8 +2,8 @@
 
     chunk 1   Header: format and schema, the indices, how many items of each kind follow
     then      Services, Drains, Breakers, Results, Bodies, Maintenances, Leases, Slots,
-              Gones, Ended, Transitions, Policies, Events, in this order, each in as
-              many chunks as needed
+              Gones, Ended, Transitions, Policies, Events, SyncRecords, in this order,
+              each in as many chunks as needed
 
 Each chunk is one msgpack array that begins with its kind. A snapshot holds everything
 that decides; what is derived (what readers see, names, counters) is rebuilt. Equal
@@ -26,6 +26,7 @@ from registry.catalog.commands import (
     LENIENT_CHECKS,
     NAMED_CHECKS,
     SEPARATE_INSTANCES,
+    SYNCS,
     Key,
 )
 from registry.catalog.event_log import NEVER_SHIPPED, CatalogEvent
@@ -33,6 +34,7 @@ from registry.catalog.interning import share, share_lease, share_transition
 from registry.catalog.limits import Limits
 from registry.catalog.records import Lease, PolicyRecord, SeparateSlot, Slot, key_of
 from registry.catalog.state import State
+from registry.catalog.syncs import SyncRecord
 from registry.catalog.tombstones import Gone
 from registry.model import (
     Breaker,
@@ -46,7 +48,7 @@ from registry.model import (
 
 FORMAT = "registry-catalog"
 # The newest snapshot schema that this version writes and understands.
-SCHEMA = SEPARATE_INSTANCES
+SCHEMA = SYNCS
 # The schema of a state without breakers, policies and a shipped log.
 PLAIN_SCHEMA = 2
 
@@ -162,6 +164,12 @@ class Maintenances(msgspec.Struct, frozen=True, array_like=True, tag="maintenanc
     items: list[tuple[ServiceId, Drain]]
 
 
+class SyncRecords(msgspec.Struct, frozen=True, array_like=True, tag="syncs"):
+    """Syncs, in the order of their first reports. Schema 10."""
+
+    items: list[tuple[str, SyncRecord]]
+
+
 Chunk = (
     Header
     | Services
@@ -177,6 +185,7 @@ Chunk = (
     | Results
     | Bodies
     | Maintenances
+    | SyncRecords
 )
 
 _encoder = msgspec.msgpack.Encoder()
@@ -222,6 +231,7 @@ def write(state: State) -> Iterator[bytes]:
         (Transitions, list(state.history.entries.values())),
         (Policies, list(state.policies.items())),
         (Events, list(state.events.entries)),
+        (SyncRecords, list(state.syncs.records.items())),
     ]
     return _chunks(header, names, indices, sections)
 
@@ -240,6 +250,8 @@ def _slots_of(state: State) -> list[Slot]:
 
 
 def _schema(state: State) -> int:
+    if state.syncs.records:
+        return SYNCS
     if state.bodies or state.gone.maintenance:
         return SEPARATE_INSTANCES
     if state.results or state.maintenance:
@@ -250,6 +262,8 @@ def _schema(state: State) -> int:
 
 
 def _schema_of(registration: Registration) -> int:
+    if registration.copy is not None:
+        return SYNCS
     if (
         registration.is_separate
         or registration.shares_address
@@ -350,6 +364,8 @@ class Reader:
             self._state.maintenance.update(chunk.items)
         elif isinstance(chunk, Policies):
             self._state.policies.update(chunk.items)
+        elif isinstance(chunk, SyncRecords):
+            self._state.syncs.records.update(chunk.items)
         elif isinstance(chunk, Events):
             self._state.events.entries.extend(chunk.items)
         elif isinstance(chunk, Transitions):
@@ -399,6 +415,8 @@ class Reader:
         owners = (*state.results.entries, *state.bodies, *state.maintenance)
         if not all(service_id in state.leases for service_id in owners):
             raise ValueError("a snapshot holds the state of an unknown registration")
+        if not state.syncs.ids.keys() <= state.syncs.records.keys():
+            raise ValueError("a snapshot holds a copy without its sync")
         return state
 
     def _take_header(self, header: Header) -> None:
@@ -426,6 +444,7 @@ class Reader:
             raise ValueError("a snapshot holds a check without its result")
         self._state.leases[lease.registration.service_id] = lease
         self._state.bytes += lease.size_bytes
+        self._state.syncs.add(registration)
         if registration.annotations:
             self._state.substitutes.add(registration)
             self._state.annotated.add(registration)

@@ -15,6 +15,7 @@ These maps decide everything, and a snapshot holds exactly them:
     maintenance  service_id      -> Drain    a drain that ends with the registration
     breakers  (name, host, port) -> Breaker  of instances that were cut off once
     policies  name               -> Policy   also of services without instances
+    syncs     name               -> SyncRecord
     history   the last transitions of each service
     events    those that may not be in a shipped log yet
 
@@ -40,6 +41,7 @@ from registry.catalog.cause_texts import (
     CHECK_FAILED,
     DISPLACED,
     ELSEWHERE,
+    GAVE_WAY,
     SEPARATED,
     drained,
     in_maintenance,
@@ -82,6 +84,7 @@ from registry.catalog.records import (
     instance_key,
     key_of,
 )
+from registry.catalog.syncs import Syncs
 from registry.catalog.tombstones import GoneList, gone_of
 from registry.model import (
     Drain,
@@ -119,6 +122,7 @@ class State:
         self.slots: dict[Key, Slot] = {}
         self.services: dict[ServiceName, Service] = {}
         self.machines = Machines()
+        self.syncs = Syncs()
         self.gone = GoneList(max_count=limits.gone, max_bytes=limits.gone_bytes)
         self.ended = GoneList(max_count=limits.ended, max_bytes=limits.ended_bytes)
         self.drains: OrderedDict[Key, Drain] = OrderedDict()
@@ -284,6 +288,9 @@ class State:
         if former is not None:
             self.substitutes.remove(former.registration)
             self.annotated.remove(former.registration)
+            self.syncs.remove(former.registration)
+        if registration.copy is not None:
+            self.syncs.add(registration)
         if registration.annotations:
             self.substitutes.add(registration)
             self.annotated.add(registration)
@@ -305,6 +312,17 @@ class State:
             self.bytes -= former.size_bytes
             if instance_key(former.registration) != own:
                 self._leave(former.registration, when, ELSEWHERE)
+        if self.syncs.at and registration.copy is None:
+            for copy in sorted(self.syncs.at.get(key, ())):
+                self.end_copy(copy, when, GAVE_WAY)
+
+    def end_copy(self, service_id: ServiceId, when: When, cause: str) -> None:
+        """End a copy. No heartbeat revives it."""
+        registration = self.leases[service_id].registration
+        status = self.slot_of(registration).status
+        self.log_event(DEREGISTERED, registration, when, cause)
+        lease = self.remove(service_id, when, cause)
+        self.ended.remember(gone_of(lease, status, cause, when))
 
     def begin_results(
         self,
@@ -378,6 +396,8 @@ class State:
         if lease.registration.annotations:
             self.substitutes.remove(lease.registration)
             self.annotated.remove(lease.registration)
+        if lease.registration.copy is not None:
+            self.syncs.remove(lease.registration)
         self.results.drop(service_id)
         self.bodies.pop(service_id, None)
         self.maintenance.pop(service_id, None)
@@ -655,7 +675,7 @@ class State:
                     entries.popitem()
         indexes = (
             self.addresses, self.breakers, self.history, self.names, self.events,
-            self.results, self.substitutes, self.annotated, self.machines,
+            self.results, self.substitutes, self.annotated, self.machines, self.syncs,
         )  # fmt: skip
         for index in indexes:
             index.discard(count)

@@ -18,9 +18,10 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import islice
 
 from registry.addresses import canonical_host
-from registry.catalog.commands import InstanceKey, Key
+from registry.catalog.commands import InstanceKey, Key, Register
 from registry.catalog.indexes import host_value
 from registry.catalog.machines import names_of
+from registry.catalog.outcomes import Code
 from registry.catalog.policy import DEFAULT, Policy
 from registry.catalog.records import (
     Lease,
@@ -33,6 +34,8 @@ from registry.catalog.records import (
     view_of,
 )
 from registry.catalog.state import Bodies, State
+from registry.catalog.sync_handlers import obstacle
+from registry.catalog.syncs import Syncs
 from registry.catalog.tombstones import Gone
 from registry.model import (
     BreakerState,
@@ -339,6 +342,16 @@ class Catalog:
         """Return the instances on a machine, by one name or by those of a record."""
         names = [host_value(machine)] if isinstance(machine, str) else names_of(machine)
         return self._instances(self._state.slots_on(names))
+
+    @property
+    def syncs(self) -> Syncs:
+        """The syncs and their copies. Read-only, and valid until the next entry."""
+        return self._state.syncs
+
+    def obstacle_of(self, command: Register) -> Code | None:
+        """Return why another registration would keep this copy out."""
+        assert command.copy is not None
+        return obstacle(self._state, command.copy.sync, command.service_id, command)
 
     def drain(self, key: Key) -> Drain | None:
         """Return the drain of an instance, which may be away."""

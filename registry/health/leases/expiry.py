@@ -5,13 +5,14 @@ the last renewal (`apply_times.py`). An Expire names the renewal that the leader
 and a newer one in the log voids it. If a command cannot be proposed now, the lease
 is examined again later: nothing is remembered but the deadlines.
 
-The times of named checks end in the same way. The leader also ends drains at their time
-limit, and lets the catalog forget ended registrations after a day. For many leases that
-end together see ``MassExpiry``.
+The times of named checks and the leases of syncs end in the same way. The leader also
+ends drains at their time limit, and lets the catalog forget ended registrations after a
+day. For many leases that end together see ``MassExpiry``.
 """
 
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -19,6 +20,7 @@ import structlog
 
 from registry.catalog.commands import (
     CheckExpiry,
+    EndSync,
     Expire,
     ExpireChecks,
     Expiry,
@@ -57,7 +59,7 @@ FORGET_EACH_S = 60.0
 MAX_IN_FLIGHT = 16
 TIME_IS_OVER = "drained: time limit reached"
 
-# How often the leader looks for a mass expiry.
+# How often the leader looks for a mass expiry, and at the leases of syncs.
 CHECK_EACH_S = 1.0
 
 log = structlog.get_logger()
@@ -194,6 +196,7 @@ class LeaseExpiry(Listener):
                 self._enter_drain(key)
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._forget_old())
+                group.create_task(self._end_syncs())
                 group.create_task(self._mass_expiry.run())
                 while True:
                     changed, self._changed = self._changed, {}
@@ -344,6 +347,33 @@ class LeaseExpiry(Listener):
             await self._context.propose(command, DEADLINE_S)
         except RegistryError:
             self._drains.put(key, self._now_s() + RETRY_S)
+
+    async def _end_syncs(self) -> None:
+        while True:
+            await asyncio.sleep(CHECK_EACH_S)
+            async for name in self._lane.paced(list(self._catalog.syncs.records)):
+                with suppress(RegistryError):  # The next round tries again.
+                    while command := self._end_of_sync(name):
+                        outcome = await self._context.propose(command, DEADLINE_S)
+                        ended = outcome.generation
+                        self._observer.observe_evictions("lease_expired", ended)
+
+    def _end_of_sync(self, name: str) -> EndSync | None:
+        """End the copies with the lease, and the record a day later."""
+        syncs = self._catalog.syncs
+        if (record := syncs.records.get(name)) is None:
+            return None
+        ttl_s = record.report.ttl_seconds
+        reported_s = self._apply_times.at(record.position >> POSITION_BITS)
+        late_s = self._now_s() - reported_s - ttl_s
+        removes = not record.term and late_s >= GONE_FOR_S
+        is_due = ttl_s > 0 and late_s >= 0 if record.term else syncs.copies_of(name)
+        if not is_due and not removes:
+            return None
+        at_ms = self._clock.wall_ms()
+        return EndSync(
+            name=name, expected=record.position, removes_record=removes, at_ms=at_ms
+        )
 
     async def _forget_old(self) -> None:
         """Let the catalog forget registrations that ended a day ago."""

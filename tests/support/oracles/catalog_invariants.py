@@ -17,6 +17,7 @@ from registry.catalog.indexes import INDEXED, stands_for
 from registry.catalog.named_checks import shown_status
 from registry.catalog.records import POSITION_BITS, SeparateSlot, Service, Slot
 from registry.catalog.state import State
+from registry.catalog.syncs import checksum_of
 from registry.catalog.views import Catalog
 from registry.model import (
     CUT_OFF,
@@ -40,6 +41,7 @@ def check(state: State) -> None:
     _check_results(state)
     _check_slots(state)
     _check_machines(state)
+    _check_syncs(state)
     _check_services(state)
     _check_counters(state)
     _check_breakers(state)
@@ -126,6 +128,26 @@ def _check_slots(state: State) -> None:
             slot,
         )
         _demand(bool(slot.cause), "status without a cause", slot)
+
+
+def _check_syncs(state: State) -> None:
+    ids, at, checksums, own = {}, {}, {}, set()
+    for service_id, lease in state.leases.items():
+        r, copy = lease.registration, lease.registration.copy
+        key = (r.name, r.host, r.port)
+        if copy is None:
+            own.add(key)
+            continue
+        ids.setdefault(copy.sync, set()).add(service_id)
+        at.setdefault(key, set()).add(service_id)
+        more = checksum_of(service_id, copy.digest)
+        checksums[copy.sync] = checksums.get(copy.sync, 0) + more
+    syncs = state.syncs
+    is_same = (ids, at, checksums) == (syncs.ids, syncs.at, syncs.checksums)
+    _demand(is_same, "the indexes of copies differ")
+    _demand(ids.keys() <= syncs.records.keys(), "a copy without its sync")
+    _demand(own.isdisjoint(at), "a copy beside an instance that registered itself")
+    _demand(len(syncs.records) <= state.limits.syncs, "too many syncs")
 
 
 def _value(host: str) -> str:

@@ -1,0 +1,102 @@
+"""What the commands of syncs do to the catalog. Pure; the rules are in ``syncs``."""
+
+from heapq import nsmallest
+
+from msgspec.structs import replace
+
+from registry.catalog import cause_texts
+from registry.catalog.commands import EndCopies, EndSync, Fence, Register, ReportSync
+from registry.catalog.outcomes import Code, Outcome
+from registry.catalog.records import Slot, When
+from registry.catalog.state import State
+from registry.catalog.syncs import SyncRecord
+from registry.model import InstanceDescription, ServiceId, Status
+
+
+def report_sync(state: State, position: int, command: ReportSync) -> Outcome:
+    """Renew a sync's lease, or begin a term. The outcome's generation is the term."""
+    records, report = state.syncs.records, command.report
+    former, term, step = records.get(command.name), position, 0
+    if command.expected != (0 if former is None else former.position):
+        return Outcome(Code.STALE_GENERATION)
+    if former is None and len(records) >= state.limits.syncs:
+        return Outcome(Code.TOO_MANY_SYNCS)
+    if former is not None and former.term and former.report.holder == report.holder:
+        term, step = former.term, former.step
+    records[command.name] = SyncRecord(report, position, command.at_ms, term, step)
+    return Outcome(Code.OK, term)
+
+
+def end_copies(state: State, position: int, command: EndCopies) -> Outcome:
+    """End those of the ids that are copies of this sync."""
+    name = command.name
+    if not is_by_holder(state, name, command.fence):
+        return Outcome(Code.NOT_THE_HOLDER)
+    advance(state, name, command.fence)
+    when, cause = When(position, command.at_ms), cause_texts.left_source(name)
+    for service_id in command.service_ids:
+        if service_id in state.syncs.copies_of(name):
+            state.end_copy(service_id, when, cause)
+    return Outcome(Code.OK)
+
+
+def end_sync(state: State, position: int, command: EndSync) -> Outcome:
+    """End a sync, and a bounded number of its copies."""
+    name, syncs = command.name, state.syncs
+    record = syncs.records.get(name)
+    if record is None or record.position != command.expected:
+        return Outcome(Code.RENEWED_SINCE)
+    syncs.records[name] = replace(record, term=0)
+    cause = cause_texts.sync_expired(name, record.report.ttl_seconds)
+    if command.removes_record:
+        cause = cause_texts.sync_removed(name)
+    ended = nsmallest(state.limits.copies_ended, syncs.copies_of(name))
+    for service_id in ended:
+        state.end_copy(service_id, When(position, command.at_ms), cause)
+    if command.removes_record and not syncs.copies_of(name):
+        del syncs.records[name]
+    return Outcome(Code.OK, len(ended))
+
+
+def is_by_holder(state: State, name: str, fence: Fence) -> bool:
+    """True if a command with this fence may change the sync's copies."""
+    record = state.syncs.records.get(name)
+    return record is not None and record.admits(fence)
+
+
+def advance(state: State, name: str, fence: Fence) -> None:
+    """Make the commands of earlier requests void."""
+    state.syncs.records[name] = replace(state.syncs.records[name], step=fence[1])
+
+
+def obstacle(
+    state: State, sync: str, service_id: ServiceId, copy: InstanceDescription
+) -> Code | None:
+    """Return why a sync cannot have this copy."""
+    for key in state.addresses.at(copy.host, copy.port):
+        if key[0] == copy.name and key not in state.syncs.at:
+            return Code.SELF_REGISTERED
+    is_used = service_id in state.leases or service_id in state.gone.entries
+    if is_used and service_id not in state.syncs.copies_of(sync):
+        return Code.SERVICE_ID_TAKEN
+    return None
+
+
+def first_status(
+    state: State, command: Register, slot: Slot | None
+) -> tuple[Status, str] | None:
+    """Return the status and cause of a copy; None: as for any registration.
+
+    To write a copy again asserts nothing, so the verdict of unchanged checks stays.
+    """
+    assert command.copy is not None
+    if command.copy.trouble:
+        return Status.UNHEALTHY, cause_texts.by_source(command.copy.trouble)
+    former = None if slot is None else state.leases[command.service_id].registration
+    if slot and former and former.probed and _checks(former) == _checks(command):
+        return slot.status, slot.cause
+    return None
+
+
+def _checks(instance: InstanceDescription) -> object:
+    return instance.health_endpoint, instance.check, instance.checks
