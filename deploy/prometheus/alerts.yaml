@@ -184,6 +184,17 @@ groups:
           summary: Many services went silent at once, or cannot reach the registry
           try: Check the network between the services and the registry; they stay listed for one more TTL.
           runbook: docs/operations.md#many-services-went-silent-at-once
+      - alert: RegistrySyncOutdated
+        # Only the leader's number counts: a replica that is cut off hears no reports.
+        expr: >-
+          max by (job, sync) (registry_sync_age_seconds{job="service-registry"} and on (job, instance) registry_raft_is_leader{job="service-registry"} == 1) > 60
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "The sync {{ $labels.sync }} is gone or cannot read its source, so its copies may be outdated"
+          try: "`registry sync list` says which of the two, and what to do."
+          runbook: docs/operations.md#a-sync-is-stale-or-gone
       - alert: RegistryServicesVanish
         # Only the leader's number counts: a replica that is cut off keeps an old one.
         expr: >-
@@ -242,6 +253,15 @@ groups:
           summary: "Envoy or a gRPC client has rejected a configuration ({{ $labels.type }}), and goes on with an older one"
           try: The log of the replicas names the client and its reason.
           runbook: docs/operations.md#an-xds-client-rejects-its-configuration
+      - alert: RegistrySyncIncomplete
+        expr: min by (job, sync) (registry_sync_problems{job="service-registry"}) > 0
+        for: 10m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The sync {{ $labels.sync }} cannot list a part of its source"
+          try: "`registry sync list` names the problems; mend them at the source."
+          runbook: docs/operations.md#a-sync-is-stale-or-gone
       - alert: RegistryMemoryGrows
         expr: deriv(process_resident_memory_bytes{job="service-registry"}[6h]) * 86400 > 1e8 and deriv(registry_registrations{job="service-registry"}[6h]) <= 0
         for: 6h

@@ -22,6 +22,7 @@ from registry.commands.findings import (
     condition,
     reachability,
     security,
+    syncs,
 )
 from registry.commands.findings.services import ServiceNote, Services, services_of
 from registry.commands.output import plain, print_json, say
@@ -49,6 +50,8 @@ NOTES = frozenset(
         "raft_switch_pending",
         "secrets_in_snapshots",
         "secrets_without_tokens",
+        "sync_problems",
+        "syncs_unknown",
         "upgrade_pending",
     }
 )
@@ -72,8 +75,8 @@ def doctor(context: click.Context, url: str, output: str) -> None:
 
     It asks every replica for its own state and for how it sees the others. It also
     names services without a healthy instance; `registry why` says more about them. And
-    it names Consul clients that keep doing something wrong. It does not look at your
-    backups (`registry snapshot inspect`).
+    it names Consul clients that keep doing something wrong, and syncs that are stale or
+    gone. It does not look at your backups (`registry snapshot inspect`).
 
     Exit codes: 0 if the cluster is well, 1 if something is wrong or could not be
     checked, 3 if no replica answers. Unhealthy services do not change the exit code.
@@ -87,6 +90,7 @@ def doctor(context: click.Context, url: str, output: str) -> None:
         raise error.with_hint(ALL_SILENT) from None
     findings = [*findings_of(state), *security.exposed_secrets(state, urls)]
     findings += clients.client_troubles(state, urls)
+    findings += syncs.sync_troubles(state, urls)
     services = services_of(state, urls)
     is_well = _verdict(state, findings) == WELL
     if output == "json":
@@ -114,7 +118,8 @@ def _lines(
     no_leader = "no leader is known" if is_unknown else "there is no leader"
     leader = f"{state.leader} leads" if state.leader else no_leader
     verdict = plain(_verdict(state, findings))
-    if verdict == WELL and (services.notes or any(f.code in CODES for f in findings)):
+    beyond = (*CODES, "sync_problems", "syncs_unknown")
+    if verdict == WELL and (services.notes or any(f.code in beyond for f in findings)):
         verdict = CLUSTER_WELL
     lines = [f"{verdict}: {answered} of {total} replicas answer, {leader}"]
     for finding in (*findings, *services.notes):

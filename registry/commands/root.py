@@ -33,6 +33,7 @@ COMMANDS = {
     "services": "registrations:services",
     "snapshot": "snapshot:snapshot",
     "status": "status:status",
+    "sync": "syncing.command:sync",
     "token": "token:token",
     "undrain": "registrations:undrain",
     "upgrade": "upgrade:upgrade",

@@ -182,4 +182,6 @@ def _healthy_line(one: dict[str, object], where: str) -> str:
     breaker = f", breaker {plain(one['breaker'])}" if one.get("breaker") else ""
     ids = _ids(one.get("service_id"), one.get("client_id"))
     details = f"{plain(one.get('cause'))} ({ids}{breaker})"
+    if origin := one.get("origin"):
+        details += f"; it comes from {plain(origin)}, by the sync {plain(one['sync'])}"
     return f"- {where} is healthy{since}: {details}"

@@ -358,6 +358,16 @@ ADVICE = {
     " name or else its host? health_check.tls_ca_file names the authorities",
     "failed_too_long": "the registration asked to be removed if this check fails for"
     " that long: repair the service, and let it register again",
+    # Syncs and their copies.
+    "sync_gone": "start it again; its log says why it ended. If it is no longer needed:"
+    " `registry sync remove {sync}`",
+    "sync_stale": "mend its access to the source; the log of {holder} has the details."
+    " Its copies stay as they are until then",
+    "sync_problems": "`registry sync list` names the problems; mend them at the source",
+    "unhealthy_at_source": "look at it there; it is listed again as soon as its source"
+    " finds it healthy",
+    "listed_twice": "let it register under its IP address, so that the copy gives way,"
+    " or take it out of the sync",
     # A refused request, by the code of the error. Others: `CORRECT_THE_REQUEST`.
     "not_offered": "give these programs Consul or etcd: this registry only discovers"
     " services, so they cannot store data or elect a leader here",

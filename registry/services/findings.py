@@ -16,6 +16,7 @@ from registry.model import (
     BreakerState,
     CheckResult,
     CheckState,
+    Copy,
     Drain,
     Instance,
     NamedCheck,
@@ -41,6 +42,7 @@ from registry.texts.enumerations import listed
 # Which advice fits an unhealthy instance, by a phrase of its cause. The first match
 # counts. A service's own report comes first, as it ends in the service's free text.
 CAUSES = (
+    (cause_texts.by_source(""), "unhealthy_at_source"),
     ("reported unhealthy", "reported_unhealthy"),
     ("unreachable from", "partly_reachable"),
     ("flapping", "flapping"),
@@ -121,6 +123,10 @@ class Explanation(msgspec.Struct, frozen=True):
     service_names: Mapping[ServiceId, str] = {}
     # What the clients of these services, or the client at this host, have done lately.
     client_troubles: tuple[ClientTrouble, ...] = ()
+    # The marks of those present and ended registrations that are copies.
+    copies: Mapping[ServiceId, Copy] = {}
+    # What is wrong with their syncs.
+    of_syncs: tuple[Finding, ...] = ()
 
 
 def findings_of(known: Explanation, settings: CheckSettings) -> Iterator[Finding]:
@@ -135,6 +141,7 @@ def findings_of(known: Explanation, settings: CheckSettings) -> Iterator[Finding
     elif known.total and not known.healthy:
         yield Finding("none_healthy", f"{known.healthy} of {known.total} healthy")
     yield from findings_about(known.client_troubles)
+    yield from known.of_syncs
     for name in known.panicking:
         text = f"{name}: all healthy instances are cut off, so they are listed anyway"
         yield finding("panic", text)
@@ -159,7 +166,7 @@ def findings_of(known: Explanation, settings: CheckSettings) -> Iterator[Finding
     if known.refusals:
         yield _refused(known.refusals)
     for warned, at_ms in known.warnings:
-        source = f"{warned.request} from {warned.peer} at {_time(at_ms)}"
+        source = f"{warned.request} from {warned.peer} at {time_of(at_ms)}"
         # The text itself says what to do.
         yield Finding("warned", f"{source}: {warned.text}", "")
 
@@ -178,7 +185,9 @@ def _of_replica(view: ClusterView) -> Iterator[Finding]:
 def _gone(end: Transition, known: Explanation) -> Finding:
     code = "expired" if end.cause.startswith("lease_expired") else "gone"
     instance = f"{_ids(end.service_id, known)} ({_where(end, known)})"
-    text = f"{instance} is gone since {_time(end.at_ms)}: {end.cause}"
+    text = f"{instance} is gone since {time_of(end.at_ms)}: {end.cause}"
+    if (copy := known.copies.get(end.service_id)) is not None:
+        return Finding(code, f"{text}; it came from {copy.origin}")
     if end.cause.startswith(cause_texts.REPLACED) and end.service_id in known.revivable:
         return Finding(code, text, _advice_on_replaced(known.revivable[end.service_id]))
     if end.cause.startswith(_FAILED_TOO_LONG):
@@ -222,7 +231,7 @@ def _of_machine(
     for record in machine.records:
         r, maintenance = record.shown.registration, record.maintenance
         if maintenance is not None:
-            since = _time(maintenance.at_ms)
+            since = time_of(maintenance.at_ms)
             text = f"machine {machine.name} is in maintenance since {since}"
             text = ": ".join(filter(None, (text, maintenance.reason)))
             yield finding("machine_draining", text, machine=name)
@@ -238,7 +247,7 @@ def _of_machine(
 def _refused(refusals: tuple[Refusal, ...]) -> Finding:
     newest = refusals[0]
     text = (
-        f"requests refused here: {len(refusals)}, the last at {_time(newest.at_ms)}:"
+        f"requests refused here: {len(refusals)}, the last at {time_of(newest.at_ms)}:"
         f" {newest.request} from {newest.peer}: {newest.detail}"
     )
     advice = ADVICE.get(newest.code, CORRECT_THE_REQUEST)
@@ -254,7 +263,7 @@ def _of_instance(
     if r.is_separate or r.service_id in known.client_ids or status is Status.HEALTHY:
         address += f" ({_ids(r.service_id, known)})"
     # ``since_ms`` is 0 if an older version wrote the status without a time.
-    since = f" since {_time(instance.since_ms)}" if instance.since_ms else ""
+    since = f" since {time_of(instance.since_ms)}" if instance.since_ms else ""
     text = f"{address} is {status.value}{since}: {instance.cause}"
     troubled = _troubled_checks(instance)
     blamed = next((pair for pair in troubled if _is_cause(instance, *pair)), None)
@@ -273,6 +282,8 @@ def _of_instance(
         advice = ADVICE[status.value].format(id=r.service_id)
     else:
         advice = _advice_on_cause(instance, known, settings)
+    if r.copy is not None:
+        text += f"; it comes from {r.copy.origin}, by the sync {r.copy.sync}"
     yield Finding(status.value, text, advice)
     for check, result in troubled:
         state = result.state.value
@@ -338,7 +349,7 @@ def _about_body(
 def _of_breaker(instance: Instance, known: Explanation) -> Iterator[Finding]:
     breaker, r = instance.breaker, instance.registration
     if breaker is not None and breaker.state in BREAKERS:
-        since = f"since {_time(breaker.since_ms)}: {breaker.cause}"
+        since = f"since {time_of(breaker.since_ms)}: {breaker.cause}"
         code = f"breaker_{breaker.state.value}"
         text = f"{_where(r, known)} {BREAKERS[breaker.state]} {since}"
         yield finding(code, text)
@@ -401,7 +412,8 @@ def _expected(target: Target | None) -> str:
     return str((target and target.expected_status) or "with success (2xx)")
 
 
-def _time(at_ms: int) -> str:
+def time_of(at_ms: int) -> str:
+    """Return a wall time as findings show it."""
     return datetime.fromtimestamp(at_ms // 1000, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 

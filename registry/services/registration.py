@@ -23,6 +23,7 @@ from registry.catalog.commands import (
     SEPARATE_INSTANCES,
     AnyCommand,
     Deregister,
+    Fence,
     Register,
     ReportCheck,
     SetMaintenance,
@@ -40,7 +41,9 @@ from registry.errors import (
     OutcomeUnknown,
     RegistrationChanged,
     RegistryError,
+    SelfRegistered,
     ServiceIdTaken,
+    SyncHeld,
     TooManyBytes,
     TooManyRegistrations,
     TooManyServices,
@@ -213,6 +216,12 @@ def _refusal(code: Code | None, service_id: ServiceId) -> RegistryError:
         return UnknownCheck(f"{service_id} has no such check that it reports itself")
     if code is Code.STALE_GENERATION:
         return RegistrationChanged(f"another request has changed {service_id}")
+    if code is Code.NOT_THE_HOLDER:
+        return SyncHeld(
+            f"{service_id} is a copy, which only the holder of its sync changes"
+        )
+    if code is Code.SELF_REGISTERED:
+        return SelfRegistered("the instance has registered itself, and needs no copy")
     return _REFUSALS.get(code, InternalRefusal)(f"refused: {code.name.lower()}")
 
 
@@ -309,6 +318,27 @@ class Registrar:
         if self._catalog.shared_addresses:
             self._shared.warn_if_shared(command.host, command.port)
         return service_id, index
+
+    async def register_copy(
+        self, request: RegistrationRequest, fence: Fence | None, *, deadline_s: float
+    ) -> None:
+        """Make or replace the copy of a sync; without a fence, only check it.
+
+        Raises like ``register``, or SelfRegistered or SyncHeld.
+        """
+        command = self._command(request, may_replace=False)
+        service_id = command.service_id
+        try:
+            if fence is not None:
+                command = msgspec.structs.replace(command, fence=fence)
+                await self._propose(command, service_id, deadline_s)
+            elif obstacle := self._catalog.obstacle_of(command):
+                raise _refusal(obstacle, service_id)
+        except ServiceIdTaken:
+            raise ServiceIdTaken(
+                f"the id {service_id} belongs to a registration that is not from this"
+                f" sync: choose another id, or run `registry deregister {service_id}`"
+            ) from None
 
     def _command(self, request: RegistrationRequest, may_replace: bool) -> Register:
         """Choose the id and fill in the defaults."""

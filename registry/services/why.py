@@ -29,11 +29,13 @@ from registry.model import (
     Transition,
 )
 from registry.replication.context import ReplicaContext
+from registry.services.advice import Finding, finding
 from registry.services.client_troubles import ENDED_BY_OTHER, ClientTrouble
 from registry.services.findings import Explanation, findings_of, is_well
 from registry.services.machines import Machine, Sees, machine_named, machines_known_as
 from registry.services.nearest import nearest_names
 from registry.services.refusals import Refusal, Refusals, Sent, Warned
+from registry.services.syncs import sync_findings
 
 MAX_INSTANCES = 50
 # Services at one address or host, to search their histories.
@@ -44,11 +46,13 @@ MAX_HISTORY = 10
 MAX_NEAREST = 5
 MAX_UNRESOLVED = 10
 MAX_MACHINES = 5
+MAX_OF_SYNCS = 5
 # The search for a client's id ends when it has found so many registrations.
 MAX_NAMESAKES = 10_000
 
 # What ``cause_texts.replaced`` returns. A long one is cut, perhaps within the name.
 _REPLACED = re.compile(r"replaced: (\S+) belongs to (\S+)( now)?")
+_HOST_IN_ORIGIN = re.compile(r"(?:pod [^/ ]+/|container )([\w.-]+)")
 
 
 class _Match(NamedTuple):
@@ -151,7 +155,17 @@ class Why:
         refusals = filter(may_show, self._refused(query))
         warnings = self._warned(query, claims)
         shared = self._shared(listed, sees)
+        holders = filter(None, map(self.catalog.last_holder, named))
+        copies = {r.service_id: r.copy for r in holders if r.copy and sees(r.name)}
+        # The problem of any sync may be the reason why nothing is listed.
+        syncs = [c.sync for c in copies.values()]
+        syncs += self.catalog.syncs.records if not found and sees("") else ()
+        of_syncs = chain(
+            self._of_syncs(syncs, sees), _listed_twice(found if copies else ())
+        )
         explanation = Explanation(
+            copies=copies,
+            of_syncs=tuple(islice(of_syncs, MAX_OF_SYNCS)),
             query=query,
             matched=matched,
             names=names,
@@ -262,6 +276,11 @@ class Why:
                 if is_new and record.status is not Status.HEALTHY:
                     machines[name.lower()] = machine_named(self.catalog, name, sees)
         return tuple(machines.values())
+
+    def _of_syncs(self, names: Iterable[str], sees: Sees) -> Iterator[Finding]:
+        now_ms = self._clock.wall_ms()
+        for name in dict.fromkeys(names):
+            yield from sync_findings(self.catalog, name, now_ms, has_details=sees(""))
 
     def _unresolved(self, instances: Iterable[Instance]) -> Iterator[tuple[str, str]]:
         for host in dict.fromkeys(each.registration.host for each in instances):
@@ -421,6 +440,19 @@ class Why:
             if p  # Services without a port share only their host.
         )
         return tuple((address, names) for address, names in used if len(names) > 1)
+
+
+def _listed_twice(instances: Sequence[Instance]) -> Iterator[Finding]:
+    """Find pods and containers that have also registered under their host names."""
+    all_of = [each.registration for each in instances]
+    own = {(r.name, r.host.partition(".")[0], r.port): r for r in all_of if not r.copy}
+    for r in all_of if own else ():
+        named = _HOST_IN_ORIGIN.match(r.copy.origin) if r.copy else None
+        if named and (twin := own.get((r.name, named[1], r.port))):
+            text = (
+                f"{named[0]} is listed twice: as {twin.host}, and by a sync as {r.host}"
+            )
+            yield finding("listed_twice", text)
 
 
 def _seen(left: Iterable[Gone], sees: Sees) -> list[Gone]:

@@ -33,6 +33,15 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_catalog_index": (GAUGE, "Raft index of the last change in the"
             " catalog"),
     },
+    "Syncs": {
+        "registry_syncs": (GAUGE, "Syncs that are current, applied, stale, gone or"
+            " expired", "state"),
+        "registry_sync_age_seconds": (GAUGE, "Time since a sync last reported a current"
+            " list of its source; normally up to 5", "sync"),
+        "registry_sync_copies": (GAUGE, "Registrations that a sync keeps", "sync"),
+        "registry_sync_problems": (GAUGE, "Files, containers, Services and copies that"
+            " a sync cannot list", "sync"),
+    },
     "Requests": {
         "registry_requests_total": (COUNTER, "Total API requests",
             "method route status"),

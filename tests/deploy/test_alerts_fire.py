@@ -128,6 +128,14 @@ TROUBLES: dict[str, tuple[Series, set[str]]] = {
         {'registry_proposals_total{result="outcome_unknown"}': _for_ever("0+1")},
         {"RegistryOutcomesUnknown"},
     ),
+    "a sync that is gone": (
+        {'registry_sync_age_seconds{sync="vm"}': _for_ever("0+60")},
+        {"RegistrySyncOutdated"},
+    ),
+    "a sync with a broken file": (
+        {'registry_sync_problems{sync="vm"}': _for_ever("1")},
+        {"RegistrySyncIncomplete"},
+    ),
     "a slow disk": (
         {"registry_raft_slow_syncs_total@b": _for_ever("0+1")},
         {"RegistryDiskSlow"},

@@ -66,18 +66,23 @@ class Services:
         }
 
 
-def services_of(state: ClusterState, named: Sequence[str]) -> Services:
-    """Ask a replica whose list is up to date; ``named`` are the user's addresses."""
+def current_urls(state: ClusterState, named: Sequence[str]) -> list[str]:
+    """Return the replicas whose lists are up to date, first those ``named``."""
     current = [
         replica.url
         for replica in state.replicas
         if replica.url and replica.status is not None
         if replica.status.hears_leader and replica.status.caught_up
     ]
-    if not current:
-        return _unknown(OLD_LISTS)
     # Our own replica may know us by its socket, and need no token.
-    urls = sorted(current, key=lambda url: url not in named)
+    return sorted(current, key=lambda url: url not in named)
+
+
+def services_of(state: ClusterState, named: Sequence[str]) -> Services:
+    """Ask a replica whose list is up to date; ``named`` are the user's addresses."""
+    urls = current_urls(state, named)
+    if not urls:
+        return _unknown(OLD_LISTS)
     try:
         found = ask_pages(urls, "services")
         path = f"/breakers?limit={MAX_BREAKERS}"

@@ -21,6 +21,7 @@ from registry.protocols.native.endpoints.route import RouteApi
 from registry.protocols.native.endpoints.services import ServicesApi
 from registry.protocols.native.endpoints.snapshot import SnapshotApi
 from registry.protocols.native.endpoints.status import StatusApi
+from registry.protocols.native.endpoints.syncs import SyncsApi
 from registry.protocols.native.endpoints.upgrade import UpgradeApi
 from registry.protocols.native.hints.advice import advise, needs_hints
 from registry.protocols.native.hints.nearly_right import (
@@ -53,6 +54,7 @@ _GROUPS = (
     ServicesApi,
     SnapshotApi,
     StatusApi,
+    SyncsApi,
     UpgradeApi,
 )
 

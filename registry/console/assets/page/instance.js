@@ -61,6 +61,8 @@ const NamedCheck = ({ one: { name, kind, state, output, since }, probe }) => htm
   <span class="dim">${name && `${name} · `}${kind === "reported" ? "reported by the service" : kind} · for <${Since} time=${since} /></span>
   ${probe && html`<div class="dim">${capitalized(planText(probe))}</div><${Body} probe=${probe} />`}`;
 
+const originOf = ({ origin, sync }) => sync && html`${origin}, by the sync <code>${sync}</code>`;
+
 function Facts({ told }) {
   const { check, checks, drain: drained, lease, registrations } = told;
   const probeOf = (id) => told.probes?.find((probe) => probe.check_id === id);
@@ -70,9 +72,10 @@ function Facts({ told }) {
       <${Known} rows=${[
         ["Id", html`<code>${told.service_id}</code>`],
         ["Client's id", told.client_id && html`<code>${told.client_id}</code>`],
-        ["Last seen", html`<${Since} time=${told.last_heartbeat} /> ago`],
-        ["Lease", leaseText(lease, Boolean(check || checks?.some(({ kind }) => kind !== "reported")), checks)],
-        ["Check", check ? html`${checkText(check)}<${Body} probe=${probeOf("")} />` : !checks && "none: heartbeats only"],
+        ["Comes from", originOf(told)],
+        ["Last seen", !told.sync && html`<${Since} time=${told.last_heartbeat} /> ago`],
+        ["Lease", told.sync ? "that of its sync: the instance stays while its source has it" : leaseText(lease, Boolean(check || checks?.some(({ kind }) => kind !== "reported")), checks)],
+        ["Check", check ? html`${checkText(check)}<${Body} probe=${probeOf("")} />` : !checks && (told.sync ? "none: its source decides whether it is healthy" : "none: heartbeats only")],
         ["Drained", drained && html`<${Since} time=${drained.at} /> ago: ${drained.reason || "no reason given"}`],
         ["Drain ends", drained && (drained.limit_seconds ? html`<${Until} time=${endOf(drained)} />` : "when ended manually")],
         ...LABELS.map((label) => [capitalized(label), told[label]]),
@@ -139,14 +142,16 @@ function Gone({ told, now }) {
   const isExpired = told.cause.startsWith("lease_expired");
   return html`
     <section class="card" aria-label="Registration">
-      <p>${isExpired ? "The instance stopped sending heartbeats. A heartbeat within about a day brings it back."
+      <p>${told.sync ? "This was a copy. It comes back if its sync runs, its source has it, and it has not registered itself."
+        : isExpired ? "The instance stopped sending heartbeats. A heartbeat within about a day brings it back."
         : told.revivable ? "Another service took its address. If the instance still runs, a heartbeat or a new registration under its id brings it back, and then both stay."
         : "The instance will not come back by itself: it must register again."}</p>
       <${Known} rows=${[
         ["Client's id", told.client_id && html`<code>${told.client_id}</code>`],
         ["Why", causeText(told.cause)],
         ["When", html`<${Since} time=${told.at} /> ago`],
-        ["Last seen", html`<${Since} time=${told.last_heartbeat} /> ago`],
+        ["Comes from", originOf(told)],
+        ["Last seen", !told.sync && html`<${Since} time=${told.last_heartbeat} /> ago`],
         ["Registered", html`<${Since} time=${told.registered_at} /> ago`],
         ["At this address now", now && html`<a href=${link(["services", now.service_name, now.service_id])}>${now.service_id}</a>`],
       ]} />

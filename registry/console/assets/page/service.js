@@ -50,7 +50,7 @@ const problemsFirst = (one, other) =>
 // service_id -> time of the last heartbeat, as of `at`.
 function useHeartbeats(name, count) {
   const { body, at } = useAnswer(count && `${path("services", name)}?status=all`, "", count > MANY ? MANY_MS : HEARTBEATS_MS);
-  const times = useMemo(() => new Map(body?.instances.map((one) => [one.service_id, one.last_heartbeat])), [body]);
+  const times = useMemo(() => new Map(body?.instances.map((one) => [one.service_id, one.sync ? "" : one.last_heartbeat])), [body]);
   return (id) => {
     const time = times.get(id);
     return time && html`<time datetime=${time} title=${`last heartbeat or passing check: ${time}`}>${duration(Math.max(0, (at - Date.parse(time)) / 1000))}</time>`;
@@ -61,6 +61,7 @@ function useHeartbeats(name, count) {
 const EXTRAS = [
   ...LABELS.map((label) => [capitalized(label), (one) => one[label], "6rem"]),
   ["Weight", (one) => String(one.weight), "4rem"],
+  ["From", (one) => one.origin, "minmax(6rem, 1.5fr)"],
 ];
 
 // A screen reader reads a row as one link, without the titles of the columns, so each value brings its own.

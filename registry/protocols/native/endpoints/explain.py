@@ -134,6 +134,8 @@ class ExplainApi(Endpoints):
             "registered_at": timestamp(r.registered_at_ms),
             "revivable": catalog.holder(service_id) is not None,
         }
+        if r.copy is not None:
+            fields["sync"], fields["origin"] = r.copy.sync, r.copy.origin
         if client_id := why.client_id(service_id):
             fields["client_id"] = client_id
         return json_response(orjson.dumps(fields), headers)

@@ -20,6 +20,7 @@ from registry.fields import (
     Kind,
     Value,
     invalid,
+    matching,
     one_of,
     pattern_schema,
     tested,
@@ -147,6 +148,9 @@ MACHINE: InPath[str] = InPath(
     ),
     "The name of the machine, or one of its addresses",
 )
+SYNC = InPath(
+    "sync", matching(SERVICE_ID, limits.SERVICE_ID_RULE), "The name of the sync"
+)
 ACTION = InPath("action", one_of(Action), "The new state of the breaker")
 NODE_ID = InPath(
     "node_id", Kind(_node_id, text(63, 1).schema), "The name of the replica"
@@ -154,4 +158,7 @@ NODE_ID = InPath(
 # These two are looked up without a check.
 _INSTANCE = InPath("instance", report_rules.INSTANCE, "The `service_id` or `host:port`")
 _FILE = InPath("file", text(63, 1), "A file that the page names")
-PATH = {p.name: p for p in (NAME, ID, HOST, MACHINE, ACTION, NODE_ID, _INSTANCE, _FILE)}
+PATH = {
+    p.name: p
+    for p in (NAME, ID, HOST, MACHINE, SYNC, ACTION, NODE_ID, _INSTANCE, _FILE)
+}

@@ -70,6 +70,8 @@ def instance_fields(instance: Instance) -> dict[str, object]:
     fields["generation"] = registration.generation
     if registration.is_separate:
         fields["separate"] = True
+        if (copy := registration.copy) is not None:
+            fields["sync"], fields["origin"] = copy.sync, copy.origin
     return fields
 
 

@@ -16,6 +16,7 @@ from registry.model import BreakerState, CheckState, MetadataValue, Status
 from registry.ports import PartlyReachable
 from registry.services.advice import Finding
 from registry.services.cluster_findings import ClusterFinding
+from registry.services.syncs import SyncState
 
 TEMPLATE = "#/components/schemas/{name}"
 
@@ -112,6 +113,8 @@ class Shown(Struct, kw_only=True):
     registered_at: datetime
     generation: int
     separate: bool | UnsetType = UNSET
+    sync: str | UnsetType = UNSET
+    origin: str | UnsetType = UNSET
     since: datetime | UnsetType = UNSET
 
 
@@ -249,6 +252,8 @@ class Gone(Struct):
     last_heartbeat: datetime
     registered_at: datetime
     revivable: bool
+    sync: str | UnsetType = UNSET
+    origin: str | UnsetType = UNSET
     client_id: str | UnsetType = UNSET
 
 
@@ -660,3 +665,78 @@ class Upgrade(Struct):
     pending: bool
     waits_for: list[str]
     brings: list[str]
+
+
+class Sync(Struct):
+    """A sync. Its copies show the source as it was `age_seconds` ago, or later."""
+
+    name: str
+    kind: str
+    state: SyncState
+    copies: int
+    holder: str
+    reported_at: datetime
+    age_seconds: int
+    ttl_seconds: float
+    source_error: str
+    problems: list[str]
+    problem_count: int
+    findings: list[Finding]
+
+
+class Syncs(Struct):
+    """A page of syncs, by name."""
+
+    syncs: list[Sync]
+    next: str | UnsetType = UNSET
+
+
+class SyncTerm(Struct):
+    """The term in which this process writes; 0 while another one holds the sync.
+
+    `checksum` is the sum of the CRC-32 of `SERVICE_ID DIGEST` of all its copies.
+    """
+
+    term: int
+    holder: str
+    checksum: int
+
+
+class SyncRemoved(Struct):
+    """The number of copies that ended with the sync."""
+
+    name: str
+    removed: int
+
+
+class Copy(Struct):
+    """A registration that a sync keeps."""
+
+    service_id: str
+    service_name: str
+    host: str
+    port: int
+    origin: str
+    digest: str
+
+
+class Copies(Struct):
+    """A page of a sync's copies, by id."""
+
+    copies: list[Copy]
+    next: str | UnsetType = UNSET
+
+
+class CopyRemark(Struct):
+    """A copy with a `code` was refused. One with `warnings` was accepted."""
+
+    service_id: str
+    code: str | UnsetType = UNSET
+    detail: str | UnsetType = UNSET
+    warnings: list[str] | UnsetType = UNSET
+
+
+class CopyRemarks(Struct):
+    """The copies without a remark were accepted."""
+
+    remarks: list[CopyRemark]

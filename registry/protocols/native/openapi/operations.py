@@ -21,15 +21,19 @@ from registry.errors import (
     NotFound,
     PolicyChanged,
     Stopping,
+    SyncHeld,
+    SyncNameTaken,
     TooManyBytes,
     TooManyDrains,
     TooManyPolicies,
     TooManyRegistrations,
+    TooManySyncs,
     UnknownInstance,
     UnknownMachine,
     UnknownMember,
     UnknownService,
     UnknownServiceId,
+    UnknownSync,
 )
 from registry.fields import Schema, Table
 from registry.protocols.native.endpoints import policies
@@ -39,6 +43,7 @@ from registry.protocols.native.messages import (
     orders,
     report_rules,
     route_options,
+    syncs,
 )
 from registry.protocols.native.openapi import answers, problems
 from registry.protocols.native.openapi.problems import Problems
@@ -254,6 +259,46 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             "Remove a machine with its checks and its maintenance. Its instances stay",
             answers.MachineWritten,
             (*problems.WRITE, InvalidField, UnknownMachine),
+        ),
+    },
+    "Syncs": {
+        "GET /syncs": Operation(
+            "All syncs, and how they are doing",
+            answers.Syncs,
+            problems.READ,
+            (*options.PAGE, *_READ),
+        ),
+        "PUT /syncs/{sync}": Operation(
+            "Take or renew the lease of a sync. Send it every 5 seconds",
+            answers.SyncTerm,
+            (*problems.WRITE, *problems.BODY, SyncNameTaken, TooManySyncs),
+            body=syncs.REPORT_SCHEMA,
+            example={"kind": "inventory", "holder": "vm-1/4711", "ttl_seconds": 3600},
+        ),
+        "DELETE /syncs/{sync}": Operation(
+            "Remove a sync that has stopped, with all its copies",
+            answers.SyncRemoved,
+            (*problems.WRITE, InvalidField, UnknownSync, SyncHeld),
+        ),
+        "GET /syncs/{sync}/copies": Operation(
+            "The copies of a sync",
+            answers.Copies,
+            problems.READ,
+            (*options.PAGE, *_READ),
+        ),
+        "POST /syncs/{sync}/copies": Operation(
+            "Write and end copies, as the holder of the sync",
+            answers.CopyRemarks,
+            (*problems.WRITE, *problems.BODY, SyncHeld),
+            body=syncs.CHANGES_SCHEMA,
+            example={"term": 1280, "step": 1, "remove": ["db-1"]},
+        ),
+        "POST /syncs/{sync}/preview": Operation(
+            "Check copies without writing them",
+            answers.CopyRemarks,
+            (*problems.READ, *problems.BODY),
+            body=syncs.PREVIEW_SCHEMA,
+            example={"put": []},
         ),
     },
     "Explaining": {

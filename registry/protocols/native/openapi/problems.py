@@ -29,6 +29,7 @@ from registry.errors import (
     Overloaded,
     RegistrationChanged,
     RegistryError,
+    SelfRegistered,
     SentByPage,
     ServiceIdTaken,
     TokenRequired,
@@ -61,8 +62,9 @@ def leaves(kind: Problem) -> Iterator[Problem]:
 ANY: Problems = (MalformedRequest, HeadTooLarge, BadRequest, InternalError)
 # Unknown paths and methods.
 NO_PATH: Problems = (NotFound, MethodNotAllowed)
-# Only on the paths of other protocols, which the document does not describe.
-OF_PROTOCOLS: Problems = (UnknownCheck, RegistrationChanged)
+# Only on the paths of other protocols, which the document does not describe, or in the
+# remark about one copy.
+OF_PROTOCOLS: Problems = (UnknownCheck, RegistrationChanged, SelfRegistered)
 BODY: Problems = (InvalidJson, InvalidField, BodyTimeout, BodyTooLarge, EncodedBody)
 CLUSTER: Problems = tuple(leaves(NotReplicated))
 READ: Problems = (InvalidField, NotCaughtUp, IndexNotReached, *CLUSTER)

@@ -1,0 +1,58 @@
+"""The group `registry sync`, and its commands that look at syncs or remove one."""
+
+import click
+
+from registry.commands.answer import objects_in
+from registry.commands.output import plain, print_json, print_objects, print_result, say
+from registry.commands.replicas import (
+    ask,
+    ask_pages,
+    parse_urls,
+    path_of,
+    target_options,
+)
+from registry.commands.syncing.docker.command import docker
+from registry.commands.syncing.starting import checked_name
+
+
+@click.group()
+def sync() -> None:
+    """List pods, containers or files as services."""
+
+
+@sync.command("list")
+@target_options
+def list_(url: str, output: str) -> None:
+    """Show all syncs, and what is wrong with them."""
+    syncs = ask_pages(parse_urls(url), "syncs")
+    if output == "json":
+        print_json({"syncs": syncs})
+        return
+    if not syncs:
+        say("there is no sync; `registry sync --help` says how to start one")
+        return
+    print_objects(("name", "kind", "state", "copies", "holder", "reported at"), syncs)
+    for one in syncs:
+        for finding in objects_in(one.get("findings")):
+            if finding.get("code") != "sync_problems":
+                say(f"- {plain(finding.get('text'))}")
+                say(f"    try: {plain(finding.get('advice'))}")
+        name, problems = plain(one.get("name")), one.get("problems")
+        if isinstance(problems, list) and problems:
+            say(*(f"- {name}: {plain(problem)}" for problem in problems))
+            if (count := one.get("problem_count")) != len(problems):
+                say(f"- {name} has {plain(count)} problems; its log names them all")
+
+
+@sync.command()
+@click.argument("name")
+@target_options
+def remove(name: str, url: str, output: str) -> None:
+    """Remove a stopped sync with all its copies."""
+    path = path_of("syncs", checked_name(name, "NAME"))
+    answer = ask(parse_urls(url), "DELETE", path, has="removed")
+    ended = plain(answer.field("removed"))
+    print_result(output, answer.body, f"{name} removed; copies ended: {ended}")
+
+
+sync.add_command(docker)

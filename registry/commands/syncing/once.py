@@ -1,0 +1,88 @@
+"""`--once` and `--dry-run`: one round of the reconciler, and a report for the user."""
+
+import asyncio
+from collections import Counter
+from contextlib import suppress
+
+from msgspec.structs import asdict
+
+from registry.addresses import host_port
+from registry.client import RegistryError, Unavailable
+from registry.commands import failures
+from registry.commands.output import plain, print_json, say
+from registry.commands.syncing.reconciler import Change, Reconciler
+from registry.commands.syncing.source import Source
+from registry.commands.syncing.target import Target
+
+FIRST_LIST_S = 120.0
+_SIGNS = {"added": "+", "changed": "~", "removed": "-", "self_registered": "="}
+
+
+async def apply_once(
+    source: Source, target: Target, *, is_dry_run: bool, output: str
+) -> None:
+    """Make copies that never expire, or only show them. Raises CommandFailed."""
+    changes: list[Change] = []
+    reconciler = Reconciler(
+        source, target, changes.append, ttl_s=0.0, is_dry_run=is_dry_run
+    )
+    try:
+        await _read(source)
+        await (reconciler.read_copies() if is_dry_run else reconciler.report())
+        await reconciler.reconcile()
+        if not is_dry_run:
+            await reconciler.report(is_stopping=True)
+    except Unavailable as error:
+        raise failures.Unavailable(str(error)) from None
+    except RegistryError as error:
+        raise failures.CommandFailed(str(error)) from None
+    finally:
+        await target.transport.close()
+    problems, warnings = reconciler.problems(), [*reconciler.listing.warnings]
+    warnings += [f"{c.copy.origin}: {text}" for c in changes for text in c.warnings]
+    counts = Counter(change.result for change in changes)
+    unchanged = len(reconciler.known) - counts["added"] - counts["changed"]
+    if output == "json":
+        print_json(
+            {
+                "sync": source.name,
+                "dry_run": is_dry_run,
+                **{
+                    result: [asdict(c.copy) for c in changes if c.result == result]
+                    for result in _SIGNS
+                },
+                "unchanged": unchanged,
+                "problems": problems,
+                "warnings": warnings,
+            }
+        )
+    else:
+        for warning in warnings:
+            say(f"registry: {warning}", err=True)
+        summary = (
+            f"sync {source.name}: {counts['added']} added, {counts['changed']} changed,"
+            f" {counts['removed']} removed, {unchanged} unchanged"
+        )
+        ending = " (dry run: nothing was written)" if is_dry_run else ""
+        say(*map(_line, changes), summary + ending)
+    if problems:
+        raise failures.CommandFailed("\n  ".join(["not all is synced:", *problems]))
+
+
+async def _read(source: Source) -> None:
+    async with asyncio.TaskGroup() as group:
+        following = group.create_task(source.follow())
+        with suppress(TimeoutError):
+            await asyncio.wait_for(source.news.wait(), FIRST_LIST_S)
+        following.cancel()
+    if source.error:
+        raise failures.CommandFailed(source.error)
+
+
+def _line(change: Change) -> str:
+    copy = change.copy
+    note = f"; unhealthy: {change.trouble}" if change.trouble else ""
+    if change.result == "self_registered":
+        note = "; no copy is needed, as it has registered itself"
+    where = f"{plain(copy.service_name)} {host_port(plain(copy.host), copy.port)}"
+    return f"{_SIGNS[change.result]} {where} ({copy.origin}{note})"

@@ -1,0 +1,182 @@
+"""`/syncs`: what `registry sync` writes and reads."""
+
+import asyncio
+from collections.abc import Iterable, Sequence
+from heapq import nsmallest
+
+import orjson
+from aiohttp import web
+
+from registry.addresses import host_port
+from registry.catalog import limits
+from registry.catalog.commands import Fence
+from registry.errors import (
+    BadRequest,
+    CatalogFull,
+    NotPermitted,
+    SelfRegistered,
+    ServiceIdTaken,
+)
+from registry.http.answers import INDEX_HEADER, json_response, read_headers
+from registry.http.guard import judged_grant
+from registry.model import RegistrationRequest
+from registry.protocols.frontend import Context
+from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native.messages import options, parameters, syncs
+from registry.protocols.registrations.registration import Terms
+from registry.protocols.writes import Rights
+from registry.services.syncs import SyncWriter, sync_metrics
+
+MAX_WARNINGS = 10
+# These errors concern one copy. Any other error fails the whole request.
+_OF_ONE = (BadRequest, CatalogFull, NotPermitted, SelfRegistered, ServiceIdTaken)
+
+Remark = dict[str, object]
+
+
+class SyncsApi(Endpoints):
+    """Handlers for syncs and their copies."""
+
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        context.metrics.register_families(
+            lambda: sync_metrics(context.catalog, context.clock.wall_ms())
+        )
+
+    @handles("GET /syncs")
+    async def listed(self, request: web.Request) -> web.Response:
+        page, consistency = options.services_options(request.rel_url)
+        provenance = await self._context.reach(consistency)
+        catalog, now_ms = self._context.catalog, self._context.clock.wall_ms()
+        names, more = _page_of(catalog.syncs.records, page)
+        found = [syncs.sync_fields(catalog, name, now_ms) for name in names]
+        body = orjson.dumps({"syncs": found, **more})
+        return json_response(body, read_headers(catalog.index, provenance))
+
+    @handles("PUT /syncs/{sync}")
+    async def report(self, request: web.Request) -> web.Response:
+        """A standby gets the term 0, and no error: nothing is wrong with it."""
+        report = syncs.report(await self._context.read_body(request))
+        await self._context.reach()
+        term = await self._writer(request).report(report)
+        name, known = parameters.SYNC.read(request), self._context.catalog.syncs
+        record = known.records.get(name)
+        return self._written(
+            term=term,
+            holder=record.report.holder if record else "",
+            checksum=known.checksums.get(name, 0),
+        )
+
+    @handles("DELETE /syncs/{sync}")
+    async def remove(self, request: web.Request) -> web.Response:
+        removed = await self._writer(request).remove()
+        return self._written(name=parameters.SYNC.read(request), removed=removed)
+
+    @handles("GET /syncs/{sync}/copies")
+    async def copies(self, request: web.Request) -> web.Response:
+        page, consistency = options.services_options(request.rel_url)
+        provenance = await self._context.reach(consistency)
+        self._writer(request).record()
+        catalog, name = self._context.catalog, parameters.SYNC.read(request)
+        ids, more = _page_of(catalog.syncs.copies_of(name), page)
+        found = [
+            {
+                "service_id": r.service_id,
+                "service_name": r.name,
+                "host": r.host,
+                "port": r.port,
+                "origin": r.copy.origin,
+                "digest": r.copy.digest,
+            }
+            for r in map(catalog.registration, ids)
+            if r and r.copy
+        ]
+        body = orjson.dumps({"copies": found, **more})
+        return json_response(body, read_headers(catalog.index, provenance))
+
+    @handles("POST /syncs/{sync}/copies")
+    async def write(self, request: web.Request) -> web.Response:
+        fence, items, ids = syncs.changes(await self._large_body(request))
+        writer = self._writer(request)
+        await writer.demand_holder(fence)
+        remarks = await self._put_all(request, items, fence)
+        if ids:
+            await writer.end_copies(fence, ids)
+        return self._written(remarks=remarks)
+
+    @handles("POST /syncs/{sync}/preview")
+    async def preview(self, request: web.Request) -> web.Response:
+        items = syncs.preview(await self._large_body(request))
+        await self._context.reach()
+        self._writer(request).record()
+        return self._written(remarks=await self._put_all(request, items, None))
+
+    async def _put_all(
+        self, request: web.Request, items: Sequence[syncs.Item], fence: Fence | None
+    ) -> list[Remark]:
+        """Write copies, or without a fence only check them."""
+        context, rights = self._context, Rights(request)
+        name, deadline_s = parameters.SYNC.read(request), context.deadline_s()
+        terms, peer = Terms(context.registrar.settings), request.remote or ""
+
+        async def put(item: syncs.Item) -> Remark:
+            warnings: list[str] = []
+            try:
+                copy = syncs.copy_of(item, name, warnings.append, peer, terms)
+                rights.permit(copy.name)
+                warnings += self._copied_twice(name, copy)
+                await context.registrar.register_copy(
+                    rights.confined(copy), fence, deadline_s=deadline_s
+                )
+            except _OF_ONE as error:
+                return {"code": error.code, "detail": error.detail}
+            return {"warnings": warnings[:MAX_WARNINGS]} if warnings else {}
+
+        results = await asyncio.gather(*map(put, items), return_exceptions=True)
+        remarks = []
+        for item, result in zip(items, results, strict=True):
+            if isinstance(result, BaseException):
+                raise result
+            if result:
+                remarks.append({"service_id": item.service_id, **result})
+        return remarks
+
+    def _copied_twice(self, name: str, copy: RegistrationRequest) -> list[str]:
+        catalog = self._context.catalog
+        shown = map(catalog.shown, catalog.keys_of(copy.name, copy.host, copy.port))
+        return [
+            f"the sync {other.sync} also lists {host_port(copy.host, copy.port)}. If"
+            f" this one replaces it, run `registry sync remove {other.sync}`"
+            for instance in shown
+            if instance and (other := instance.registration.copy) and other.sync != name
+        ]
+
+    def _writer(self, request: web.Request) -> SyncWriter:
+        rights, grant = Rights(request), judged_grant(request)
+        rights.permit_any()
+        return SyncWriter(
+            self._context,
+            self._context.discovery,
+            parameters.SYNC.read(request),
+            client=grant.name if grant else "",
+            covers=rights.covers,
+            deadline_s=self._context.deadline_s(),
+        )
+
+    async def _large_body(self, request: web.Request) -> bytes:
+        Rights(request).permit_any()
+        max_bytes = limits.MAX_COPIES_BYTES
+        rule = f"the copies of one request may have at most {max_bytes} bytes"
+        return await self._context.read_large_body(request, max_bytes, rule)
+
+    def _written(self, **fields: object) -> web.Response:
+        headers = {INDEX_HEADER: str(self._context.catalog.index)}
+        return json_response(orjson.dumps(fields), headers)
+
+
+def _page_of(
+    names: Iterable[str], page: options.Page
+) -> tuple[list[str], dict[str, str]]:
+    """Return the names of a page, and the field ``next`` if there are more."""
+    found = nsmallest(page.limit + 1, (name for name in names if name > page.after))
+    return found[: page.limit], {"next": found[-2]} if len(found) > page.limit else {}

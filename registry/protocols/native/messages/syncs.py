@@ -1,0 +1,192 @@
+"""The bodies that `registry sync` sends, and the fields of a sync in answers."""
+
+from collections.abc import Mapping
+from typing import Any
+
+import msgspec
+import orjson
+from msgspec.structs import asdict, replace
+
+from registry.catalog import limits
+from registry.catalog.commands import Fence, SyncReport
+from registry.catalog.views import Catalog
+from registry.fields import (
+    FLAG,
+    SERVICE_ID,
+    Field,
+    Kind,
+    Reading,
+    Table,
+    any_text,
+    described,
+    integer,
+    invalid,
+    list_schema,
+    matching,
+    number,
+    object_schema,
+    remark,
+    tested,
+    text,
+)
+from registry.http.problems import MAX_BODY_BYTES
+from registry.http.reading.json_body import json_object
+from registry.http.warnings import Warn
+from registry.model import Copy, RegistrationRequest, ServiceId, Status
+from registry.protocols.native.messages.render import timestamp
+from registry.protocols.registrations import registration
+from registry.services.syncs import age_s, state_of, sync_findings
+
+_MAX_NUMBER = 2**63 - 1
+_SHORT = text(limits.MAX_LABEL_LENGTH, 1)
+_LINE = any_text(limits.MAX_ORIGIN_LENGTH).then(
+    lambda sent: remark(sent, limits.MAX_ORIGIN_LENGTH)
+)
+_ID = matching(SERVICE_ID, limits.SERVICE_ID_RULE)
+_OBJECT = tested("must be an object", {"type": "object"}, lambda v: type(v) is dict)
+
+
+class Item(msgspec.Struct, frozen=True):
+    """One copy of a request. Its id and its registration are not checked yet."""
+
+    service_id: str
+    registration: Mapping[str, object]
+    origin: str
+    digest: str
+    trouble: str = ""
+
+
+def _list_of(kind: Kind[Any], max_items: int) -> Kind[tuple[Any, ...]]:
+    def check(value: object, field: str, _: object) -> tuple[Any, ...]:
+        if not isinstance(value, list) or len(value) > max_items:
+            raise invalid(field, f"must be a list of at most {max_items} items")
+        return tuple(kind.check(v, f"{field}[{n}]", None) for n, v in enumerate(value))
+
+    return Kind(check, list_schema(kind.schema, max_items))
+
+
+def _item(value: object, field: str, _: object) -> Item:
+    sent = _OBJECT.check(value, field, None)
+    return Item(**Reading(sent).values(_ITEM, f"{field}."))
+
+
+_REPORT: Table = (
+    Field("kind", _SHORT, "The kind of source", is_required=True),
+    Field(
+        "holder",
+        _SHORT,
+        "The name of this process, new at each start",
+        is_required=True,
+    ),
+    Field(
+        "ttl_seconds",
+        number(0, limits.MAX_TTL_SECONDS),
+        "How long the copies outlive the last report; 0: for ever",
+        is_required=True,
+    ),
+    Field("identity", text(limits.MAX_LABEL_LENGTH), "Differs between two sources"),
+    Field("source_error", _LINE, "Why the source cannot be read"),
+    Field("source_age_seconds", number(0, 10**9), "For how long that has been so"),
+    Field("problems", _list_of(_LINE, limits.MAX_SYNC_PROBLEMS), "The first problems"),
+    Field("problem_count", integer(0, _MAX_NUMBER)),
+    Field("stopping", FLAG, "Another process may take over at once"),
+)
+_ITEM: Table = (
+    Field("service_id", any_text(limits.MAX_COPIES_BYTES), is_required=True),
+    Field("registration", _OBJECT, "The body of `POST /register`", is_required=True),
+    Field("origin", _LINE, "Where it comes from, for people", is_required=True),
+    Field("digest", _SHORT, "Changes whenever the copy does", is_required=True),
+    Field("trouble", _LINE, "Why the source finds it unhealthy"),
+)
+_PUT = Field(
+    "put", _list_of(Kind(_item, object_schema(_ITEM)), limits.MAX_COPIES_AT_ONCE)
+)
+_CHANGES: Table = (
+    Field("term", integer(1, _MAX_NUMBER), "From the last report", is_required=True),
+    Field("step", integer(1, _MAX_NUMBER), "Rises with each request", is_required=True),
+    _PUT,
+    Field("remove", _list_of(_ID, limits.MAX_COPIES_AT_ONCE)),
+)
+REPORT_SCHEMA = described("SyncReport", "What a process of a sync says.", _REPORT)
+CHANGES_SCHEMA = described("CopyChanges", "Copies to write and to end.", _CHANGES)
+PREVIEW_SCHEMA = described("CopyPreview", "Copies to check.", (_PUT,))
+
+
+def report(body: bytes) -> SyncReport:
+    """Parse the report of a sync."""
+    found = Reading(json_object(body)).values(_REPORT)
+    stale_s = float(found.pop("source_age_seconds", 0))
+    ttl_s, is_stopping = float(found.pop("ttl_seconds")), found.pop("stopping", False)
+    return SyncReport(
+        **found, ttl_seconds=ttl_s, source_age_s=stale_s, is_stopping=is_stopping
+    )
+
+
+def changes(body: bytes) -> tuple[Fence, tuple[Item, ...], tuple[ServiceId, ...]]:
+    """Parse a write: its fence, the copies to write, and the ids to end."""
+    found = Reading(json_object(body)).values(_CHANGES)
+    fence = (found["term"], found["step"])
+    return fence, found.get("put", ()), found.get("remove", ())
+
+
+def preview(body: bytes) -> tuple[Item, ...]:
+    """Parse the copies of a preview."""
+    return tuple(Reading(json_object(body)).values((_PUT,)).get("put", ()))
+
+
+def copy_of(
+    item: Item, sync: str, warn: Warn, peer: str, terms: registration.Terms
+) -> RegistrationRequest:
+    """Return the registration of a copy. Raises InvalidField."""
+    service_id = ServiceId(_ID.check(item.service_id, "service_id", None))
+    try:
+        body = orjson.dumps(item.registration)
+    except orjson.JSONEncodeError:
+        raise invalid("registration", "is nested too deeply") from None
+    if len(body) > MAX_BODY_BYTES:
+        rule = f"may have at most {MAX_BODY_BYTES} bytes"
+        raise invalid("registration", rule)
+    sent = registration.parse(body, warn, peer, terms)
+    if sent.ttl_seconds or any(check.remove_after_seconds for check in sent.checks):
+        field = "ttl_seconds" if sent.ttl_seconds else "remove_after_seconds"
+        warn(f"{field} has no effect: a copy stays as long as its source has it")
+    if sent.has_lenient_check:
+        rule = "cannot be made as it is written: see the field `checks` for other ports"
+        raise invalid("check", rule)
+    if item.trouble:  # No passing check may overrule the source.
+        sent = replace(
+            sent,
+            health_endpoint="",
+            check=None,
+            checks=(),
+            initial_status=Status.HEALTHY,
+        )
+    return replace(
+        sent,
+        service_id=service_id,
+        checks=tuple(replace(check, remove_after_seconds=0.0) for check in sent.checks),
+        ttl_seconds=0.0,
+        is_separate=True,
+        shares_address=True,
+        copy=Copy(sync, item.origin, item.digest, item.trouble),
+    )
+
+
+def sync_fields(catalog: Catalog, name: str, now_ms: int) -> dict[str, object]:
+    """Return a sync as ``GET /syncs`` shows it."""
+    record = catalog.syncs.records[name]
+    last = record.report
+    return {
+        "name": name,
+        "kind": last.kind,
+        "state": state_of(record, now_ms).value,
+        "copies": len(catalog.syncs.copies_of(name)),
+        "holder": last.holder,
+        "reported_at": timestamp(record.at_ms),
+        "age_seconds": round(age_s(record, now_ms)),
+        "ttl_seconds": last.ttl_seconds,
+        "source_error": last.source_error,
+        "problems": last.problems,
+        "problem_count": last.problem_count,
+        "findings": list(map(asdict, sync_findings(catalog, name, now_ms))),
+    }

@@ -1,0 +1,327 @@
+"""The reconciler of `registry sync` against a server, with a source that tests set."""
+
+from contextlib import asynccontextmanager
+
+import pytest
+
+from registry.catalog.commands import SYNCS, SetStatus
+from registry.client import Refused
+from registry.client.credentials import Authorization
+from registry.commands.syncing.reconciler import Reconciler
+from registry.commands.syncing.source import Listing, Source, Wanted
+from registry.commands.syncing.target import Target
+from registry.model import Status
+from registry.protocols.consul.frontend import ConsulFrontend
+from registry.services.registration import Settings
+from tests.support.api.consul import finalize
+from tests.support.api.harness import running
+from tests.support.api.tokens import TOKENS, by, gate_of
+from tests.support.oracles import catalog_invariants
+
+
+def pod(number, trouble="", *, sync="east", **more):
+    body = {"name": "shop", "host": f"10.0.0.{number}", "port": 80} | more
+    key = (f"web-{number}", body["name"])
+    return Wanted.of(sync, key, f"pod prod/web-{number}", body, trouble)
+
+
+class Process(Source):
+    kind = "kubernetes"
+
+    def __init__(self, name, target, **options):
+        super().__init__(name)
+        self.target, self.changes, self.now = target, [], Listing(())
+        options = {"ttl_s": 60.0} | options
+        self.reconciler = Reconciler(self, target, self.changes.append, **options)
+
+    async def follow(self):
+        raise AssertionError("the test sets the list")
+
+    def listing(self):
+        return self.now
+
+    async def has(self, *wanted, **more):
+        self.now = Listing(wanted, **more)
+        self.changed()
+        await self.round()
+
+    async def round(self):
+        await self.reconciler.report()
+        await self.reconciler.retry_refused()
+        await self.reconciler.reconcile()
+
+
+class Bed:
+    def __init__(self, api):
+        self.api, self.targets = api, []
+        self.catalog = api.cases.machine.catalog
+
+    def process(self, name="east", client=None, **options):
+        urls = [self.api.url]
+        token = Authorization(urls, TOKENS[client][0] if client else "")
+        self.targets.append(Target(urls, token, None))
+        return Process(name, self.targets[-1], **options)
+
+    def listed(self, name="shop"):
+        view = self.catalog.service(name)
+        hosts = (one.registration.host for one in (view.listed if view else ()))
+        return sorted(int(host.rpartition(".")[2]) for host in hosts)
+
+    def later(self, seconds):
+        clock = self.api.cases.clock
+        before = clock.wall_ms
+        clock.wall_ms = lambda: before() + seconds * 1000
+
+    async def findings(self, query="shop", **options):
+        answer = await self.api.get(f"/why?q={query}", **options)
+        return {one["code"]: one["text"] for one in answer.json["findings"]}
+
+
+@asynccontextmanager
+async def registry(**options):
+    async with running(protocols=[ConsulFrontend], **options) as api:
+        finalize(api, SYNCS)
+        bed = Bed(api)
+        try:
+            yield bed
+            catalog_invariants.check(api.cases.machine.state)
+        finally:
+            for target in bed.targets:
+                await target.transport.close()
+
+
+async def test_copies_follow_their_source_and_say_where_they_come_from():
+    async with registry() as bed:
+        east = bed.process()
+        await east.has(pod(1), pod(2, "not ready"), pod(3))
+        assert bed.listed() == [1, 3]
+
+        await east.has(pod(1, "not ready"), pod(2))
+
+        (shown,) = (await bed.api.get("/services/shop")).json["instances"]
+        assert (shown["sync"], shown["origin"]) == ("east", "pod prod/web-2")
+        findings = await bed.findings()
+        assert "not ready; it comes from pod prod/web-1" in findings["unhealthy"]
+        assert "came from pod prod/web-3" in findings["gone"]
+
+
+async def test_at_rest_and_after_a_restart_only_the_lease_is_renewed():
+    async with registry() as bed:
+        pods = [pod(1), *(pod(n, host=f"h{n}") for n in range(2, 1100))]
+        await bed.api.register(dict(pod(1).body))
+        first, second = bed.process(), bed.process()
+        await first.has(*pods)
+        before = bed.catalog.index
+
+        await first.round()
+        assert bed.catalog.index == before + 1
+        await first.reconciler.report(is_stopping=True)
+        await second.round()  # Its first list is not complete.
+        await second.has(*pods)
+
+        assert bed.catalog.service_index("shop") <= before
+        assert bed.catalog.counts("shop") == (1099, 1099)
+
+
+@pytest.mark.parametrize("is_copy_first", [True, False])
+async def test_a_copy_gives_way_while_the_instance_has_registered_itself(is_copy_first):
+    async with registry() as bed:
+        east, api = bed.process(), bed.api
+        if is_copy_first:
+            await east.has(pod(1))
+        await api.register({**pod(1).body, "service_id": "own"})
+        await api.request("POST", "/heartbeat/own", body={"status": "unhealthy"})
+        assert bed.listed() == []
+
+        await east.has(pod(1))
+        assert (bed.listed(), east.reconciler.problems()) == ([], [])
+
+        await api.request("DELETE", "/deregister/own")
+        await east.round()
+        assert bed.listed() == [1]
+
+
+async def test_a_sync_neither_takes_nor_ends_the_ids_of_others():
+    async with registry(settings=Settings(ttl_seconds=60.0, exclusive=True)) as bed:
+        await bed.api.register({**pod(1).body, "service_id": "own"})
+        east, west = bed.process(), bed.process("west")
+        await west.has(pod(2, service_id="theirs"))
+
+        await east.has(
+            pod(3, service_id="own"), pod(4, service_id="theirs"), pod(1, name="admin")
+        )
+        term = bed.catalog.syncs.records["east"].term
+        await east.target.write("east", term, (), ["own", "theirs"])
+
+        assert (bed.listed(), bed.listed("admin")) == ([1, 2], [1])
+        assert len(east.reconciler.problems()) == 2
+
+
+async def test_a_copy_with_its_own_id_can_move_to_another_service():
+    async with registry() as bed:
+        east = bed.process()
+        await east.has(pod(1, service_id="db"))
+
+        await east.has(pod(1, service_id="db", name="cart"))
+
+        assert (bed.listed(), bed.listed("cart")) == ([], [1])
+
+
+async def test_what_is_unknown_or_refused_stays_unless_it_is_unhealthy():
+    async with registry() as bed:
+        east = bed.process()
+        await east.has(pod(1), pod(2), pod(3))
+
+        broken = (pod(1, name="no name"), pod(2, "not ready", weight=-1))
+        await east.has(*broken, keeps="pod prod/web-3".__eq__)
+        await east.round()
+
+        assert bed.listed() == [1, 3]
+        assert "pod prod/web-1: name must" in (await bed.findings())["sync_problems"]
+
+
+async def test_an_edit_does_not_list_a_copy_whose_check_fails():
+    async with registry() as bed:
+        east, checked = bed.process(), {"service_id": "db", "health_endpoint": "/up"}
+        await east.has(pod(1, **checked))
+        verdict = SetStatus(
+            service_id="db", generation=bed.catalog.registration("db").generation,
+            status=Status.UNHEALTHY, cause="check_failed: 503", by_check=True, at_ms=0,
+        )  # fmt: skip
+        await bed.api.cases.context.propose(verdict)
+
+        await east.has(pod(1, **checked, tags=["new"]))
+
+        assert (bed.catalog.registration("db").tags, bed.listed()) == (("new",), [])
+
+
+async def test_others_cannot_change_a_copy_for_good():
+    async with registry() as bed:
+        east, api = bed.process(), bed.api
+        await east.has(pod(1, service_id="db"))
+
+        check = {"Name": "late", "TTL": "10s", "ServiceID": "db"}
+        added = await api.request("PUT", "/v1/agent/check/register", body=check)
+        ended = await api.request("DELETE", "/deregister/db")
+        await east.round()
+
+        assert b"is a copy" in added.body
+        assert "the sync east will list it again" in ended.json["warnings"][0]
+        assert bed.listed() == [1]
+
+
+async def test_a_standby_takes_over_from_a_silent_holder_and_fences_it():
+    async with registry() as bed:
+        first, second = bed.process(), bed.process()
+        await first.has(pod(1))
+        with pytest.raises(Refused, match="sync_held"):
+            await second.has(pod(2))
+
+        bed.later(16)
+        await second.round()
+        first.now = Listing([pod(3)])
+
+        with pytest.raises(Refused, match="sync_held"):
+            await first.reconciler.reconcile()
+        assert bed.listed() == [2]
+
+
+async def test_a_standby_takes_over_from_a_holder_that_has_lost_the_source():
+    async with registry() as bed:
+        first, second = bed.process(), bed.process()
+        await first.has(pod(1))
+        first.failed("no route")
+        first.failed_at_s -= 16
+        await first.round()
+
+        await second.has(pod(2))
+
+        assert bed.listed() == [2]
+
+
+async def test_another_source_with_the_same_name_does_not_use_a_restart():
+    async with registry() as bed:
+        first, other = bed.process(), bed.process()
+        first.identity, other.identity = "one cluster", "another cluster"
+        await first.has(pod(1))
+        await first.reconciler.report(is_stopping=True)
+        bed.later(60)
+
+        with pytest.raises(Refused, match="sync_name_taken"):
+            await other.has(pod(2))
+        assert bed.listed() == [1]
+
+
+async def test_why_and_the_metrics_show_a_sync_that_is_stale_and_then_gone():
+    async with registry() as bed:
+        east = bed.process()
+        await east.has(pod(1))
+        east.now = Listing(())
+        east.failed("403 Forbidden")
+        await east.round()
+        assert "403 Forbidden" in (await bed.findings())["sync_stale"]
+        assert "sync_stale" in await bed.findings("not-listed-yet")
+
+        bed.later(30)
+
+        assert "sync_gone" in await bed.findings()
+        metrics = (await bed.api.get("/metrics")).body.decode()
+        assert 'registry_syncs{state="gone"} 1' in metrics
+        assert 'registry_sync_age_seconds{sync="east"} 3' in metrics
+        assert bed.listed() == [1]
+
+
+async def test_why_names_a_pod_that_has_also_registered_under_its_host_name():
+    async with registry() as bed:
+        await bed.process().has(pod(1))
+        await bed.api.register({"name": "shop", "host": "web-1.prod", "port": 80})
+
+        assert "pod prod/web-1" in (await bed.findings())["listed_twice"]
+
+
+async def test_only_a_stopped_sync_is_removed_and_then_all_its_copies_end():
+    async with registry() as bed:
+        east = bed.process()
+        await east.has(*(pod(n, host=f"h{n}") for n in range(600)))
+        assert (await bed.api.request("DELETE", "/syncs/east")).code == "sync_held"
+        await east.reconciler.report(is_stopping=True)
+
+        answer = await bed.api.request("DELETE", "/syncs/east")
+
+        assert (answer.json["removed"], bed.catalog.instances) == (600, 0)
+        assert (await bed.api.get("/syncs")).json == {"syncs": []}
+
+
+async def test_a_token_reaches_only_its_services_and_the_syncs_of_those():
+    async with registry(gate=gate_of("shop", "ops", "guest")) as bed:
+        ours, theirs = bed.process("east", "shop"), bed.process("west", "ops")
+        await ours.has(pod(1), pod(2, name="cafe"))
+        await theirs.has(pod(3, name="cafe"), problems=["secret.yaml is broken"])
+        await theirs.reconciler.report(is_stopping=True)
+
+        with pytest.raises(Refused, match="not_permitted"):
+            await bed.process("west", "shop").has()
+        with pytest.raises(Refused, match="not_permitted"):
+            await ours.target.copies("west")
+        term = bed.catalog.syncs.records["west"].term
+        with pytest.raises(Refused, match="sync_held"):
+            await ours.target.write("west", term, (), list(theirs.reconciler.known))
+        removal = await bed.api.request("DELETE", "/syncs/west", headers=by("shop"))
+
+        assert removal.code == "not_permitted"
+        assert (bed.listed(), bed.listed("cafe")) == ([1], [3])
+        assert "secret" not in str(await bed.findings("cafe", headers=by("guest")))
+
+
+async def test_a_dry_run_writes_nothing():
+    async with registry() as bed:
+        await bed.process().has(pod(1), pod(2))
+        dry = bed.process(is_dry_run=True)
+        dry.now = Listing([pod(2, tags=["new"]), pod(3), pod(4, port=0)])
+        dry.changed()
+
+        await dry.reconciler.read_copies()
+        await dry.reconciler.reconcile()
+
+        assert [one.result for one in dry.changes] == ["changed", "added", "removed"]
+        assert (len(dry.reconciler.problems()), bed.listed()) == (1, [1, 2])
