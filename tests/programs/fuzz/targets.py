@@ -40,6 +40,7 @@ from tests.formats.catalog_samples import FOLDER, HISTORY, SNAPSHOT, path_of
 from tests.programs.fuzz import (
     consul,
     consul_filters,
+    definition_files,
     dns_packets,
     eureka,
     fast_path,
@@ -236,6 +237,7 @@ TARGETS: dict[str, Target] = {
     "consul-agent": Target(consul.AGENT, consul.agent, (RegistryError,)),
     "consul-catalog": Target(consul.CATALOG, consul.catalog, (RegistryError,)),
     "consul-duration": Target(consul.DURATIONS, consul.duration),
+    "definition-files": Target(definition_files.SAMPLES, definition_files.read),
     "eureka": Target(eureka.SAMPLES, eureka.register, (RegistryError,)),
     "eureka-gzip": Target(eureka.PACKED, eureka.register_packed, (RegistryError,)),
     "offer": Target((_OFFER.encode(),), link_wire.decode_offer, (HandshakeFailed,)),

@@ -1,0 +1,271 @@
+"""Reads JSON, YAML and TOML as the values of JSON, and finds the line of a field. Pure.
+
+The parsers of JSON and TOML keep no positions. So to find a line, the text is parsed
+once more with the position of each key appended to that key.
+"""
+
+import datetime
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from functools import cached_property
+from typing import Any
+
+import yaml
+
+from registry.texts.text_files import decode, parse_json, parse_toml
+
+MAX_DEPTH = 32
+# The size of a YAML file with its aliases written out.
+MAX_EXPANDED_CHARS = 8 << 20
+
+# Keys and indexes that lead to a value. The first is the index of the document.
+Place = tuple[str | int, ...]
+
+_STRING = r'"(?:[^"\\\n]|\\.)*+"?'
+# These also match comments and other strings, so that nothing in them counts as a key.
+_JSON_KEY = re.compile(
+    rf"(?P<key>{_STRING})(?=\s*:)|{_STRING}|(?://|#).*|/\*(?s:.*?)(?:\*/|\Z)"
+)
+_TOML_WORD = rf"{_STRING}|'[^'\n]*'|[\w-]++"
+_TOML_KEY = re.compile(
+    r'(?s:"""(?:\\.|.)*?"{3,5}|'
+    r"'''.*?'{3,5})|#.*|"
+    rf"(?P<key>{_TOML_WORD})(?=[ \t]*=)|{_TOML_WORD}"
+)
+_MARKED = re.compile(r"(.*)@([0-9]{1,9})", re.DOTALL)
+_SURROGATE = re.compile("[\ud800-\udfff]")
+_YAML_WORDS = {"": None, "~": None, "null": None, "true": True, "false": False}
+_NUMBER = re.compile(r"-?[0-9]{1,18}(\.[0-9]{1,18})?")
+# About what a value takes in JSON besides its characters.
+_VALUE_CHARS = 8
+
+
+class Mistake(Exception):
+    """What is wrong with one value."""
+
+    def __init__(self, cause: str, *place: str | int) -> None:
+        super().__init__(cause)
+        self.place = place
+
+
+class Text:
+    """The documents of one file. Raises ValueError with the line and the cause."""
+
+    def __init__(self, name: str, content: bytes) -> None:
+        self._format = name.rpartition(".")[2].lower()
+        self._text = text = decode(content)
+        try:
+            parsed = self._parse(text) if text.strip() else []
+            self.documents: list[object] = _plain(parsed, ())
+        except Mistake as mistake:
+            raise ValueError(f"line {self.line(mistake.place)}: {mistake}") from None
+        except ValueError as error:
+            raise ValueError(self._with_line(str(error))) from None
+
+    def line(self, place: Place) -> int:
+        """Return the line of a value; if it is missing, that of the object around."""
+        value: object = self._marked
+        position = 0
+        for step in place:
+            if isinstance(value, list) and isinstance(step, int) and step < len(value):
+                value, at = value[step], 0
+            elif found := [f for f in _fields(value) if letters(f[0]) == letters(step)]:
+                _, at, value = found[0]
+            else:
+                break
+            position = at or next((f[1] for f in _fields(value) if f[1]), position)
+        return self._line_at(position)
+
+    def _line_at(self, position: int) -> int:
+        return self._text.count("\n", 0, position) + 1
+
+    def _parse(self, text: str) -> list[object]:
+        if self._format == "json":
+            return [parse_json(text)]
+        if self._format == "toml":
+            return [parse_toml(text) or None]
+        return _Yaml(text).documents()
+
+    @cached_property
+    def _marked(self) -> list[object]:
+        with suppress(ValueError):
+            if keys := {"json": _JSON_KEY, "toml": _TOML_KEY}.get(self._format):
+                return self._parse(keys.sub(_mark, self._text))
+            return _Yaml(self._text, marks=True).documents()
+        return []
+
+    def _with_line(self, cause: str) -> str:
+        """Add the line where the parsers of JSON and TOML leave it out."""
+        position = None
+        if cause.endswith("(at end of document)"):
+            position = len(self._text.rstrip())
+        elif self._format == "json" and cause.endswith("appears twice"):
+            position = _repeated_key(self._marked)
+        elif cause.endswith("is not a JSON number"):
+            words = re.finditer(rf"{_STRING}|(NaN|Infinity)", self._text)
+            position = next((word.start() for word in words if word[1]), None)
+        return cause if position is None else f"line {self._line_at(position)}: {cause}"
+
+
+def letters(key: str | int) -> str:
+    """Return what all spellings of a key have in common."""
+    return str(key).strip().lower().replace("_", "").replace("-", "")
+
+
+def _mark(found: re.Match[str]) -> str:
+    if not (key := found["key"]):
+        return found[0]
+    quoted = key if key[0] in "\"'" else f'"{key}"'
+    return f"{quoted[:-1]}@{found.end()}{quoted[-1]}"
+
+
+def _fields(marked: object) -> Iterator[tuple[str, int, object]]:
+    """Yield key, position and value. The name of a TOML table has the position 0."""
+    if isinstance(marked, dict):
+        for key, value in marked.items():
+            found = _MARKED.fullmatch(key)
+            yield (found[1], int(found[2]), value) if found else (key, 0, value)
+
+
+def _repeated_key(marked: object) -> int | None:
+    values = [marked]
+    for value in values:
+        values += value if isinstance(value, list) else ()
+        first: dict[str, int] = {}
+        for key, position, inner in _fields(value):
+            if first.setdefault(key, position) != position:
+                return position
+            values.append(inner)
+    return None
+
+
+def _plain(value: object, place: Place) -> Any:
+    """Return a copy that JSON can hold without loss."""
+    if len(place) > MAX_DEPTH:
+        raise Mistake("this is nested too deeply", *place)
+    if isinstance(value, str):
+        if not value.isascii() and _SURROGATE.search(value):
+            raise Mistake(r"a text has half a character (\ud800 to \udfff)", *place)
+        return str(value)
+    if isinstance(value, dict):
+        return {_plain(k, place): _plain(v, (*place, k)) for k, v in value.items()}
+    if isinstance(value, list):
+        return [_plain(item, (*place, index)) for index, item in enumerate(value)]
+    if isinstance(value, datetime.date | datetime.time):
+        return value.isoformat()
+    if isinstance(value, int | float) and not -(2**63) <= value < 2**64:
+        raise Mistake("this number is out of range: write it in quotes", *place)
+    return value
+
+
+class _Yaml:
+    """Builds values from the parser's events.
+
+    PyYAML's own loader reads `1.10` as 1.1, `no` as false and `22:22` as 1342, drops a
+    repeated key, and has no bound for aliases or depth. Here a scalar stays the text
+    that was written, as all fields take numbers in quotes. Only metadata has numbers.
+    """
+
+    def __init__(self, text: str, *, marks: bool = False) -> None:
+        self._text, self._marks = text, marks
+        loader = yaml.CSafeLoader if yaml.__with_libyaml__ else yaml.SafeLoader
+        self._events: Iterator[Any] = yaml.parse(text, loader)
+        # Each value with its size.
+        self._anchors: dict[str, tuple[object, int]] = {}
+        self._size_chars = 0
+
+    def documents(self) -> list[object]:
+        starts = (e for e in self._events if isinstance(e, yaml.DocumentStartEvent))
+        try:
+            return [self._value(next(self._events), 0) for _ in starts]
+        except yaml.MarkedYAMLError as error:
+            line = error.problem_mark.line if error.problem_mark else 0
+            cause = str(error.problem)
+            if re.match(r" *\t", "".join(self._text.split("\n")[line : line + 1])):
+                cause = "a tab; indent with spaces"
+            elif (mark := error.context_mark) and mark.line != line:
+                cause += f", {error.context} from line {mark.line + 1}"
+        except yaml.YAMLError:
+            found = yaml.reader.Reader.NON_PRINTABLE.search(self._text)
+            line = self._text.count("\n", 0, found.start() if found else 0)
+            cause = "a control character; delete it"
+        raise ValueError(f"is not valid YAML: line {line + 1}: {cause}")
+
+    def _value(self, event: Any, depth: int) -> object:
+        if isinstance(event, yaml.AliasEvent):
+            if event.anchor not in self._anchors:
+                raise _wrong(
+                    event, "this alias (*) has no complete anchor (&) above it"
+                )
+            value, size_chars = self._anchors[event.anchor]
+            self._size_chars += size_chars
+            if self._size_chars > MAX_EXPANDED_CHARS:
+                raise _wrong(event, "the aliases (*) make this file too large")
+            return value
+        if depth > MAX_DEPTH:
+            raise _wrong(event, "this is nested too deeply")
+        if event.tag not in (None, "!", "tag:yaml.org,2002:str"):
+            raise _wrong(
+                event, "YAML's tags (!) are not supported: write a plain value"
+            )
+        before_chars = self._size_chars
+        self._size_chars += _VALUE_CHARS
+        if isinstance(event, yaml.ScalarEvent):
+            self._size_chars += len(value := event.value)
+            if not event.style and not event.tag:
+                value = _YAML_WORDS.get(event.value.lower(), _Unquoted(value))
+        elif isinstance(event, yaml.SequenceStartEvent):
+            value = [self._value(item, depth + 1) for item in self._items()]
+        else:
+            value = self._mapping(depth + 1)
+        if event.anchor:
+            self._anchors[event.anchor] = (value, self._size_chars - before_chars)
+        return value
+
+    def _items(self) -> Iterator[Any]:
+        while not isinstance(event := next(self._events), yaml.CollectionEndEvent):
+            yield event
+
+    def _mapping(self, depth: int) -> dict[str, object]:
+        found: dict[str, object] = {}
+        merged: list[Any] = []
+        for event in self._items():
+            if not isinstance(key := getattr(event, "value", None), str):
+                raise _wrong(
+                    event, "a key must be a text; is this a {{ placeholder }}?"
+                )
+            if key in found:
+                raise _wrong(event, f"the key {key[:64]!r} appears twice")
+            self._size_chars += len(key)
+            value = self._value(next(self._events), depth)
+            if key == "<<":
+                others = value if isinstance(value, list) else [value]
+                if not all(isinstance(other, dict) for other in others):
+                    raise _wrong(event, "<< must be followed by mappings")
+                merged += others
+                continue
+            if isinstance(value, dict) and letters(key) == "metadata":
+                value = {name: _as_number(item) for name, item in value.items()}
+            found[f"{key}@{event.end_mark.index}" if self._marks else key] = value
+        for other in merged:
+            found |= {key: value for key, value in other.items() if key not in found}
+        return found
+
+
+class _Unquoted(str):
+    """A YAML scalar that may be a number."""
+
+    __slots__ = ()
+
+
+def _as_number(value: object) -> object:
+    """Return a number only if it is shown as it was written, unlike 1.10 or 007."""
+    if isinstance(value, _Unquoted) and (found := _NUMBER.fullmatch(value)):
+        number = float(value) if found[1] else int(value)
+        return number if str(number) == value else value
+    return value
+
+
+def _wrong(event: Any, cause: str) -> ValueError:
+    return ValueError(f"line {event.start_mark.line + 1}: {cause}")

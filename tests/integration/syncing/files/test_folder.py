@@ -1,0 +1,201 @@
+"""Real files, and a clock that the test moves."""
+
+import asyncio
+import os
+import shutil
+import sys
+import threading
+from contextlib import closing, suppress
+
+import pytest
+
+from registry.commands.syncing.files import folder as rules
+from registry.commands.syncing.files.folder import PATIENCE_S, Folder, Unusable
+from registry.commands.syncing.files.source import FileSource
+from registry.commands.syncing.files.writers import Writers
+
+needs_linux = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
+
+
+def defining(names):
+    return "".join(f"- {{name: {name}, host: a.invalid, port: 1}}\n" for name in names)
+
+
+class Synced:
+    """Keeps copies as the reconciler does. Each service's name is one letter."""
+
+    def __init__(self, path):
+        self.path, self.now_s = path, 0.0
+        self.copies, self.removed, self.problems = {}, set(), []
+        self.start()
+
+    def start(self):
+        self.folder = Folder(str(self.path), "s", "", lambda: self.now_s)
+
+    def write(self, name, services):
+        (self.path / name).parent.mkdir(parents=True, exist_ok=True)
+        (self.path / name).write_text(defining(services) or "[]")
+
+    def after(self, seconds=0.75):
+        for _ in range(int(seconds * 4)):
+            self.now_s += 0.25
+            with suppress(Unusable):
+                if listing := self.folder.look():
+                    copies = {n: o for n, o in self.copies.items() if listing.keeps(o)}
+                    copies |= {one.body["name"]: one.origin for one in listing.wanted}
+                    self.removed |= self.copies.keys() - copies.keys()
+                    self.copies, self.problems = copies, listing.problems
+        return "".join(sorted(self.copies))
+
+
+@pytest.fixture
+def synced(tmp_path):
+    synced = Synced(tmp_path / "services")
+    synced.write("one.yaml", "ab")
+    synced.write("sub/two.yaml", "c")
+    assert synced.after() == "abc"
+    yield synced
+    synced.folder.close()
+
+
+def test_changes_count_within_a_second(synced):
+    synced.write("one.yaml", "ade")
+    assert synced.after() == "acde"
+    (synced.path / "sub/two.yaml").unlink()
+    assert synced.after() == "ade"
+    synced.write("one.yaml", "")
+    assert synced.after() == ""
+    assert synced.folder.look() is synced.folder.look()
+
+
+def test_an_editor_and_a_move_between_files_leave_no_gap(synced):
+    (synced.path / "one.yaml").rename(synced.path / "one.yaml~")
+    synced.after(0.25)
+    synced.write("one.yaml", "a")
+    synced.after(0.25)
+    synced.write("three.yaml", "b")
+
+    assert (synced.after(), synced.removed) == ("abc", set())
+
+
+@pytest.mark.parametrize("content", ["", "- {name: "])
+def test_services_of_a_broken_file_stay_over_a_restart_and_a_rename(synced, content):
+    (synced.path / "one.yaml").write_text(content)
+    synced.folder.close()
+    synced.start()
+    assert synced.after(30) == "abc"
+    (synced.path / "one.yaml").rename(synced.path / "new.yaml")
+    assert synced.after(30) == "abc"
+    synced.write("new.yaml", "a")
+    assert synced.after() == "ac"
+
+
+@needs_linux
+def test_a_file_counts_only_when_its_writer_has_closed_it(synced):
+    with (synced.path / "one.yaml").open("w", buffering=1) as file:
+        file.write(defining("a"))
+        synced.write("sub/two.yaml", "d")
+        assert synced.after() == "abcd"
+        assert synced.after(60) == "abd"
+        assert "one.yaml: is open for writing" in synced.problems[0]
+
+    assert synced.after() == "ad"
+
+
+@needs_linux
+def test_a_writer_is_also_seen_without_the_right_to_a_lease(tmp_path):
+    path = tmp_path / "a.yaml"
+    with closing(Writers()) as writers:
+        writers.watch(str(tmp_path))
+        with path.open("wb", buffering=0) as file:
+            file.write(b"a")
+            assert writers.saw_writer(str(path))
+        assert not writers.saw_writer(str(path))
+
+
+def test_a_file_that_keeps_changing_does_not_block_the_others(synced):
+    synced.write("sub/two.yaml", "d")
+    for count in range(1, 90):
+        synced.write("one.yaml", "a" * count)
+        listed = synced.after(0.25)
+
+    assert listed == "abd"
+
+
+def test_a_missing_or_empty_folder_is_an_error(synced):
+    shutil.rmtree(synced.path)
+    assert synced.after(30) == "abc"
+    synced.path.mkdir()
+    assert synced.after(30) == "abc"
+    with pytest.raises(Unusable, match=r"put a file none.json with \[\] there"):
+        synced.folder.look()
+
+
+@pytest.mark.parametrize("away_s", [0, 200])
+def test_a_folder_that_is_copied_again_slowly_loses_only_what_is_gone(synced, away_s):
+    shutil.rmtree(synced.path)
+    synced.after(away_s)
+    for name, services in (("new.yaml", "d"), ("no.yaml", ""), ("one.yaml", "ab")):
+        synced.write(name, services)
+        assert synced.after(PATIENCE_S - 1) == "abcd"
+
+    assert (synced.after(2), synced.removed) == ("abd", {"c"})
+
+
+def test_a_config_map_is_followed_through_its_links(synced):
+    (synced.path / "map.yaml").symlink_to("..data/map.yaml")
+    for service in "de":
+        synced.write(f"..{service}/map.yaml", service)
+        (synced.path / "..data_tmp").symlink_to(f"..{service}")
+        (synced.path / "..data_tmp").rename(synced.path / "..data")
+        assert (synced.after(), synced.problems) == (f"abc{service}", [])
+
+
+def test_odd_files_are_named_or_ignored_and_remove_nothing(synced):
+    path = synced.path
+    for name in (".a.yaml", "#a.yaml#", "a.yaml.dpkg-old", "x.bak/a.yaml", "a.yamll"):
+        synced.write(name, "x")
+    os.mkfifo(path / "pipe.yaml")
+    (path / "again").symlink_to(".")
+    (path / "loop.yaml").symlink_to("loop.yaml")
+    os.truncate(path / "one.yaml", rules.MAX_FILE_BYTES + 1)
+    shutil.rmtree(path / "sub")
+    (path / "sub").symlink_to("unmounted")
+
+    assert synced.after(30) == "abc"
+    named = [problem.split()[1] for problem in synced.problems]
+    assert named == ["loop.yaml:", "one.yaml:", "pipe.yaml:", "sub:"]
+    assert synced.folder.look().warnings[0].endswith(": a.yamll")
+
+
+async def test_a_hanging_file_system_is_an_error_until_it_answers(synced, monkeypatch):
+    answers, listing = threading.Event(), synced.folder.look()
+    monkeypatch.setattr(Folder, "look", lambda _: answers.wait(60) and listing)
+    source = FileSource(str(synced.path), deadline_s=0.2)
+    following = asyncio.create_task(source.follow())
+
+    await source.news.wait()
+    assert "check its file system" in source.error
+    answers.set()
+    while source.error:
+        source.news.clear()
+        await source.news.wait()
+
+    following.cancel()
+    assert len(source.listing().wanted) == 3
+
+
+def test_machines_differ_but_a_new_pod_or_runner_may_take_over(monkeypatch):
+    def on(machine, path="/a", *, in_container=False, **options):
+        monkeypatch.setattr("socket.gethostname", lambda: machine)
+        where = f"{FileSource.__module__}._is_in_container"
+        monkeypatch.setattr(where, lambda: in_container)
+        return FileSource(path, **options)
+
+    assert (
+        len({on("a").name, on("a", "/a/").name, on("b").name, on("a", "/b/a").name})
+        == 3
+    )
+    assert on("a", name="n").identity != on("b", name="n").identity
+    assert on("a", in_container=True).identity == on("b", in_container=True).identity
+    assert on("a", once=True).identity == ""
