@@ -29,7 +29,7 @@ TOOLS = Path(__file__).parents[1] / "tools"
 TAG = os.environ.get("IMAGE_TAG", "test")
 IMAGE = f"service-registry:{TAG}"
 TOOLS_IMAGE = f"service-registry-tools:{TAG}"
-LABEL = "service-registry.test"
+LABEL = "test.service-registry"
 _MADE = f"{LABEL}.made"
 _MARK = f"--label={LABEL}=image"
 # Longer than any run, of which there are some of an hour.
