@@ -5,6 +5,11 @@
 #
 # HTTP is on ports 8100, 8110 and 8120, open to this machine only (see `ports`). Services with a health check must be on the
 # network `service-registry_clients`, or reachable from it.
+#
+# The profile `sync` lists containers by their labels (docs/sync-docker.md), and `example` adds such a container:
+#
+#   docker compose -f deploy/compose.yaml --profile example up --build --detach --wait
+#   curl http://localhost:8100/services/hello
 name: service-registry
 
 x-replica: &replica
@@ -104,6 +109,34 @@ services:
     volumes:
       - data-c:/data
       - key:/run/secrets/raft:ro
+  # This runs only if you ask for it, since docker's socket gives control of the machine, even when mounted read-only.
+  sync:
+    <<: *replica
+    profiles: [sync, example]
+    command:
+      - sync
+      - docker
+      - --network=${COMPOSE_PROJECT_NAME:-service-registry}_clients
+      - --listen=127.0.0.1:8100 # for the health check
+    # Root owns the socket, while its group differs between machines.
+    user: "0:0"
+    environment:
+      SERVICE_REGISTRY_URL: http://a:8100,http://b:8100,http://c:8100
+    networks: [clients]
+    volumes:
+      - ${SERVICE_REGISTRY_DOCKER_SOCKET:-/var/run/docker.sock}:/var/run/docker.sock:ro
+  # A web server that knows nothing of the registry. It uses our image only to save a download.
+  hello:
+    <<: *replica
+    profiles: [example]
+    labels:
+      service-registry.name: hello
+      service-registry.port: "8000"
+    entrypoint: [python, -m, http.server, "8000"]
+    init: true
+    healthcheck:
+      test: curl --fail --silent --output /dev/null http://127.0.0.1:8000/
+    networks: [clients]
 
 networks:
   clients: {}

@@ -2,7 +2,7 @@
 
 import os
 import subprocess
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -17,14 +17,24 @@ UP_S = 120.0
 class Composed:
     """A compose project that runs."""
 
-    def __init__(self, command: Sequence[str], urls: Mapping[str, str]) -> None:
+    def __init__(self, command: list[str], urls: Mapping[str, str]) -> None:
         # Of each service.
         self.urls = dict(urls)
+        # Shared with ``composed``, whose `down` needs the profiles, too.
         self._command = command
 
     def wait_healthy(self) -> None:
         """Wait until all say so by their own checks."""
         _run(*self._command, "up", "--no-build", "--detach", "--wait")
+
+    def start_profile(self, profile: str) -> None:
+        """Add the services of a profile, and wait until they are healthy."""
+        self._command += ["--profile", profile]
+        self.wait_healthy()
+
+    def services(self) -> set[str]:
+        """Return the services that have a container."""
+        return set(_run(*self._command, "ps", "--all", "--services").split())
 
     def execute(self, service: str, *command: str) -> None:
         """Run a command in a service; it must succeed."""
@@ -72,6 +82,8 @@ def _override(services: Mapping[str, int], taken: Mapping[str, int]) -> str:
 def _run(*command: str) -> str:
     """Run a command that must succeed; return what it printed."""
     settings = {"SERVICE_REGISTRY_IMAGE": engine.IMAGE}
+    if (host := os.environ.get("DOCKER_HOST", "")).startswith("unix://"):
+        settings["SERVICE_REGISTRY_DOCKER_SOCKET"] = host.removeprefix("unix://")
     done = subprocess.run(
         command,
         env=os.environ | settings,

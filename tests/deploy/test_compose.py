@@ -10,7 +10,7 @@ from tests.deploy.compose import composed
 from tests.programs.chaos.beds import container_engine as engine
 from tests.support.pages import TOP, Shell, block_with, replaced
 from tests.support.processes.duties import listed, register, wait_listed
-from tests.support.processes.http import try_ask
+from tests.support.processes.http import instances, try_ask
 from tests.support.processes.ports import LOOPBACK, ReservedPorts
 from tests.support.processes.waiting import wait_until
 
@@ -20,7 +20,10 @@ EARLIER = Path(__file__).parent / "earlier" / "compose.yaml"
 
 
 def test_one_command_starts_three_replicas(tmp_path: Path) -> None:
-    """The README's curl lines work there, and the doctor finds nothing wrong."""
+    """The README's curl lines work there, and the doctor finds nothing wrong.
+
+    The sync runs only with its profile, and then finds a container by its labels.
+    """
     lines = block_with("bash", "curl http://localhost:8100/register")
     replicas = {"a": 8100, "b": 8100, "c": 8100}
     with composed(TOP / "deploy" / "compose.yaml", replicas, tmp_path) as project:
@@ -32,6 +35,12 @@ def test_one_command_starts_three_replicas(tmp_path: Path) -> None:
         (service_id,) = listed(urls["c"], "my-service")
         wait_listed(urls.values(), "my-service", {service_id})
         project.execute("a", "registry", "doctor")
+        assert project.services() == {"key", *replicas}
+
+        project.start_profile("example")
+        wait_until(lambda: bool(listed(urls["a"], "hello")), "the example")
+        (hello,) = instances(urls["a"], "hello")
+        project.execute("a", "curl", "-f", f"http://{hello['host']}:{hello['port']}")
 
     assert said.count(service_id) == 2
     assert '"leader":' in said

@@ -1,0 +1,1 @@
+"""`registry sync docker` against a stand-in for the engine."""
