@@ -32,7 +32,7 @@ from registry.services.client_troubles import CODES
 from registry.texts.enumerations import in_words
 
 WELL = "all is well"
-# The verdict instead of WELL if there are notes about services or clients.
+# The verdict instead of WELL if there are notes about services, clients or syncs.
 CLUSTER_WELL = "the cluster is well"
 FOUND = failures.CommandFailed.exit_code
 ALL_SILENT = (
@@ -43,6 +43,7 @@ ALL_SILENT = (
 NOTES = frozenset(
     {
         *CODES,
+        *syncs.CODES,
         "even_voters",
         "open_http",
         "outdated_name",
@@ -50,8 +51,6 @@ NOTES = frozenset(
         "raft_switch_pending",
         "secrets_in_snapshots",
         "secrets_without_tokens",
-        "sync_problems",
-        "syncs_unknown",
         "upgrade_pending",
     }
 )
@@ -79,7 +78,7 @@ def doctor(context: click.Context, url: str, output: str) -> None:
     gone. It does not look at your backups (`registry snapshot inspect`).
 
     Exit codes: 0 if the cluster is well, 1 if something is wrong or could not be
-    checked, 3 if no replica answers. Unhealthy services do not change the exit code.
+    checked, 3 if no replica answers. Services and syncs do not change the exit code.
     """
     urls = parse_urls(url)
     try:
@@ -118,7 +117,7 @@ def _lines(
     no_leader = "no leader is known" if is_unknown else "there is no leader"
     leader = f"{state.leader} leads" if state.leader else no_leader
     verdict = plain(_verdict(state, findings))
-    beyond = (*CODES, "sync_problems", "syncs_unknown")
+    beyond = (*CODES, *syncs.CODES)
     if verdict == WELL and (services.notes or any(f.code in beyond for f in findings)):
         verdict = CLUSTER_WELL
     lines = [f"{verdict}: {answered} of {total} replicas answer, {leader}"]

@@ -9,6 +9,8 @@ from registry.commands.findings.services import current_urls
 from registry.commands.replicas import ask_pages
 from registry.services.advice import Finding
 
+UNKNOWN = "syncs_unknown"
+CODES = ("sync_gone", "sync_stale", "sync_problems", UNKNOWN)
 # How many findings of one kind are shown.
 MAX_SHOWN = 5
 
@@ -20,7 +22,7 @@ def sync_troubles(state: ClusterState, named: Sequence[str]) -> Iterator[Finding
         syncs = ask_pages(urls, "syncs") if urls else []
     except Unavailable as error:
         reason = error.message.partition("\n")[0]
-        yield Finding("syncs_unknown", f"it is unknown how the syncs are: {reason}")
+        yield Finding(UNKNOWN, f"it is unknown how the syncs are: {reason}")
         return
     except CommandFailed:
         # Older replicas have no syncs. The note on services names a missing right.
