@@ -56,6 +56,7 @@ from registry.routing.outcomes import pending
 from registry.routing.picks import leases
 from registry.routing.policies import rules
 from registry.services import client_troubles, refusals, registration_queue
+from registry.services.syncs import MAX_WITH_METRICS
 from registry.services.watch import MAX_REMEMBERED
 from registry.telemetry import log_writer
 from registry.telemetry.metric_table import METRICS
@@ -145,6 +146,10 @@ BOUNDS = {
     "registrations that one": f"{limits.MAX_CLEARED}, among the "
     f"{limits.MAX_LOOKED_AT_TO_CLEAR:,} oldest there",
     "kept body": f"{limits.MAX_BODY_LENGTH} characters; {limits.MAX_BODIES:,}",
+    "syncs": f"{limits.MAX_SYNCS:,}",
+    "syncs with metrics": f"{MAX_WITH_METRICS}",
+    "problems that the": f"{limits.MAX_SYNC_PROBLEMS}; {limits.MAX_ORIGIN_LENGTH}",
+    "copies in": f"{limits.MAX_COPIES_AT_ONCE}; {limits.MAX_COPIES_BYTES >> 10} KiB",
     "policies of services": f"{limits.MAX_POLICIES:,}",
     "one policy": f"{_size(rules.MAX_POLICY_BYTES)}, {rules.MAX_ROUTES} routes, "
     f"{rules.MAX_FAILOVER} services to fail over to",

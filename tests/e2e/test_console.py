@@ -8,6 +8,7 @@ from tests.support.dev.ports import free_base
 from tests.support.dev.running import dev
 from tests.support.machine.browser import browsing
 from tests.support.processes.http import ask
+from tests.support.processes.sync import sync_process
 
 pytestmark = pytest.mark.browser
 
@@ -29,4 +30,19 @@ async def test_a_drain_in_the_browser_reaches_the_other_replicas(
 
             await page.open(f"{third}/#/services/shop")
             await page.until("document.body.innerText.includes('0 of 1 listed')")
+            assert page.complaints == []
+
+
+async def test_a_copy_shows_its_origin_as_text(cluster, tmp_path: Path) -> None:
+    url, file = cluster["a"].url, tmp_path / "services" / "<b>db.yaml"
+    file.parent.mkdir()
+    file.write_text("{name: db, host: 10.0.0.7, port: 5432, service_id: db-1}")
+    command = ("files", file.parent, "--name", "vms", "--url", url)
+    with sync_process(*command, log=tmp_path / "log") as sync:
+        sync.wait_for_log("Copy added")
+        async with browsing() as page:
+            await page.open(f"{url}/#/services/db")
+            await page.until("document.body.innerText.includes('file <b>db.yaml')")
+            await page.open(f"{url}/#/services/db/db-1")
+            await page.until("document.body.innerText.includes('by the sync vms')")
             assert page.complaints == []

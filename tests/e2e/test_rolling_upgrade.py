@@ -10,6 +10,7 @@ import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from functools import partial
 from itertools import cycle, islice
 from pathlib import Path
 from typing import Any
@@ -100,7 +101,11 @@ def test_upgrade_from_a_released_version_loses_nothing(
                 assert stored_check_of_another_port(urls[0]) == as_released
                 for url in urls if old_schema >= NAMED_CHECKS else ():
                     crowds.wait_as_released(url)
+                report = {"kind": "files", "holder": "vm/1", "ttl_seconds": 0}
+                sync = partial(ask, urls[0], "/syncs/vms", method="PUT", body=report)
+                assert sync()["code"] == "upgrade_pending"
                 finalize(cluster)
+                assert sync()["term"] > 0
                 assert stored_check_of_another_port(urls[0])["lenient"]
                 assert agreed_schema(cluster) == SCHEMA
                 others.register(urls[0])

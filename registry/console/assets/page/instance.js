@@ -72,7 +72,7 @@ function Facts({ told }) {
       <${Known} rows=${[
         ["Id", html`<code>${told.service_id}</code>`],
         ["Client's id", told.client_id && html`<code>${told.client_id}</code>`],
-        ["Comes from", originOf(told)],
+        ["Origin", originOf(told)],
         ["Last seen", !told.sync && html`<${Since} time=${told.last_heartbeat} /> ago`],
         ["Lease", told.sync ? "that of its sync: the instance stays while its source has it" : leaseText(lease, Boolean(check || checks?.some(({ kind }) => kind !== "reported")), checks)],
         ["Check", check ? html`${checkText(check)}<${Body} probe=${probeOf("")} />` : !checks && (told.sync ? "none: its source decides whether it is healthy" : "none: heartbeats only")],
@@ -150,7 +150,7 @@ function Gone({ told, now }) {
         ["Client's id", told.client_id && html`<code>${told.client_id}</code>`],
         ["Why", causeText(told.cause)],
         ["When", html`<${Since} time=${told.at} /> ago`],
-        ["Comes from", originOf(told)],
+        ["Origin", originOf(told)],
         ["Last seen", !told.sync && html`<${Since} time=${told.last_heartbeat} /> ago`],
         ["Registered", html`<${Since} time=${told.registered_at} /> ago`],
         ["At this address now", now && html`<a href=${link(["services", now.service_name, now.service_id])}>${now.service_id}</a>`],

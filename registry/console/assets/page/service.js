@@ -61,7 +61,7 @@ function useHeartbeats(name, count) {
 const EXTRAS = [
   ...LABELS.map((label) => [capitalized(label), (one) => one[label], "6rem"]),
   ["Weight", (one) => String(one.weight), "4rem"],
-  ["From", (one) => one.origin, "minmax(6rem, 1.5fr)"],
+  ["Origin", (one) => one.origin, "minmax(6rem, 1.5fr)"],
 ];
 
 // A screen reader reads a row as one link, without the titles of the columns, so each value brings its own.
