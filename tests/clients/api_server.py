@@ -1,5 +1,6 @@
-"""A real API server of Kubernetes on loopback, without a kubelet or controllers."""
+"""A real API server of Kubernetes on loopback, without a kubelet."""
 
+import json
 import secrets
 import ssl
 from collections.abc import Iterator
@@ -25,7 +26,7 @@ class ApiServer:
     """``http`` sends requests as the administrator, and takes paths."""
 
     def __init__(self, folder: Path, stack: ExitStack) -> None:
-        programs = installed("conda") / "bin"
+        self._programs, self._stack = installed("conda") / "bin", stack
         port, etcd_port, peer_port = (reserved_port() for _ in range(3))
         tls = Authority(folder).issue("api", dns=("localhost",))
         self.url = f"https://localhost:{port}"
@@ -47,13 +48,8 @@ class ApiServer:
             )
         )
 
-        def run(name: str, *options: str) -> Program:
-            program = Program([programs / name, *options], {}, folder / f"{name}.log")
-            stack.callback(program.kill)
-            return program
-
         etcd = f"http://{LOOPBACK}:{etcd_port}"
-        self._etcd = run(
+        self._etcd = self._run(
             "etcd",
             "--data-dir=etcd",
             "--unsafe-no-fsync",
@@ -61,8 +57,7 @@ class ApiServer:
             f"--advertise-client-urls={etcd}",
             f"--listen-peer-urls=http://{LOOPBACK}:{peer_port}",
         )
-        self.program = run(
-            "kube-apiserver",
+        self._options = (
             f"--etcd-servers={etcd}",
             f"--bind-address={LOOPBACK}",
             f"--advertise-address={LOOPBACK}",
@@ -88,7 +83,42 @@ class ApiServer:
                 trust_env=False,
             )
         )
+        self.start()
+
+    def _run(self, name: str, *options: str) -> Program:
+        log = self._folder / f"{name}.log"
+        program = Program([self._programs / name, *options], {}, log)
+        self._stack.callback(program.kill)
+        return program
+
+    def start(self) -> None:
+        """Start the API server, also after ``program.kill()``."""
+        self.program = self._run("kube-apiserver", *self._options)
         wait_until(self._is_ready, "a ready API server")
+
+    def start_controllers(self) -> Program:
+        """Start the controllers that make EndpointSlices and collect garbage."""
+        cluster = {"server": self.url, "certificate-authority": str(self.ca_file)}
+        config = {
+            "clusters": [{"name": "a", "cluster": cluster}],
+            "users": [{"name": "a", "user": {"token": self.admin_token}}],
+            "contexts": [{"name": "a", "context": {"cluster": "a", "user": "a"}}],
+            "current-context": "a",
+        }
+        (self._folder / "kubeconfig").write_text(json.dumps(config))
+        return self._run(
+            "kube-controller-manager",
+            "--kubeconfig=kubeconfig",
+            "--leader-elect=false",
+            "--secure-port=0",
+            "--controllers=endpointslice,garbagecollector",
+        )
+
+    def patch(self, path: str, **fields: object) -> None:
+        """Merge fields into an object; None removes one."""
+        headers = {"Content-Type": "application/merge-patch+json"}
+        reply = self.http.patch(path, json=fields, headers=headers)
+        assert reply.is_success, reply.text
 
     def _is_ready(self) -> bool:
         self._etcd.assert_running()

@@ -12,6 +12,8 @@ from registry.commands.replicas import (
     target_options,
 )
 from registry.commands.syncing.docker.command import docker
+from registry.commands.syncing.files.command import files
+from registry.commands.syncing.kubernetes.command import kubernetes
 from registry.commands.syncing.starting import checked_name
 
 
@@ -56,3 +58,5 @@ def remove(name: str, url: str, output: str) -> None:
 
 
 sync.add_command(docker)
+sync.add_command(files)
+sync.add_command(kubernetes)

@@ -1,0 +1,1 @@
+"""`registry sync kubernetes` without a real API server."""
