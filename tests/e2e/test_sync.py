@@ -30,9 +30,9 @@ def test_a_standby_takes_over_and_the_doctor_names_a_stopped_sync(cluster, tmp_p
         wanted = list(ports)
         wait_until(lambda: [i["port"] for i in instances(url, "db")] == wanted, "db")
 
-    with reserved_port() as port, sync_process(*command, log=tmp_path / "1") as first:
+    with sync_process(*command, log=tmp_path / "1") as first:
         lists(5432)
-        own = f"127.0.0.1:{port}"
+        own = f"127.0.0.1:{reserved_port()}"
         with sync_process(*command, "--listen", own, log=tmp_path / "2") as second:
             second.wait_for_log(STANDS_BY)
             wait_until(lambda: ask(f"http://{own}", "/ready").status == 200, "ready")
