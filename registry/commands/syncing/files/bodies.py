@@ -11,6 +11,7 @@ import orjson
 
 from registry.addresses import is_loopback, is_wildcard
 from registry.fields import invalid, other_words
+from registry.health.probes import PROBES
 from registry.http.reading.known_fields import MAX_SHOWN_CHARS
 from registry.http.warnings import Warn
 from registry.protocols.registrations import check_list, checks, registration
@@ -66,6 +67,8 @@ def checked(sent: Body, machine: str, warn: Warn) -> Body:
             found = _FIELD_IN_WARNING.match(text)
             raise invalid(*found.groups()) if found else invalid("body", text)
     if request.check is not None:
+        if request.check.kind not in PROBES:
+            raise invalid("check.kind", f"must be one of {', '.join(PROBES)}")
         if request.health_endpoint not in ("", request.check.path):
             raise invalid(
                 "health_endpoint", "does not count beside check: use `checks`"

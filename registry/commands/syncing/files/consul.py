@@ -89,6 +89,7 @@ def service(definition: Body, machine: str, warn: Warn) -> RegistrationRequest:
     if (weights := rest.child("Weights")).peek("Warning") not in (None, 1):
         weights.changed("Warning", "is not stored")
     inner, found = checks.definitions(sent), []
+    inner.sort(key=lambda one: one is sent.child("Check"))  # In a file it counts last.
     for number, one in enumerate(inner, 1):
         default_id = checks.ID_PREFIX + read.consul_id + f":{number}" * (len(inner) > 1)
         found.append(_check(one, default_id, machine or read.request.host))

@@ -35,6 +35,7 @@ _TOML_KEY = re.compile(
 )
 _MARKED = re.compile(r"(.*)@([0-9]{1,9})", re.DOTALL)
 _SURROGATE = re.compile("[\ud800-\udfff]")
+_NO_BREAK_SPACE = re.compile(r"(^ *-?|:)\xa0", re.MULTILINE)
 _YAML_WORDS = {"": None, "~": None, "null": None, "true": True, "false": False}
 _NUMBER = re.compile(r"-?[0-9]{1,18}(\.[0-9]{1,18})?")
 # About what a value takes in JSON besides its characters.
@@ -184,6 +185,9 @@ class _Yaml:
             cause = str(error.problem)
             if re.match(r" *\t", "".join(self._text.split("\n")[line : line + 1])):
                 cause = "a tab; indent with spaces"
+            elif odd := _NO_BREAK_SPACE.search(self._text):
+                odd_line = self._text.count("\n", 0, odd.start()) + 1
+                cause += f"; line {odd_line} has a no-break space: type a plain one"
             elif (mark := error.context_mark) and mark.line != line:
                 cause += f", {error.context} from line {mark.line + 1}"
         except yaml.YAMLError:

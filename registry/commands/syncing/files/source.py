@@ -42,9 +42,9 @@ class FileSource(Source):
         readable = f"files-{machine.partition('.')[0]}-{os.path.basename(path)}"
         super().__init__(name or unique_name(readable, machine, path))
         # The identity has only what the rightful successor of this process shares: a
-        # new container has the same path, and the next run of a pipeline has nothing.
+        # new container has the same arguments, and the next run of a pipeline nothing.
         if not once:
-            place = "container" if in_container else machine
+            place = f"container-{host}" if in_container else machine
             self.identity = unique_name(f"{place}{path}", place, path)
         self._advice = []
         if not name and (once or in_container):

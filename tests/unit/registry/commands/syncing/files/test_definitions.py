@@ -107,6 +107,8 @@ def consul(**more):
         ("yaml", "name: a\nhost:\nport: 1", "line 2: host is missing"),
         ("yaml", "name: {{ name }}", "line 1: a key must be a text"),
         ("yaml", "name: !vault a", "line 1: YAML's tags"),
+        ("yaml", "name:\xa0a\nport: 1", "line 1 has a no-break space"),
+        ("yaml", f"{YAML}check:\n  kind: tpc", "line 5: check.kind must be one of"),
         ("yaml", "&a [*a]", "line 1: this alias"),
         pytest.param("yaml", BOMB, "make this file too large", id="aliases"),
         pytest.param("yaml", "[" * 100_000, " nest", id="depth"),
