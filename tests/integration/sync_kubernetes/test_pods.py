@@ -135,7 +135,10 @@ def test_mistake_is_told_and_loses_no_ready_pod_and_keeps_no_ended_one(notes, to
         assert told in joined.reading.problems[0]
         assert joined.listed_name
     assert dict(health(running)) == {A: True, C: False}
-    assert restarted.copies().kept == {origin}
+    if notes.keys() & {"colour", "weight", "tags"}:
+        assert wanted(restarted) == wanted(running)
+    else:
+        assert (wanted(restarted), restarted.copies().kept) == ([], {origin})
 
 
 def test_label_can_be_removed_in_spite_of_a_mistake():

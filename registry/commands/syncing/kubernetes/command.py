@@ -35,7 +35,7 @@ _FILE = click.Path(dir_okay=False, path_type=Path)
     "--write-slices",
     multiple=True,
     metavar="NAMESPACE",
-    help="There, fill Services with the annotation service-registry/from; may be"
+    help="There, fill Services that have the annotation service-registry/from; may be"
     " repeated.",
 )
 @click.option(

@@ -166,6 +166,15 @@ class Exporter:
     async def run(self, target: Target) -> None:
         """Run until cancelled. It may be called again then."""
         tasks: dict[_Export, asyncio.Task[None]] = {}
+        try:
+            await self._supervise(tasks, target)
+        finally:
+            for export in tasks:
+                export.problems = ()
+
+    async def _supervise(
+        self, tasks: dict[_Export, asyncio.Task[None]], target: Target
+    ) -> None:
         async with asyncio.TaskGroup() as group:
             while True:
                 self._news.clear()

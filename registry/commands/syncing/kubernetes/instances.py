@@ -59,6 +59,7 @@ class Instances:
         """Run until cancelled."""
         # Its own choice of replicas, so that a refused stream delays no other request.
         replicas, pause_s = Replicas(target.asker.replicas.urls, random.random), 0.0
+        failures = 0
         while True:
             url, _ = replicas.choose(now_s())
             await asyncio.sleep(pause_s)
@@ -69,9 +70,10 @@ class Instances:
             except (*FAILURES, Garbage, RegistryError) as error:
                 replicas.failed(url, now_s())
                 cause = reason(error, url)
+            failures += 1
             if self.is_current:
-                self.is_current, pause_s = False, MIN_PAUSE_S
-            elif cause:
+                self.is_current, pause_s, failures = False, MIN_PAUSE_S, 0
+            elif cause and failures > len(replicas):
                 self.error = f"cannot follow {self.name} at {url}: {cause}"
                 self._on_change()
 

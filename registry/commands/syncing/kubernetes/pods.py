@@ -5,8 +5,10 @@ The two kinds come by different watches, so either may be ahead.
 1. A terminating pod leaves at once, whatever another slice says of it.
 2. A pod that vanishes without having terminated stays for a moment: the controller
    needs two writes to move it to another slice.
-3. While a Service has a mistake, its last valid settings hold.
-4. If there are none, or a slice lacks the port, ready pods keep the copies they have.
+3. While a Service has a mistake, its last valid settings hold. If this process has seen
+   none, the wrong keys are left out.
+4. If that leaves the name or port in doubt, or a slice lacks the port, ready pods keep
+   the copies that they have.
 """
 
 from collections.abc import Iterator
@@ -74,7 +76,8 @@ class Joined:
         self.service: Service | None = None
         self.slices: dict[str, Slice] = {}
         self.reading = Reading()
-        # The last valid ones.
+        self._last_valid: Settings | None = None
+        # The settings in force.
         self.settings: Settings | None = None
         # Pods that have vanished, each with the time at which it leaves.
         self._vanished: dict[_Pod, float] = {}
@@ -98,7 +101,8 @@ class Joined:
         # Kubernetes fills a Service with a selector, so our slices must go.
         is_taken_over = has_selector and self.settings and self.settings.gets_slices
         if is_taken_over or not self.reading.is_broken:
-            self.settings = self.reading.settings
+            self._last_valid = self.reading.settings
+        self.settings = self._last_valid or self.reading.settings
         self._copies, self._is_current = Copies(), False
 
     def set_slice(self, name: str, new: Slice | None, now_s: float) -> float | None:
@@ -133,7 +137,7 @@ class Joined:
     def _living(self, family: str) -> list[_Pod]:
         """Return the pods. Of two with one address, the later one has precedence."""
         pods = [pod for one in self.slices.values() for pod in _pods_in(one)]
-        pods.sort(key=lambda pod: (pod.is_serving, pod.uid))
+        pods.sort(key=lambda pod: (pod.is_serving, pod.name, pod.uid))
         pods = [*self._vanished, *pods]
         ended = {pod.uid for pod in pods if pod.is_terminating}
         return [pod for pod in pods if pod.family == family and pod.uid not in ended]

@@ -11,7 +11,8 @@ from registry.commands.syncing.kubernetes.objects import LIKE_PREFIX, PREFIX, Se
 from registry.texts.scalars import flag, whole_number
 from registry.texts.spelling import Names
 
-_KEYS = ("sync", "from", "name", "port", "tags", "version", "weight")
+_ESSENTIAL = ("sync", "from", "name", "port")
+_KEYS = (*_ESSENTIAL, "tags", "version", "weight")
 _NAMES = Names(_KEYS, {"enable": "sync", "enabled": "sync", "service-name": "name"})
 _METADATA = "metadata."
 # The Helm chart puts this label on a Service of the replicas.
@@ -30,13 +31,14 @@ class Settings:
     gets_slices: bool
     # Further fields of the registrations.
     fields: Mapping[str, object]
-    metadata: Mapping[str, str]
+    metadata: Mapping[str, object]
 
 
 @dataclass(slots=True)
 class Reading:
     """The result of reading a Service."""
 
+    # After a mistake: the valid ones, unless the name or the port is in doubt.
     settings: Settings | None = None
     # True if it seems to take part, but has a mistake.
     is_broken: bool = False
@@ -63,11 +65,11 @@ def read(service: Service) -> Reading:
             reading.problems.append(f"the label and the annotation {key} differ")
     if "from" in given or flag(given.get("sync", "false")) is not False:
         try:
-            settings = _settings(service, given, reading.warnings)
-            reading.settings = None if reading.problems else settings
+            settings = _settings(service, given, reading)
+            reading.settings = settings if meant.isdisjoint(_ESSENTIAL) else None
         except ValueError as error:
             reading.problems.append(str(error))
-        reading.is_broken = reading.settings is None
+        reading.is_broken = bool(reading.problems)
     elif meant & {"sync", "from"}:
         reading.is_broken = True
     elif given and "sync" not in given:
@@ -75,11 +77,11 @@ def read(service: Service) -> Reading:
     return reading
 
 
-def _settings(service: Service, given: dict[str, str], warnings: list[str]) -> Settings:
+def _settings(service: Service, given: dict[str, str], reading: Reading) -> Settings:
     def wrong(key: str, rule: str) -> ValueError:
         return ValueError(f"{PREFIX}{key} {given[key][:80]!r} {rule}")
 
-    spec, gets_slices = service.spec, "from" in given
+    spec, gets_slices, warnings = service.spec, "from" in given, reading.warnings
     is_synced = flag(given.get("sync", "false"))
     if is_synced is None:
         raise wrong("sync", "must be true or false")
@@ -103,32 +105,44 @@ def _settings(service: Service, given: dict[str, str], warnings: list[str]) -> S
     if len(spec.ports) > 1 and "port" not in given:
         warnings.append(f"its first port, {port}, is used; {PREFIX}port can choose")
 
-    fields: dict[str, object] = {}
-    if tags := given.get("tags"):
+    fields, metadata = dict[str, object](), dict[str, object]()
+    for key in sorted(given.keys() - _ESSENTIAL):
         try:
-            fields["tags"] = _tags(tags)
-        except msgspec.DecodeError:
-            raise wrong("tags", 'must be written as a,b or ["a", "b"]') from None
-    if version := given.get("version"):
-        if len(version) > limits.MAX_LABEL_LENGTH:
-            raise wrong("version", f"is over {limits.MAX_LABEL_LENGTH} characters long")
-        fields["version"] = version
-    if "weight" in given:
-        fields["weight"] = weight = whole_number(given["weight"])
-        if weight is None or not limits.MIN_WEIGHT <= weight <= limits.MAX_WEIGHT:
-            raise wrong("weight", f"must be a whole number, 0 to {limits.MAX_WEIGHT}")
-    metadata = {
-        key.removeprefix(_METADATA): value
-        for key, value in given.items()
-        if key.startswith(_METADATA)
-    }
+            if key.startswith(_METADATA):
+                text = _short(given[key], limits.MAX_METADATA_STRING_LENGTH)
+                metadata[key.removeprefix(_METADATA)] = text
+            elif given[key]:
+                fields[key] = _field(key, given[key])
+        except ValueError as rule:
+            reading.problems.append(str(wrong(key, str(rule))))
     return Settings(name, port, gets_slices, fields, metadata)
 
 
+def _field(key: str, text: str) -> object:
+    """Raises ValueError with the rule that the text breaks."""
+    if key == "version":
+        return _short(text, limits.MAX_LABEL_LENGTH)
+    if key == "tags":
+        return [_short(tag, limits.MAX_TAG_LENGTH) for tag in _tags(text) if tag]
+    weight = whole_number(text)
+    if weight is None or not limits.MIN_WEIGHT <= weight <= limits.MAX_WEIGHT:
+        raise ValueError(f"must be a whole number from 0 to {limits.MAX_WEIGHT}")
+    return weight
+
+
+def _short(text: str, max_chars: int) -> str:
+    if len(text) > max_chars:
+        raise ValueError(f"is longer than {max_chars} characters")
+    return text
+
+
 def _tags(text: str) -> list[str]:
-    if text.startswith(("[", "- ")):
+    if not text.startswith(("[", "- ")):
+        return [tag.strip() for tag in re.split("[,\n]", text)]
+    try:
         return msgspec.json.decode(text, type=list[str])
-    return list(filter(None, map(str.strip, re.split("[,\n]", text))))
+    except msgspec.DecodeError:
+        raise ValueError('must be written as a,b or ["a", "b"]') from None
 
 
 def _port(service: Service, given: str | None) -> str | None:
