@@ -128,6 +128,29 @@ monitoring:
   # The scrape job that the alerts and the dashboard look at. Default: NAMESPACE/NAME.
   job: ""
 
+# Lists the pods of Services with the label service-registry/sync=true: docs/sync-kubernetes.md.
+sync:
+  enabled: null
+  # Your name for this Kubernetes cluster, such as prod. Required.
+  cluster: ""
+  # The sync gets a Role in each, so they must exist. Default: the namespace of the release.
+  namespaces: []
+  # Instead all of them, by a ClusterRole.
+  allNamespaces: false
+  # The namespaces in which it fills Services with the annotation service-registry/from.
+  # That right would let it redirect the traffic of any Service there.
+  writeSlices: []
+  # With tokens: the names under which it may list pods, and the services that it may write to slices.
+  register: ["*"]
+  discover: ["*"]
+  # How long the pods stay listed while no sync runs.
+  ttl: 1h
+  resources:
+    requests: {cpu: 50m, memory: 128Mi}
+    limits: {memory: 256Mi}
+  podLabels: {}
+  podAnnotations: {}
+
 # Snapshots of the catalog, on the volume NAME-backup.
 backup:
   enabled: false

@@ -121,6 +121,12 @@ class Manifests:
                 yield f"{document['kind']}/{document['metadata']['name']}", document
 
     def servers(self) -> Iterator[Pods]:
+        """Yield all objects that run replicas."""
+        for pods in self.workloads():
+            if pods.spec["containers"][0].get("args", [])[:1] != ["sync"]:
+                yield pods
+
+    def workloads(self) -> Iterator[Pods]:
         """Yield all objects that keep pods running."""
         for name, maker in self.of("StatefulSet", "Deployment", "DaemonSet"):
             yield Pods(name, maker, maker["spec"]["template"], self._config_maps())
@@ -132,7 +138,7 @@ class Manifests:
 
     def pods(self) -> Iterator[Pods]:
         """Yield all objects that make pods."""
-        yield from self.servers()
+        yield from self.workloads()
         yield from self.jobs()
 
     def chosen(self, selector: Mapping[str, str]) -> list[Pods]:

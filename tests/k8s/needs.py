@@ -257,7 +257,7 @@ def _calls_the_api_server(manifests: Manifests, pods: Pods) -> bool:
     account = "ServiceAccount", pods.spec.get("serviceAccountName")
     return any(
         (subject["kind"], subject["name"]) == account
-        for _, binding in manifests.of("RoleBinding")
+        for _, binding in manifests.of("RoleBinding", "ClusterRoleBinding")
         for subject in binding["subjects"]
     )
 

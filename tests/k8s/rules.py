@@ -23,13 +23,16 @@ _REFERENCES = {
 
 def names_are_unique(manifests: Manifests) -> Iterator[str]:
     """An object would replace another one with the same name."""
-    names = Counter(f"{d['kind']}/{d['metadata']['name']}" for d in manifests.documents)
-    yield from (f"{name}: twice" for name, count in names.items() if count > 1)
+    names = Counter(
+        (f"{d['kind']}/{d['metadata']['name']}", d["metadata"].get("namespace"))
+        for d in manifests.documents
+    )
+    yield from (f"{name}: twice" for (name, _), count in names.items() if count > 1)
 
 
 def makers_select_their_own_pods(manifests: Manifests) -> Iterator[str]:
     """Kubernetes refuses the others."""
-    for pods in manifests.servers():
+    for pods in manifests.workloads():
         selector = pods.maker["spec"]["selector"]["matchLabels"]
         if not selector.items() <= pods.labels.items():
             yield f"{pods.name}: its selector does not match its own pods"

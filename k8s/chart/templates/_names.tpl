@@ -74,8 +74,26 @@ metadata:
     {{- mergeOverwrite $labels (index (append . dict) 2) | toYaml | nindent 4 }}
 {{- end }}
 
+{{/* The values `sync`. It repeats their defaults, which `--reuse-values` of a release from before the sync lacks. */}}
+{{- define "registry.sync" -}}
+{{- $sync := dict "allNamespaces" false "writeSlices" list "register" (list "*") "discover" (list "*") "ttl" "1h" "podLabels" dict -}}
+{{- $_ := set $sync "resources" (fromYaml "{requests: {cpu: 50m, memory: 128Mi}, limits: {memory: 256Mi}}") -}}
+{{- range $key, $value := .Values.sync -}}
+{{- $_ := set $sync $key $value -}}
+{{- end -}}
+{{- set $sync "namespaces" ($sync.namespaces | default (list .Release.Namespace)) | toYaml -}}
+{{- end }}
+
 {{- define "registry.tokensToml" -}}
+{{- $entries := .Values.tokens.entries | default list -}}
+{{- $sync := include "registry.sync" . | fromYaml -}}
+{{- if $sync.enabled -}}
+{{- $account := printf "%s/%s-sync" .Release.Namespace (include "registry.name" .) -}}
+{{- $entry := dict "name" "chart-sync" "service_account" $account "register" $sync.register -}}
+{{- if $sync.writeSlices }}{{ $entry = merge $entry (dict "discover" $sync.discover "report" list) }}{{ end -}}
+{{- $entries = append $entries $entry -}}
+{{- end -}}
 # From tokens.entries and tokens.issuers of the release's values.
 {{ with .Values.tokens.issuers }}{{ toToml (dict "issuer" .) }}{{ end }}
-{{ with .Values.tokens.entries }}{{ toToml (dict "token" .) }}{{ end }}
+{{ with $entries }}{{ toToml (dict "token" .) }}{{ end }}
 {{- end }}

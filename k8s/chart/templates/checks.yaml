@@ -49,6 +49,22 @@
 {{- end -}}
 {{- end -}}
 
+{{- $sync := include "registry.sync" . | fromYaml -}}
+{{- if $sync.enabled -}}
+{{- if not $sync.cluster -}}
+{{- fail "the sync needs sync.cluster: your name for this Kubernetes cluster, such as prod" -}}
+{{- else if and $sync.allNamespaces .Values.sync.namespaces -}}
+{{- fail "set either sync.namespaces or sync.allNamespaces" -}}
+{{- end -}}
+{{- range $sync.writeSlices -}}
+{{- if not (or $sync.allNamespaces (has . $sync.namespaces)) -}}
+{{- fail (printf "sync.writeSlices has %s: add it to sync.namespaces, too" .) -}}
+{{- end -}}
+{{- end -}}
+{{- else if and $sync.cluster (not (kindIs "bool" $sync.enabled)) -}}
+{{- fail "sync.cluster has no effect: set sync.enabled=true" -}}
+{{- end -}}
+
 {{- $started := sub $replicas .Values.stoppedReplicas -}}
 {{- if lt $started 3 -}}
 {{- fail "stoppedReplicas is only for five replicas: set stoppedReplicas=0" -}}

@@ -56,4 +56,25 @@ spec:
     - ports: {{ toJson $dns }}
     - ports: [{port: 8100}]
       to: [{{ toJson $replicas }}]
+{{- if (.Values.sync).enabled }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+{{ include "registry.metadata" (list . "-sync") }}
+spec:
+  podSelector:
+    matchLabels: {{ merge (dict "app.kubernetes.io/component" "sync") $ownPods.podSelector.matchLabels | toJson }}
+  policyTypes: [Ingress, Egress]
+  ingress:
+    - ports: [{port: status}]
+      {{- with .Values.networkPolicy.clients }}
+      from: {{ toJson . }}
+      {{- end }}
+  egress:
+    - ports: {{ toJson $dns }}
+    - ports: [{port: 8100}]
+      to: [{{ toJson $replicas }}]
+    # The API server; 8443 is that of minikube, 16443 that of MicroK8s.
+    - ports: [{port: 443}, {port: 6443}, {port: 8443}, {port: 16443}]
+{{- end }}
 {{- end }}

@@ -28,7 +28,9 @@ ENTRIES, _ = steps(
     "Services log in with their ServiceAccount", "docs/kubernetes.md", "yaml"
 )
 SECURE = {"secure": True, "backup": ON} | yaml.safe_load(ENTRIES)
+SYNC = ON | {"cluster": "prod"}
 EVERYTHING = SECURE | {
+    "sync": SYNC,
     "replicas": 5,
     "image": {"repository": "images.example:5000/a", "digest": f"sha256:{'0' * 64}"},
     "imagePullSecrets": [{"name": "login"}],
@@ -62,6 +64,7 @@ VALUES = {
     "everything": EVERYTHING,
     "cert-manager": EVERYTHING | {"certManager": ON},
     "own secrets": OWN_SECRETS,
+    "open sync": {"sync": SYNC | {"allNamespaces": True, "writeSlices": ["a", "1"]}},
 }
 
 
@@ -128,6 +131,38 @@ def test_set_up_job_may_read_only_its_secrets_and_change_none():
     assert set(get["resourceNames"]) == made
 
 
+def test_sync_gets_only_the_rights_that_its_values_need():
+    sync = SYNC | {"namespaces": ["a", "b"], "writeSlices": ["b"], "discover": ["db"]}
+    tokens = {"enabled": True, "issuers": [{"audience": "blue"}]}
+    manifests = rendered({"sync": sync, "tokens": tokens})
+    verbs = {
+        role["metadata"].get("namespace"): {
+            v for r in role["rules"] for v in r["verbs"]
+        }
+        for name, role in manifests.of("Role", "ClusterRole")
+        if "-sync" in name
+    }
+    read = {"list", "watch"}
+    assert verbs == {"a": read, "b": read | {"create", "update", "delete"}}
+    text = manifests.find("ConfigMap", f"{NAME}-tokens")["data"]["values.toml"]
+    token_file.read(text)
+    (entry,) = tomllib.loads(text)["token"]
+    assert entry["service_account"] == f"{NAME}/{NAME}-sync"
+    assert (entry["discover"], entry["report"]) == (["db"], [])
+    pods = json.dumps(manifests.find("Deployment", f"{NAME}-sync"))
+    assert '"audience": "blue"' in pods
+    assert "/ready" not in pods, "Helm would wait for `upgrade finalize`"
+
+
+@pytest.mark.parametrize("values", [SECURE, SECURE | {"sync": SYNC}])
+def test_reused_values_from_before_the_sync_get_its_defaults(values, tmp_path):
+    chart = shutil.copytree(CHART, tmp_path / "chart")
+    former = yaml.safe_load((chart / "values.yaml").read_text())
+    del former["sync"]
+    (chart / "values.yaml").write_text(yaml.safe_dump(former))
+    assert rendered(values, chart=chart).documents == rendered(values).documents
+
+
 def test_named_secrets_need_no_set_up_job():
     manifests = rendered(OWN_SECRETS)
     assert not [name for _, name in names_in(manifests) if name.endswith("-setup")]
@@ -152,7 +187,7 @@ def test_replicas_understand_the_entries_and_settings():
     values = EVERYTHING | {"tokens": {"entries": entries}, "settings": settings}
     manifests = rendered(values)
     text = manifests.find("ConfigMap", f"{NAME}-tokens")["data"]["values.toml"]
-    (grant,) = token_file.read(text).grants
+    grant, _ = token_file.read(text).grants
     assert (grant.name, grant.rate_limit.per_second) == ("it's: #1", 1_000_000)
     (pods,) = manifests.servers()
     environment = pods.environment(f"{NAME}-0", NAME)
@@ -212,6 +247,10 @@ def test_copied_files_are_current(copy, source):
             EVERYTHING | {"settings": {"SERVICE_REGISTRY_OPEN_METRICS": False}},
             "no token",
         ),
+        ({"sync": ON}, "needs sync.cluster"),
+        ({"sync": {"cluster": "a"}}, "sync.enabled"),
+        ({"sync": SYNC | {"writeSlices": ["a"]}}, "add it to sync.namespaces"),
+        ({"sync": SYNC | {"namespaces": ["a"], "allNamespaces": True}}, "either"),
         ({"stoppedReplicas": 1}, "only for five"),
         ({"image": {"repository": "a/b:1"}}, "image.tag"),
         (yaml.safe_load(ENTRIES), "tokens.entries has no effect"),

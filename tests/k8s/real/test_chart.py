@@ -134,6 +134,39 @@ def test_pod_registers_only_the_name_of_its_service_account(blue):
         blue.paste("kubectl -n shop exec payments -- registry register orders a 80")
 
 
+def test_sync_lists_a_pod_and_lets_it_call_a_registered_service(blue):
+    page, back = "docs/sync-kubernetes.md", "Call registered services from pods"
+    blue.paste(
+        "kubectl -n shop run web --image=service-registry:0.3.0 --port=8000 --expose"
+        " --command -- python -m http.server 8000"
+    )
+    install, label = steps("Quick start", page)
+    blue.paste(install)
+    blue.paste(steps(back, page)[0])
+    blue.refresh_volumes()
+    blue.paste(label.splitlines()[0])
+    wait_until(lambda: blue.lists("web"), "the pod", deadline_s=VOLUMES_S)
+    assert "kubernetes-prod" in blue.paste(label)
+
+    # The pod's own server stands in for a virtual machine.
+    address = blue.paste("kubectl -n shop get pod web -o jsonpath={.status.podIP}")
+    blue.paste(f"{ANY} registry register Billing_v2 {address} 8000 --ttl 0")
+    blue.paste(f"kubectl apply -f - <<< {shlex.quote(*steps(back, page, 'yaml'))}")
+    code = (
+        "import urllib.request as r; print(r.urlopen('http://billing', None, 3).code)"
+    )
+    call = f'kubectl -n shop exec web -- python -c "{code}" 2>&1 || true'
+    wait_until(lambda: blue.paste(call).strip() == "200", "a call by the name")
+
+    blue.paste("kubectl -n $ns rollout restart deployment/$name-sync")
+    blue.paste("kubectl -n $ns rollout status deployment/$name-sync")
+    assert blue.lists("web")
+    blue.paste("kubectl -n shop delete pod web --wait=false")
+    wait_until(lambda: not blue.lists("web"), "the end of the copy")
+    blue.paste(*steps("Turn it off", page))
+    blue.wait_well()
+
+
 def test_no_request_fails_in_an_upgrade_and_a_rollback(blue, tmp_path, tell):
     """The client logs in as a ServiceAccount, so each new pod needs keys at once."""
     chart = shutil.copytree(K8S / "chart", tmp_path / "chart")
