@@ -50,6 +50,7 @@ SCENARIOS = {
     "watch": Scenario("watch"),
     "dns": Scenario("dns", peers=("coredns",)),
     "eureka": Scenario("eureka"),
+    "sync-kubernetes": Scenario("sync_kubernetes"),
     "protocols": Scenario("protocols"),
     "beside-consul": Scenario("beside_consul", peers=("consul",)),
     "beside-eureka": Scenario("beside_eureka", peers=("eureka",)),
