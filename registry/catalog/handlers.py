@@ -312,7 +312,8 @@ def set_status(state: State, position: int, command: SetStatus) -> Outcome:
 
     What a service reports about itself outranks its check, and replaces the cause that
     the check gave even if the status is the same. But a report is no proof of life:
-    after the lease has expired it is stale.
+    after the lease has expired it is stale. A copy stays unhealthy while its source
+    says so.
     """
     lease = state.leases.get(command.service_id)
     if lease is None:
@@ -324,6 +325,8 @@ def set_status(state: State, position: int, command: SetStatus) -> Outcome:
     is_accepted = is_newest if by_check else not lease.expired
     if registration.generation != command.generation or not is_accepted:
         return Outcome(Code.STALE_GENERATION)
+    if registration.copy is not None and registration.copy.trouble:
+        return Outcome(Code.UNCHANGED)
     is_same = slot.status is status and not _has_new_cause(slot, command)
     is_proof_of_life = by_check and status is Status.HEALTHY
     when = When(position, command.at_ms)

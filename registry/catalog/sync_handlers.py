@@ -21,7 +21,7 @@ def report_sync(state: State, position: int, command: ReportSync) -> Outcome:
         return Outcome(Code.STALE_GENERATION)
     if former is None and len(records) >= state.limits.syncs:
         return Outcome(Code.TOO_MANY_SYNCS)
-    if former is not None and former.term and former.report.holder == report.holder:
+    if former is not None and former.is_held_by(report):
         term, step = former.term, former.step
     records[command.name] = SyncRecord(report, position, command.at_ms, term, step)
     return Outcome(Code.OK, term)

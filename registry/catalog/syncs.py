@@ -8,7 +8,7 @@ all copies of a sync end with the lease of its record, which each report renews.
    is refused, and ends in the command that brings the other registration.
 3. One process writes: the ``holder``. Its commands carry a fence, which is the term in
    which it holds the sync and the number of its request. So a command is void if it
-   comes late, whether from a former holder or from a request that had timed out.
+   comes from a former holder, or after a later request has taken effect.
 """
 
 import zlib
@@ -36,6 +36,12 @@ class SyncRecord(
     term: int
     # The newest request of this term that took effect.
     step: int = 0
+
+    def is_held_by(self, report: SyncReport) -> bool:
+        """True if a report continues the term. The holder's name is no secret."""
+        last = self.report
+        is_same = (last.holder, last.client) == (report.holder, report.client)
+        return is_same and self.term > 0
 
     def admits(self, fence: Fence) -> bool:
         """True if a command comes from the holder, and is not late."""

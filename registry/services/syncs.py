@@ -177,7 +177,9 @@ class SyncWriter:
         # After a refusal, this replica has applied the report that it had missed.
         for _ in range(3):
             record = self.record()
-            if record is not None and record.report.holder != report.holder:
+            if record is not None and (
+                record.report.holder != report.holder or not self._owns(record)
+            ):
                 if not self._may_take_over(record, report):
                     return 0
                 if not self._owns(record):  # It may have further copies by now.
@@ -202,6 +204,8 @@ class SyncWriter:
 
     def _may_take_over(self, record: SyncRecord, new: SyncReport) -> bool:
         old = record.report
+        if new.is_stopping:  # A former holder would replace its successor's lease.
+            return False
         if not record.term:
             return True
         is_other = len({old.identity, new.identity} - {""}) > 1
