@@ -36,6 +36,7 @@ def run(*arguments: str) -> "subprocess.CompletedProcess[str]":
         ("leases", 4),
         ("checks", 4),
         ("instances", 8),
+        ("syncs", 3),
         ("lenient", 4),
         ("moving", 4),
         ("calls", 4),

@@ -12,6 +12,7 @@ DEADLINE_S = 300
 # Mistakes that need a rare seed begin with one that shows them today.
 FIRST = {
     "merges-nothing": 3,
+    "admits-late-writes": 2,
     "hands-out-late": 23,
     "announces-no-panic": 4,
     "forgets-what-it-lost": 2,
@@ -26,6 +27,8 @@ EXPECTED = {
     "hurries-strict-checks": "PROBED TOO SOON",
     "splits-nothing": "is not split",
     "lets-the-newest-speak": "OTHER ADDRESSES",
+    "admits-late-writes": "LATE WRITE",
+    "ends-syncs-by-wall-time": "FALSE EVICTION",
     "proposes-for-the-gone": "refused, but in the log",
     "batches-forget-history": "differ",
     "counts-stalls": "FALSE EVICTION",

@@ -19,14 +19,15 @@ from cluster.raft.history import History
 from cluster.raft.journal import RaftJournal
 from cluster.raft.removal import Removal
 from cluster.raft.rollback import Rollback
-from registry.catalog import handlers, machine, records
-from registry.catalog.commands import Key
+from registry.catalog import handlers, machine, records, sync_handlers
+from registry.catalog.commands import EndSync, Key
 from registry.catalog.history import History as CatalogHistory
 from registry.catalog.policy import BreakerSettings
 from registry.catalog.records import Lease
 from registry.catalog.state import State
 from registry.health.check_writes import CheckRenewals
 from registry.health.leases.clock import LeaseClock
+from registry.health.leases.expiry import LeaseExpiry
 from registry.health.leases.expiry_queue import ExpiryQueue, Term
 from registry.health.running_check import RunningCheck
 from registry.health.second_opinion import SecondOpinion
@@ -37,6 +38,7 @@ from registry.replication.separating import Separating
 from registry.routing.breakers.circuit_breaker import CircuitBreaker
 from registry.routing.outcomes.pending import Bucket, PendingWindow
 from registry.routing.picks.trial_calls import Deal, TrialPermits
+from registry.services.syncs import silence_s
 from registry.services.watch import Watch
 from registry.telemetry.catalog_events import CatalogEventLogger
 from tests.programs.simulation.seeds import Seed, run_seed
@@ -300,12 +302,34 @@ def _lets_the_newest_speak() -> None:
     _replace(records, "_rank", lambda *arguments: (False, *right(*arguments)[1:]))
 
 
+def _admits_late_writes() -> None:
+    """A catalog that fences former holders, but not the holder's earlier requests."""
+    _replace(sync_handlers, "advance", lambda *_: None)
+
+
+def _ends_syncs_by_wall_time() -> None:
+    """A leader that compares its wall clock with the time of a sync's last report."""
+
+    def end_of_sync(self: LeaseExpiry, name: str) -> EndSync | None:
+        last, at_ms = self._catalog.syncs.records.get(name), self._clock.wall_ms()
+        if last and last.term and 0 < last.report.ttl_seconds < silence_s(last, at_ms):
+            return EndSync(
+                name=name, expected=last.position, removes_record=False, at_ms=at_ms
+            )
+        return right(self, name)
+
+    right = LeaseExpiry._end_of_sync
+    _replace(LeaseExpiry, "_end_of_sync", end_of_sync)
+
+
 MISTAKES: dict[str, tuple[Callable[[], None], str]] = {
     "forgets-renewals": (_forgets_renewals, "leases"),
     "forgets-reports": (_forgets_reports, "checks"),
     "hurries-strict-checks": (_hurries_strict_checks, "instances"),
     "splits-nothing": (_splits_nothing, "instances"),
     "lets-the-newest-speak": (_lets_the_newest_speak, "instances"),
+    "admits-late-writes": (_admits_late_writes, "syncs"),
+    "ends-syncs-by-wall-time": (_ends_syncs_by_wall_time, "syncs"),
     "proposes-for-the-gone": (_proposes_for_the_gone, "catalog"),
     "batches-forget-history": (_batches_forget_history, "catalog"),
     "counts-stalls": (_counts_stalls, "leases"),

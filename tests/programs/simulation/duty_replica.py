@@ -5,14 +5,14 @@ to the services and the wall clock are simulated.
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from random import Random
 
 from cluster.config import ClusterConfig
 from cluster.ports import Surroundings
 from cluster.replica import Replica
-from cluster.state_machine import Applied, StateMachine
+from cluster.state_machine import Applied, StateMachine, Withdrawn
 from registry.catalog.outcomes import Code
 from registry.catalog.views import Catalog
 from registry.errors import NotReplicated
@@ -74,6 +74,21 @@ class SignedConsensus(ReplicaConsensus):
         self._judge.on_written(self._replica.status(), applied.index)
         self._judge.on_acknowledged(self._node_id, signed, applied)
         return applied
+
+    async def propose_all(
+        self,
+        commands: Sequence[bytes],
+        withdrawn: Withdrawn,
+        *,
+        deadline_s: float,
+        schema: int = 1,
+    ) -> Applied[list[bytes]]:
+        """Sign each command. The workload ``catalog`` judges the answers to groups."""
+        term = self._replica.status().term
+        signed = [self._lease_judge.sign(self._node_id, term, c) for c in commands]
+        return await super().propose_all(
+            signed, withdrawn, deadline_s=deadline_s, schema=schema
+        )
 
 
 class SimClock:
@@ -152,7 +167,7 @@ class Counting:
         self._judge = judge
         self._node_id = node_id
 
-    def observe_proposal(self, result: str, latency_s: float) -> None:
+    def observe_proposal(self, result: str, latency_s: float, count: int = 1) -> None:
         """The judge hears of it otherwise."""
 
     def observe_check(self, *, kind: str, passed: bool, latency_s: float) -> None:

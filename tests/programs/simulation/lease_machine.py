@@ -1,5 +1,6 @@
 """The catalog of the leases workload: its commands are signed (``LeaseJudge.sign``)."""
 
+from registry.catalog.limits import Limits
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.new_instances import register_new
 from tests.programs.simulation.lease_judge import NONCE_BYTES, LeaseJudge
@@ -9,7 +10,7 @@ class SimLeaseCatalog(CatalogMachine):
     """The catalog, comparable as a whole; tells the judge what is applied."""
 
     def __init__(self, lease_judge: LeaseJudge) -> None:
-        super().__init__()
+        super().__init__(Limits(copies_ended=2))  # So a sync ends in several steps.
         self._lease_judge = lease_judge
 
     def content(self) -> tuple[bytes, ...]:

@@ -235,6 +235,18 @@ def draw_for_instances(
     )
 
 
+def draw_for_syncs(
+    profile: str, random: Random, *, nodes: int | None, seconds: float
+) -> Conditions:
+    """Draw the conditions of one seed with syncs. Few seeds begin in the last release,
+    since a sync can write only after the upgrade.
+    """
+    if random.random() < UPGRADED:
+        return draw_for_instances(profile, random, nodes=nodes, seconds=seconds)
+    drawn = _draw_with_services(profile, random, nodes=nodes, seconds=seconds)
+    return replace(drawn, clients=2, old_schema=LAST_RELEASED)
+
+
 def draw_for_calls(
     profile: str, random: Random, *, nodes: int | None, seconds: float
 ) -> Conditions:

@@ -35,8 +35,10 @@ from tests.programs.simulation.profiles import (
     draw_for_leases,
     draw_for_members,
     draw_for_moving,
+    draw_for_syncs,
 )
 from tests.programs.simulation.services import draw_lenient
+from tests.programs.simulation.sync_clients import SyncWorkload
 from tests.programs.simulation.versions import FIRST
 from tests.programs.simulation.world import Result, World
 from tests.support.simulation.host import MakeReplica, ReplicaPort
@@ -81,6 +83,12 @@ def instance_stage() -> Stage:
     )
 
 
+def sync_stage() -> Stage:
+    """Make the stage of one run with duties, syncs and their copies."""
+    parts = LeaseStage(make_workload=SyncWorkload)
+    return Stage(parts.machine, parts.workload, parts.replica, SCHEMA, draw_for_syncs)
+
+
 def lenient_stage() -> Stage:
     """Make the stage of one run with duties and lenient checks."""
     parts = LeaseStage(make_workload=partial(LeaseWorkload, draw=draw_lenient))
@@ -104,6 +112,7 @@ WORKLOADS: dict[str, Callable[[], Stage]] = {
     "leases": lease_stage,
     "checks": check_stage,
     "instances": instance_stage,
+    "syncs": sync_stage,
     "lenient": lenient_stage,
     "moving": moving_stage,
     "calls": call_stage,

@@ -1,0 +1,132 @@
+"""The judge of syncs: which command may make, change or end which registration.
+
+It compares all registrations before and after each command. It takes holders, fences
+and leases from the commands alone, and not from the catalog's records.
+"""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from registry.catalog.commands import (
+    AnyCommand,
+    Deregister,
+    EndCopies,
+    EndSync,
+    Fence,
+    Register,
+    Renew,
+    ReportSync,
+    SyncReport,
+)
+from registry.catalog.machine import CatalogMachine
+from registry.catalog.outcomes import Code, Outcome
+from registry.catalog.records import key_of
+from registry.model import Registration, Status
+from tests.programs.simulation.judge import Judge
+from tests.programs.simulation.lease_judge import (
+    ROUNDING_S,
+    UNABLE_SLACK_S,
+    Decision,
+    LeaseJudge,
+)
+
+
+@dataclass(slots=True)
+class Holding:
+    """The last report of a sync that has not ended."""
+
+    report: SyncReport
+    # The newest fence that took effect.
+    fence: Fence
+    at_s: float
+    able_s: float
+
+
+class SyncJudge(LeaseJudge):
+    def __init__(self, judge: Judge, now_s: Callable[[], float]) -> None:
+        super().__init__(judge, now_s)
+        # The hosts whose checks fail now.
+        self.failing: set[str] = set()
+        # The syncs that an operator has tried to remove.
+        self.removals: set[str] = set()
+        self._holdings: dict[str, Holding] = {}
+        self._before: dict[str, Registration] = {}
+
+    def _weigh(
+        self,
+        machine: CatalogMachine,
+        command: AnyCommand,
+        outcome: Outcome,
+        decision: Decision,
+    ) -> None:
+        after = {i: lease.registration for i, lease in machine.state.leases.items()}
+        before, self._before = self._before, after
+        violated, sync = self._judge.violated, _sync_of(command)
+        if sync:
+            self._judge.counts[
+                f"sync:{type(command).__name__}:{outcome.code.name}"
+            ] += 1
+            if outcome.code is Code.OK:
+                self._took_effect(sync, command, decision)
+            elif before != after:
+                violated(f"a refused command has changed registrations: {command}")
+        own = {key_of(one) for one in after.values() if one.copy is None}
+        for service_id, old in before.items():
+            if old == after.get(service_id) or not (sync or old.copy):
+                continue
+            if sync and (old.copy is None or old.copy.sync != sync):
+                violated(f"NOT ITS COPY: {command} changes {old}")
+            elif isinstance(command, Register | Renew) and key_of(old) in own:
+                self._judge.counts[f"sync:gave way to {type(command).__name__}"] += 1
+            elif not _names(command, service_id):
+                violated(f"LOST COPY: {command} changes {old}")
+        for one in after.values():
+            if one.copy and key_of(one) in own:
+                violated(f"a copy stands beside a self-registration: {one}")
+            status = machine.catalog.slot_of(one).status
+            if one.copy and one.copy.trouble and status is not Status.UNHEALTHY:
+                violated(f"{command} overrules the source of {one}")
+
+    def _took_effect(self, sync: str, command: AnyCommand, decision: Decision) -> None:
+        held = self._holdings.get(sync)
+        if isinstance(command, ReportSync):
+            report, fence = command.report, (self._last_position, 0)
+            if held and held.report.holder == report.holder:
+                fence = held.fence
+            elif held:
+                self._judge.counts["sync:takeovers"] += 1
+            self._holdings[sync] = Holding(report, fence, self._now_s(), self._able_s)
+        elif isinstance(command, EndSync):
+            self._holdings.pop(sync, None)
+            if held and not (command.removes_record and sync in self.removals):
+                self._demand_lease_over(sync, held, decision)
+        elif held and held.fence[0] == command.fence[0] and held.fence <= command.fence:
+            held.fence = command.fence
+        else:
+            self._judge.violated(f"LATE WRITE: {command} takes effect after {held}")
+
+    def _demand_lease_over(self, sync: str, held: Holding, decision: Decision) -> None:
+        self._judge.counts["sync:expired"] += 1
+        ttl_s = held.report.ttl_seconds or float("inf")
+        passed_s, good_s = decision.at_s - held.at_s, decision.able_s - held.able_s
+        if passed_s < ttl_s - ROUNDING_S or good_s < ttl_s - UNABLE_SLACK_S:
+            self._judge.violated(
+                f"FALSE EVICTION: {decision.node_id} ends {sync} {passed_s:.3f} s "
+                f"after a report, of which {good_s:.3f} s were good for writes; its "
+                f"lease is {ttl_s:g} s"
+            )
+
+
+def _sync_of(command: AnyCommand) -> str:
+    if isinstance(command, ReportSync | EndCopies | EndSync):
+        return command.name
+    return command.copy.sync if isinstance(command, Register) and command.copy else ""
+
+
+def _names(command: AnyCommand, service_id: str) -> bool:
+    """True if a command is meant to replace or end this copy."""
+    if isinstance(command, Register | Deregister):
+        return command.service_id == service_id
+    if isinstance(command, EndCopies):
+        return service_id in command.service_ids
+    return isinstance(command, EndSync)

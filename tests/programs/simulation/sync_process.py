@@ -1,0 +1,156 @@
+"""One process of `registry sync` in virtual time.
+
+It has the real ``Follower`` and ``Reconciler``, and its requests reach the real
+``SyncWriter`` and ``Registrar``. Only the source and HTTP are simulated.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from functools import partial
+from types import SimpleNamespace
+from typing import Any
+
+import msgspec
+
+from registry.client import Unavailable
+from registry.commands.syncing import following, reconciler, source
+from registry.commands.syncing.listing import Listing, Wanted
+from registry.commands.syncing.source import Source
+from registry.commands.syncing.target import Known, Remark, Target
+from registry.errors import SelfRegistered, ServiceIdTaken
+from registry.http.warnings import ignore
+from registry.protocols.native.messages import syncs as messages
+from registry.protocols.registrations.registration import Terms
+from registry.services.discovery import CONSISTENT
+from registry.services.registration import Registrar, Settings
+from registry.services.syncs import SyncWriter
+from tests.programs.simulation.duty_replica import DutyReplica
+
+POLL_S = 0.2
+
+# What a replica does for one request, with its deadline.
+Request = Callable[[DutyReplica, float], Awaitable[object]]
+# Returns the answer of some replica; None if there is none.
+Send = Callable[[Request], Awaitable[object]]
+
+
+def use_clock(now_s: Callable[[], float]) -> None:
+    """Let all processes read virtual time."""
+    for module in (following, reconciler, source):
+        module.time = SimpleNamespace(monotonic=now_s)
+
+
+def writer_at(replica: DutyReplica, sync: str, deadline_s: float) -> SyncWriter:
+    """Return the writer of a client with all rights."""
+    return SyncWriter(
+        replica.context,
+        replica.discovery,
+        sync,
+        client="",
+        covers=lambda _: True,
+        deadline_s=deadline_s,
+    )
+
+
+class SimSource(Source):
+    kind = "files"
+
+    def __init__(self, name: str, truth: dict[int, Wanted]) -> None:
+        super().__init__(name)
+        self.is_away = False
+        self._truth = truth
+        self._seen: list[Wanted] = []
+
+    async def follow(self) -> None:
+        while True:
+            await asyncio.sleep(POLL_S)
+            if self.is_away:
+                self.failed("the source is away")
+            elif self.error or self._seen != list(self._truth.values()):
+                self._seen = list(self._truth.values())
+                self.changed()
+
+    def listing(self) -> Listing:
+        return Listing(self._seen)
+
+
+class SyncProcess(Target):
+    """A process, and its way to the registry. Cancelling ``task`` stops it."""
+
+    def __init__(self, holder: str, source: SimSource, ttl_s: float, send: Send):
+        self.source = source
+        self.is_paused = False
+        self._is_killed = False
+        self._send = send
+        self._step = 0
+        follower = following.Follower(source, self, ttl_s)
+        follower._reconciler._holder = holder  # The real name is random.
+        self.task = asyncio.create_task(follower.run())
+
+    def kill(self) -> None:
+        """End it without a last report."""
+        self._is_killed = True
+        self.task.cancel()
+
+    async def _ask(self, kind: Any, method: str, path: str, body: object = None) -> Any:
+        while self.is_paused and not self._is_killed:
+            await asyncio.sleep(POLL_S)
+        handler = {"PUT": _report, "GET": _copies, "POST": _write}[method]
+        if path.endswith("/preview"):
+            handler = _preview
+        request = partial(handler, self.source.name, msgspec.json.encode(body))
+        if self._is_killed or (answer := await self._send(request)) is None:
+            raise Unavailable("no answer")
+        return msgspec.convert(answer, kind)
+
+
+# The handlers of `protocols/native/endpoints/syncs.py`, without HTTP and rights.
+
+
+async def _report(sync: str, body: bytes, replica: DutyReplica, deadline_s: float):
+    term = await writer_at(replica, sync, deadline_s).report(messages.report(body))
+    checksum = replica.catalog.syncs.checksums.get(sync, 0)
+    return {"term": term, "holder": "", "checksum": checksum}
+
+
+async def _copies(sync: str, _: bytes, replica: DutyReplica, deadline_s: float):
+    await replica.discovery.reach(CONSISTENT, deadline_s=deadline_s)
+    ids = sorted(replica.catalog.syncs.copies_of(sync))
+    found = [
+        Known(r.service_id, r.copy.origin, r.copy.digest, r.name, r.host, r.port)
+        for r in map(replica.catalog.registration, ids)
+    ]
+    return {"copies": found}
+
+
+async def _write(sync: str, body: bytes, replica: DutyReplica, deadline_s: float):
+    fence, items, ids = messages.changes(body)
+    writer = writer_at(replica, sync, deadline_s)
+    await writer.demand_holder(fence)
+    answer = await _put_all(sync, items, fence, replica, deadline_s)
+    if ids:
+        await writer.end_copies(fence, ids)
+    return answer
+
+
+async def _preview(sync: str, body: bytes, replica: DutyReplica, deadline_s: float):
+    return await _put_all(sync, messages.preview(body), None, replica, deadline_s)
+
+
+async def _put_all(sync, items, fence, replica: DutyReplica, deadline_s: float):
+    registrar = Registrar(
+        replica.context,
+        renewer=replica.duties.heartbeats,
+        new_id=str,
+        settings=Settings(ttl_seconds=1.0),  # No copy may get this lease.
+        checks=SimpleNamespace(judge=lambda *_: None),
+    )
+    remarks = []
+    # One by one, so that other commands get between the copies of a request.
+    for item in items:
+        copy = messages.copy_of(item, sync, ignore, "", Terms(registrar.settings))
+        try:
+            await registrar.register_copy(copy, fence, deadline_s=deadline_s)
+        except (SelfRegistered, ServiceIdTaken) as error:
+            remarks.append(Remark(item.service_id, error.code))
+    return {"remarks": remarks}
