@@ -20,7 +20,8 @@ import msgspec
 
 from registry.catalog import limits
 from registry.catalog.syncs import REPORT_EACH_S, checksum_of
-from registry.commands.syncing.source import Listing, Source, Wanted, stored
+from registry.commands.syncing.listing import Listing, Wanted, stored
+from registry.commands.syncing.source import Source
 from registry.commands.syncing.target import (
     Known,
     Remark,

@@ -13,8 +13,9 @@ from registry.client.asking.transport import HttpTransport
 from registry.client.credentials import Authorization
 from registry.commands.answer import NOT_A_REGISTRY
 from registry.commands.replicas import path_of
-from registry.commands.syncing.source import Wanted
+from registry.commands.syncing.listing import Wanted
 from registry.errors import SyncHeld
+from registry.texts import scalars
 
 TIMEOUT_S = 8.0
 _TOO_OLD = "a sync needs replicas of version 0.3.0 or newer"
@@ -30,13 +31,13 @@ class Known(msgspec.Struct, frozen=True, gc=False):
     digest: str
     service_name: str
     host: str
-    port: int | str
+    port: int
 
     @classmethod
     def of(cls, wanted: Wanted) -> "Known":
         """Return what the registry has once it has taken this."""
-        body = {key.lower(): str(value) for key, value in wanted.body.items()}
-        where = (body.get(field, "") for field in ("name", "host", "port"))
+        name, host, port = map(wanted.body.get, ("name", "host", "port"))
+        where = (str(name), str(host), scalars.whole_number(port) or 0)
         return cls(wanted.service_id, wanted.origin, wanted.digest, *where)
 
 

@@ -7,8 +7,9 @@ import pytest
 from registry.catalog.commands import SYNCS, SetStatus
 from registry.client import Refused
 from registry.client.credentials import Authorization
+from registry.commands.syncing.listing import Listing, Wanted
 from registry.commands.syncing.reconciler import Reconciler
-from registry.commands.syncing.source import Listing, Source, Wanted
+from registry.commands.syncing.source import Source
 from registry.commands.syncing.target import Target
 from registry.model import Status
 from registry.protocols.consul.frontend import ConsulFrontend

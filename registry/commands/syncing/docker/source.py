@@ -31,7 +31,8 @@ from registry.commands.syncing.docker.places import (
     machine_of,
     place_of,
 )
-from registry.commands.syncing.source import Listing, Source, Wanted, unique_name
+from registry.commands.syncing.listing import Listing, Wanted, unique_name
+from registry.commands.syncing.source import Source
 
 ROUND_S = 30.0
 RETRY_S = 1.0

@@ -17,7 +17,7 @@ from registry.addresses import canonical_host
 from registry.commands.syncing.files import bodies, consul
 from registry.commands.syncing.files.bodies import Body
 from registry.commands.syncing.files.formats import Mistake, Place, Text, letters
-from registry.commands.syncing.source import Wanted, stored
+from registry.commands.syncing.listing import Wanted, stored
 from registry.errors import InvalidField, InvalidJson
 from registry.fields import kind_of
 from registry.http.warnings import Warn, bounded

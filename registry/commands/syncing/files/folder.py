@@ -28,7 +28,7 @@ from registry.commands.syncing.files.definitions import (
     origin_of,
 )
 from registry.commands.syncing.files.writers import Writers
-from registry.commands.syncing.source import Listing
+from registry.commands.syncing.listing import Listing
 from registry.texts.visible import visible
 
 SETTLE_S = 0.4

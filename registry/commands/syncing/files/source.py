@@ -10,7 +10,8 @@ from contextlib import closing, suppress
 from dataclasses import replace
 
 from registry.commands.syncing.files.folder import Folder, Unusable
-from registry.commands.syncing.source import Listing, Source, unique_name
+from registry.commands.syncing.listing import Listing, unique_name
+from registry.commands.syncing.source import Source
 
 LOOK_EACH_S = 0.1
 LOOK_DEADLINE_S = 30.0

@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from registry.commands.syncing.kubernetes.objects import PREFIX, Service, Slice
 from registry.commands.syncing.kubernetes.settings import Reading, Settings, read
-from registry.commands.syncing.source import Wanted, stored
+from registry.commands.syncing.listing import Wanted, stored
 
 MOVE_S = 0.5
 # The controller waits a second before it replaces a slice that was deleted.

@@ -20,7 +20,7 @@ from registry.commands.syncing.kubernetes.objects import (
     Slice,
 )
 from registry.commands.syncing.kubernetes.settings import Settings
-from registry.commands.syncing.source import unique_name
+from registry.commands.syncing.listing import unique_name
 
 MAX_ENDPOINTS = 100
 # These annotations let the next writer go on without a file. They hold the name of the

@@ -13,7 +13,8 @@ from registry.commands.syncing.kubernetes.objects import PREFIX, Key, Service, S
 from registry.commands.syncing.kubernetes.pods import Joined
 from registry.commands.syncing.kubernetes.settings import Reading
 from registry.commands.syncing.kubernetes.watch import Watch
-from registry.commands.syncing.source import NOT_READ, Listing, Source, Wanted
+from registry.commands.syncing.listing import Listing, Wanted
+from registry.commands.syncing.source import NOT_READ, Source
 from registry.commands.syncing.target import Target
 
 ALL = ""

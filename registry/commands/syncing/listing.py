@@ -1,0 +1,79 @@
+"""What a source wants listed. Pure."""
+
+import hashlib
+import re
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Self
+
+import msgspec
+
+from registry.catalog import limits
+from registry.texts.visible import visible
+
+_DIGEST_CHARS = 12
+_NOT_IN_IDS = re.compile(r"^[^A-Za-z0-9_]+|[^A-Za-z0-9._-]+")
+
+
+class Wanted(msgspec.Struct, frozen=True, gc=False):
+    """One instance that a source wants listed."""
+
+    service_id: str
+    # Where it comes from, for people: "pod shop/web-0 of Service web".
+    origin: str
+    # The body of ``POST /register``.
+    body: Mapping[str, object]
+    # Why it must not be called now; empty: it is healthy, or its checks decide.
+    trouble: str
+    # Changes with each of the fields above.
+    digest: str
+
+    @classmethod
+    def of(
+        cls,
+        sync: str,
+        key: Sequence[str],
+        origin: str,
+        body: Mapping[str, object],
+        trouble: str = "",
+    ) -> Self:
+        """``key`` is unique within the sync, and the same after a restart.
+
+        Unless the body has a ``service_id``, the id is the key's first part and a hash.
+        """
+        origin, trouble = stored(origin), stored(trouble)
+        service_id = str(body.get("service_id") or unique_name(key[0], sync, *key))
+        return cls(service_id, origin, body, trouble, _digest(origin, body, trouble))
+
+
+def unique_name(readable: str, *parts: str) -> str:
+    """Return a valid id or name of a sync, which differs if the ``parts`` do."""
+    room = limits.MAX_SERVICE_ID_LENGTH - _DIGEST_CHARS - 1
+    beginning = _NOT_IN_IDS.sub("-", readable).strip("-")[:room]
+    return f"{beginning}-{_digest(*map(visible, parts))}".lstrip("-")
+
+
+def stored(text: str) -> str:
+    """Return an origin as the registry keeps it. Different ones stay different."""
+    text, room = visible(text), limits.MAX_ORIGIN_LENGTH
+    if len(text) <= room:
+        return text
+    return f"{text[: room - _DIGEST_CHARS - 1]}…{_digest(text)}"
+
+
+def _digest(*parts: object) -> str:
+    encoded = msgspec.json.encode(parts, order="sorted")
+    return hashlib.sha256(encoded).hexdigest()[:_DIGEST_CHARS]
+
+
+@dataclass(frozen=True, slots=True)
+class Listing:
+    """All that a source has. Copies that are missing here end, unless it keeps them."""
+
+    wanted: Sequence[Wanted]
+    # What a person should mend, each with its place and cause.
+    problems: Sequence[str] = ()
+    # True for a ``stored`` origin whose state is unknown, such as a broken file.
+    keeps: Callable[[str], bool] = lambda _origin: False
+    # Remarks for the log, such as a field that has no effect.
+    warnings: Sequence[str] = ()
