@@ -21,6 +21,8 @@ from registry.catalog.records import key_of
 from registry.model import Registration, ServiceId
 
 REPORT_EACH_S = 5.0
+# A standby takes over from a holder that was silent, or without its source, so long.
+TAKE_OVER_S = 3 * REPORT_EACH_S
 
 
 class SyncRecord(

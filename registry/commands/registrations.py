@@ -168,7 +168,10 @@ def deregister(service_id: str, url: str, output: str, *, every: bool) -> None:
     done = act(service_id, end, partial(targets.registrations_at, urls), every=every)
     left = left_of(urls, (target for target, _ in done))
     _show_done(done, "deregistered", left, as_list=every, output=output)
-    left.warn(_register_again(left.lost[0]) if left.lost else "")
+    advice = _register_again(left.lost[0]) if left.lost else ""
+    # The registry warns only of a copy, which must not be registered by hand.
+    is_copy = any(answer.texts("warnings") for _, answer in done)
+    left.warn("its sync brings it back" if is_copy else advice)
 
 
 def _has_ended(urls: list[str], service_id: str) -> bool:

@@ -366,6 +366,8 @@ ADVICE = {
     "sync_problems": "`registry sync list` names the problems; mend them at the source",
     "unhealthy_at_source": "look at it there; it is listed again as soon as its source"
     " finds it healthy",
+    "no_copy_left": "a sync has listed it: see that its source has it, and that the"
+    " sync runs. After `--once`, run that again",
     "listed_twice": "let it register under its IP address, so that the copy gives way,"
     " or take it out of the sync",
     # A refused request, by the code of the error. Others: `CORRECT_THE_REQUEST`.

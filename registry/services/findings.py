@@ -137,7 +137,9 @@ def findings_of(known: Explanation, settings: CheckSettings) -> Iterator[Finding
         text = f"nothing is known as {known.query}"
         yield Finding("unknown", text, meant or ADVICE["unknown"])
     elif not known.total and not known.machines:
-        yield finding("none_left", f"{known.query}: no instance is registered now")
+        advice = ADVICE["no_copy_left" if known.copies else "none_left"]
+        text = f"{known.query}: no instance is registered now"
+        yield Finding("none_left", text, advice)
     elif known.total and not known.healthy:
         yield Finding("none_healthy", f"{known.healthy} of {known.total} healthy")
     yield from findings_about(known.client_troubles)

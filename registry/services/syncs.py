@@ -20,7 +20,7 @@ from registry.catalog.commands import (
     SyncReport,
 )
 from registry.catalog.outcomes import Code, Outcome
-from registry.catalog.syncs import REPORT_EACH_S, SyncRecord
+from registry.catalog.syncs import REPORT_EACH_S, TAKE_OVER_S, SyncRecord
 from registry.catalog.views import Catalog
 from registry.errors import (
     NotPermitted,
@@ -35,9 +35,7 @@ from registry.services.advice import Finding, finding
 from registry.services.discovery import CONSISTENT, Discovery
 from registry.services.findings import time_of
 
-# A standby takes over from a holder that was silent, or without its source, so long.
-TAKE_OVER_S = 3 * REPORT_EACH_S
-# A sync counts as gone if no standby has done that, either.
+# A sync counts as gone if no standby has taken over, either.
 GONE_S = TAKE_OVER_S + REPORT_EACH_S
 # Another source with the same name waits longer than any restart of the holder takes.
 OTHER_SOURCE_S = 300.0
@@ -80,8 +78,19 @@ def state_of(record: SyncRecord, now_ms: int) -> SyncState:
     return SyncState.STALE if report.source_error else SyncState.CURRENT
 
 
+def has_trouble(record: SyncRecord, now_ms: int) -> bool:
+    """True if something of a sync's source may be missing, or outdated."""
+    is_well = state_of(record, now_ms) in (SyncState.CURRENT, SyncState.APPLIED)
+    return not is_well or bool(record.report.problems)
+
+
 def sync_findings(
-    catalog: Catalog, name: str, now_ms: int, *, has_details: bool = True
+    catalog: Catalog,
+    name: str,
+    now_ms: int,
+    *,
+    has_details: bool = True,
+    concerns: Callable[[str], bool] = lambda _problem: True,
 ) -> Iterator[Finding]:
     """Say what is wrong with a sync. The details may tell of any of its services."""
     if (record := catalog.syncs.records.get(name)) is None:
@@ -107,9 +116,9 @@ def sync_findings(
         )
         text += f": {report.source_error}" if has_details else ""
         yield finding("sync_stale", text, holder=report.holder)
-    if report.problems and has_details:
+    if has_details and (problem := next(filter(concerns, report.problems), "")):
         more = report.problem_count - 1
-        text = f"the sync {name} cannot list everything: {report.problems[0]}"
+        text = f"the sync {name} cannot list everything: {problem}"
         yield finding("sync_problems", text + (f" (and {more} more)" * (more > 0)))
 
 
@@ -117,10 +126,9 @@ def sync_metrics(catalog: Catalog, now_ms: int) -> dict[str, dict[str, float]]:
     """Return the numbers of each metric by the value of its label."""
     records = catalog.syncs.records
     states = {name: state_of(record, now_ms) for name, record in records.items()}
-    counts, well = Counter(states.values()), (SyncState.CURRENT, SyncState.APPLIED)
-    names = sorted(
-        records, key=lambda n: (states[n] in well, not records[n].report.problems)
-    )[:MAX_WITH_METRICS]
+    counts = Counter(states.values())
+    names = sorted(records, key=lambda name: not has_trouble(records[name], now_ms))
+    del names[MAX_WITH_METRICS:]
     followed = (name for name in names if states[name] is not SyncState.APPLIED)
     return {
         "registry_syncs": {state.value: counts[state] for state in SyncState},
@@ -159,10 +167,11 @@ class SyncWriter:
             return record
         ids = self._catalog.syncs.copies_of(self._name)
         copies = filter(None, map(self._catalog.registration, ids))
-        if not all(self._covers(copy.name) for copy in copies):
+        # Without copies, nothing shows which services a sync is for.
+        if (record.term and not ids) or not all(self._covers(c.name) for c in copies):
             raise NotPermitted(
-                f"the sync {self._name} belongs to another client, and has services"
-                " that you may not register: give your sync another name"
+                f"the sync {self._name} belongs to another client: choose another name,"
+                " or let an administrator run `registry sync remove`"
             )
         return record
 
@@ -185,10 +194,11 @@ class SyncWriter:
                 if not self._owns(record):  # It may have further copies by now.
                     await self._catch_up()
                     self.record()
-            identity = report.identity or (record.report.identity if record else "")
+            elif record is not None and record.term and record.report.source_error:
+                self._demand_same_source(record, report)  # It may know only now.
             command = ReportSync(
                 name=self._name,
-                report=replace(report, identity=identity, client=self._client),
+                report=self._to_store(record, report),
                 expected=record.position if record else 0,
                 at_ms=self._context.clock.wall_ms(),
             )
@@ -202,12 +212,27 @@ class SyncWriter:
                 return outcome.generation
         return 0
 
-    def _may_take_over(self, record: SyncRecord, new: SyncReport) -> bool:
+    def _to_store(self, record: SyncRecord | None, report: SyncReport) -> SyncReport:
+        """A process without a list may be a typing error, so it only renews."""
+        report = replace(report, client=self._client)
+        if not report.source_error:
+            return report
+        if record is None or not record.term:
+            return replace(report, identity="")
         old = record.report
+        return replace(report, identity=old.identity, ttl_seconds=old.ttl_seconds)
+
+    def _may_take_over(self, record: SyncRecord, new: SyncReport) -> bool:
         if new.is_stopping:  # A former holder would replace its successor's lease.
             return False
         if not record.term:
             return True
+        self._demand_same_source(record, new)
+        is_better = record.report.source_age_s >= TAKE_OVER_S and not new.source_error
+        return is_better or not self._is_held(record)
+
+    def _demand_same_source(self, record: SyncRecord, new: SyncReport) -> None:
+        old = record.report
         is_other = len({old.identity, new.identity} - {""}) > 1
         if old.kind != new.kind or (
             is_other and self._distance_s(record) < OTHER_SOURCE_S
@@ -217,10 +242,6 @@ class SyncWriter:
                 f" {old.holder}), whose copies this one would end: choose another"
                 f" name, or stop that one and run `registry sync remove {self._name}`"
             )
-        if old.identity and not new.identity and new.source_error:
-            return False  # It has yet to learn which source it has.
-        is_better = old.source_age_s >= TAKE_OVER_S and not new.source_error
-        return is_better or not self._is_held(record)
 
     def _distance_s(self, record: SyncRecord) -> float:
         # A report from a clock that was ahead must not hold the sync for longer.
@@ -260,8 +281,8 @@ class SyncWriter:
         while (record := self.record()) is not None:
             if self._is_held(record):
                 raise SyncHeld(
-                    f"the sync {self._name} still runs, as {record.report.holder}, and"
-                    " would write its copies again: stop it first"
+                    f"the sync {self._name} seems to run, as {record.report.holder}:"
+                    f" stop it first. If it was killed, wait {TAKE_OVER_S:g} s"
                 )
             command = EndSync(
                 name=self._name,

@@ -7,7 +7,7 @@ one moment, except for the ids of clients and similar names, which take a search
 
 import heapq
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from itertools import chain, islice
 from typing import NamedTuple
 
@@ -21,6 +21,7 @@ from registry.catalog.tombstones import Gone
 from registry.errors import NotPermitted
 from registry.health.plan import CheckSettings, Plan, plans_of
 from registry.model import (
+    Copy,
     Drain,
     Instance,
     Registration,
@@ -35,7 +36,7 @@ from registry.services.findings import Explanation, findings_of, is_well
 from registry.services.machines import Machine, Sees, machine_named, machines_known_as
 from registry.services.nearest import nearest_names
 from registry.services.refusals import Refusal, Refusals, Sent, Warned
-from registry.services.syncs import sync_findings
+from registry.services.syncs import has_trouble, sync_findings
 
 MAX_INSTANCES = 50
 # Services at one address or host, to search their histories.
@@ -52,6 +53,7 @@ MAX_NAMESAKES = 10_000
 
 # What ``cause_texts.replaced`` returns. A long one is cut, perhaps within the name.
 _REPLACED = re.compile(r"replaced: (\S+) belongs to (\S+)( now)?")
+_WORDS = re.compile(r"[\w.~-]+")
 _HOST_IN_ORIGIN = re.compile(r"(?:pod [^/ ]+/|container )([\w.-]+)")
 
 
@@ -157,11 +159,9 @@ class Why:
         shared = self._shared(listed, sees)
         holders = filter(None, map(self.catalog.last_holder, named))
         copies = {r.service_id: r.copy for r in holders if r.copy and sees(r.name)}
-        # The problem of any sync may be the reason why nothing is listed.
-        syncs = [c.sync for c in copies.values()]
-        syncs += self.catalog.syncs.records if not found and sees("") else ()
         of_syncs = chain(
-            self._of_syncs(syncs, sees), _listed_twice(found if copies else ())
+            self._of_syncs(query, copies.values(), sees, is_missing=not found),
+            _listed_twice(found if copies else ()),
         )
         explanation = Explanation(
             copies=copies,
@@ -258,11 +258,16 @@ class Why:
             found += [
                 r.service_id
                 for r in part
-                if r is not None and query in self._known_ids(r) and sees(r.name)
+                if r is not None and self._is_known_as(r, query) and sees(r.name)
             ]
             if len(found) >= MAX_NAMESAKES:
                 break
         return found
+
+    def _is_known_as(self, r: Registration, query: str) -> bool:
+        if r.copy is not None:  # Its id is the name of a pod or container, and a hash.
+            return r.service_id.rpartition("-")[0] == query
+        return query in self._known_ids(r)
 
     def _machines(
         self, named: Sequence[Machine], instances: Iterable[Instance], sees: Sees
@@ -277,10 +282,32 @@ class Why:
                     machines[name.lower()] = machine_named(self.catalog, name, sees)
         return tuple(machines.values())
 
-    def _of_syncs(self, names: Iterable[str], sees: Sees) -> Iterator[Finding]:
-        now_ms = self._clock.wall_ms()
-        for name in dict.fromkeys(names):
-            yield from sync_findings(self.catalog, name, now_ms, has_details=sees(""))
+    def _of_syncs(
+        self, query: str, copies: Collection[Copy], sees: Sees, *, is_missing: bool
+    ) -> Iterator[Finding]:
+        """Any sync may be the reason why something is missing."""
+        names = dict.fromkeys(copy.sync for copy in copies)
+        records, now_ms = self.catalog.syncs.records, self._clock.wall_ms()
+        origins = tuple({copy.origin for copy in copies})
+
+        def concerns(problem: str) -> bool:
+            return problem.startswith(origins) or query in _WORDS.findall(problem)
+
+        others = 0
+        for name in names | (dict.fromkeys(records) if is_missing and sees("") else {}):
+            if (record := records.get(name)) is None:
+                continue
+            if name in names or any(
+                query in one and concerns(one) for one in record.report.problems
+            ):
+                yield from sync_findings(
+                    self.catalog, name, now_ms, has_details=sees(""), concerns=concerns
+                )
+            else:
+                others += has_trouble(record, now_ms)
+        if others:
+            text = f"if a sync should list it: {others} of {len(records)} have trouble"
+            yield Finding("sync_problems", text, "`registry sync list`")
 
     def _unresolved(self, instances: Iterable[Instance]) -> Iterator[tuple[str, str]]:
         for host in dict.fromkeys(each.registration.host for each in instances):

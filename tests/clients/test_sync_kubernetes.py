@@ -1,7 +1,7 @@
 """`registry sync kubernetes` between a real API server and a real replica.
 
 The numbered pitfalls are failures of other products' syncs. Further ones are in
-tests/integration/sync_kubernetes/.
+tests/integration/syncing/kubernetes/.
 """
 
 import shutil

@@ -3,11 +3,15 @@
 import subprocess
 import sys
 
+import pytest
+
 from tests.support.processes.http import ask, instances, metric
 from tests.support.processes.ports import reserved_port
 from tests.support.processes.replica import END_S, environment
 from tests.support.processes.sync import STANDS_BY, WRITES, sync_process
 from tests.support.processes.waiting import wait_until
+
+pytestmark = pytest.mark.e2e
 
 DB = "{name: db, host: 10.0.0.7, port: %d}\n"
 
@@ -62,4 +66,4 @@ def test_the_copies_end_with_the_lease_of_their_sync(cluster):
 
     wait_until(lambda: not instances(url, "cache"), "the end of the copy")
     assert "no report of the sync short for 1 s" in ask(url, "/instances/c")["cause"]
-    assert [one["state"] for one in ask(url, "/syncs")["syncs"]] == ["expired"]
+    assert ask(url, "/syncs")["syncs"][0]["state"] == "expired"

@@ -79,6 +79,9 @@ class Follower:
                 with suppress(RegistryError, TimeoutError):
                     async with asyncio.timeout(LAST_REPORT_S):
                         await self._reconciler.report(is_stopping=True)
+                log.info(
+                    "Stopped; the copies stay until their lease ends", sync=source.name
+                )
 
     async def _round(self, group: asyncio.TaskGroup) -> bool:
         """Return False if this process cannot write now."""
@@ -167,8 +170,3 @@ async def follow(
             asyncio.get_running_loop().add_signal_handler(number, running.cancel)
         with suppress(asyncio.CancelledError):
             await running
-    log.info(
-        "Stopped. The copies stay until their lease ends, or `registry sync remove`",
-        sync=source.name,
-        lease_seconds=ttl_s,
-    )

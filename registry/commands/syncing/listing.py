@@ -77,3 +77,5 @@ class Listing:
     keeps: Callable[[str], bool] = lambda _origin: False
     # Remarks for the log, such as a field that has no effect.
     warnings: Sequence[str] = ()
+    # The owner of an origin. No other owner joins a service while its copies are kept.
+    owner_of: Callable[[str], str] = lambda _origin: ""

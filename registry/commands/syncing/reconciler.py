@@ -2,13 +2,14 @@
 
 1. It writes only while the source has a complete, current list.
 2. New copies are written before old ones end, so that a move leaves no gap.
-3. If the registry refuses a copy, the former copies of its origin stay, unless the
-   source finds that origin unhealthy.
+3. If the registry refuses a copy, those that it may have replaced stay, unless the
+   source finds it unhealthy.
 4. It keeps no file. Each report is answered with a checksum of the copies, and it reads
    them again if that is not the expected one. So it notices a restore, a copy that was
    deregistered, and a write with an unknown outcome.
 """
 
+import os
 import secrets
 import socket
 import time
@@ -29,7 +30,11 @@ from registry.commands.syncing.target import (
     batches,
     is_too_large,
 )
-from registry.errors import BodyTooLarge, SelfRegistered
+from registry.errors import BodyTooLarge, CatalogFull, SelfRegistered
+
+# How many refused copies are tried again with each report.
+MAX_RETRIED = 500
+_FULL = frozenset(kind.code for kind in CatalogFull.__subclasses__())
 
 Result = Literal["added", "changed", "removed", "self_registered"]
 
@@ -60,8 +65,11 @@ class Reconciler:
         self._tell = tell
         self._ttl_s = ttl_s
         self._is_dry_run = is_dry_run
-        self._holder = f"{socket.gethostname()[:64]}/{secrets.token_hex(4)}"
+        process = f"{socket.gethostname()[:64]} pid {os.getpid()}"
+        self._holder = f"{process} #{secrets.token_hex(4)}"
         self._term = 0
+        # True until the registry has accepted a report with the source's identity.
+        self._must_report = not is_dry_run
         self._refused: dict[str, tuple[Wanted, Remark]] = {}
         self._duplicates: list[str] = []
         self.listing = Listing(())
@@ -92,7 +100,7 @@ class Reconciler:
             "stopping": is_stopping,
         }
         held = await self._target.report(source.name, report)
-        self._term = held.term
+        self._term, self._must_report = held.term, bool(report["source_error"])
         expected = sum(checksum_of(i, one.digest) for i, one in self.known.items())
         if held.checksum != expected and not is_stopping:
             await self.read_copies()
@@ -105,8 +113,7 @@ class Reconciler:
     async def retry_refused(self) -> None:
         """Ask whether some refused copies would be taken now. This writes nothing."""
         sendable = (w for w, r in self._refused.values() if r.code != BodyTooLarge.code)
-        oldest = list(islice(sendable, limits.MAX_COPIES_AT_ONCE))
-        for batch in islice(batches(oldest), 1):
+        for batch in batches(list(islice(sendable, MAX_RETRIED))):
             remarks = await self._target.preview(self._source.name, batch)
             refusals = {one.service_id: one for one in remarks if one.code}
             for wanted in batch:
@@ -116,10 +123,12 @@ class Reconciler:
 
     async def reconcile(self) -> None:
         """Write the difference between the source's list and the copies."""
+        if self._must_report and not self._source.error:
+            await self.report()
         if self._source.error:
             return
         self.listing = listing = self._source.listing()
-        wanted = self._by_id(listing.wanted)
+        wanted = self._without_rivals(self._by_id(listing.wanted), listing)
         self._refused = {
             service_id: refusal
             for service_id, refusal in self._refused.items()
@@ -158,17 +167,39 @@ class Reconciler:
             )
         return found
 
-    def _ended(self, wanted: dict[str, Wanted], listing: Listing) -> list[Known]:
-        undecided = {
-            one.origin
-            for one, remark in self._refused.values()
-            if remark.code != SelfRegistered.code and not one.trouble
+    def _without_rivals(
+        self, wanted: dict[str, Wanted], listing: Listing
+    ) -> dict[str, Wanted]:
+        """Leave out what would take the id or the service of a kept copy."""
+        kept = {
+            service_id: known
+            for service_id, known in self.known.items()
+            if (one := wanted.get(service_id)) is None or one.origin != known.origin
+            if listing.keeps(known.origin)
         }
+        if not kept:
+            return wanted
+        owners = {k.service_name: listing.owner_of(k.origin) for k in kept.values()}
+        return {
+            service_id: one
+            for service_id, one in wanted.items()
+            if service_id not in kept
+            if service_id in self.known
+            or owners.get(str(one.body["name"])) in (None, listing.owner_of(one.origin))
+        }
+
+    def _ended(self, wanted: dict[str, Wanted], listing: Listing) -> list[Known]:
+        undecided: set[object] = set()
+        for one, remark in self._refused.values():
+            if remark.code != SelfRegistered.code and not one.trouble:
+                # In a full catalog, the former copies must make room.
+                is_full = remark.code in _FULL
+                undecided |= {one.service_id} if is_full else _traits(Known.of(one))
         return [
             known
             for service_id, known in self.known.items()
             if service_id not in wanted or service_id in self._refused
-            if known.origin not in undecided and not listing.keeps(known.origin)
+            if undecided.isdisjoint(_traits(known)) and not listing.keeps(known.origin)
         ]
 
     async def _put(self, batch: list[Wanted]) -> None:
@@ -202,3 +233,13 @@ class Reconciler:
         if time.monotonic() >= self.report_due_s:
             await self.report()
         return await self._target.write(self._source.name, term, put, ids)
+
+
+def _traits(copy: Known) -> set[object]:
+    """An edited definition shares at least one of these with its former copy."""
+    origin = copy.origin
+    return {
+        copy.service_id,
+        (origin, copy.service_name),
+        (origin, copy.host, copy.port),
+    }

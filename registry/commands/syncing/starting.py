@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 import click
+from click.core import ParameterSource
 
 from registry.catalog import limits
 from registry.commands.failures import WrongSetting
@@ -76,6 +77,12 @@ def start(
     from registry.commands.syncing.target import Target
     from registry.telemetry import logs
 
+    given = click.get_current_context().get_parameter_source("ttl_s")
+    if once and (listen or given is ParameterSource.COMMANDLINE):
+        raise WrongSetting(
+            "--once ends at once, and its copies never expire: leave out --ttl and"
+            " --listen"
+        )
     urls, address = parse_urls(url), _address(listen) if listen else None
     target = Target(urls, authorization_for(urls), named_authorities(urls))
     if once or dry_run:

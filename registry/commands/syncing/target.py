@@ -7,18 +7,22 @@ from typing import TypeVar
 import msgspec
 
 from registry.catalog import limits
+from registry.catalog.syncs import TAKE_OVER_S
 from registry.client import Refused, Unavailable
 from registry.client.asking.asker import Asker
 from registry.client.asking.transport import HttpTransport
-from registry.client.credentials import Authorization
+from registry.client.credentials import FILE_SETTING, Authorization
 from registry.commands.answer import NOT_A_REGISTRY
 from registry.commands.replicas import path_of
 from registry.commands.syncing.listing import Wanted
-from registry.errors import SyncHeld
+from registry.errors import NotFound, SyncHeld, TokenRequired
 from registry.texts import scalars
 
 TIMEOUT_S = 8.0
-_TOO_OLD = "a sync needs replicas of version 0.3.0 or newer"
+_HINTS = {
+    NotFound.code: "a sync needs replicas of version 0.3.0 or newer",
+    TokenRequired.code: f"set {FILE_SETTING} to a token file",
+}
 
 T = TypeVar("T")
 
@@ -83,7 +87,10 @@ class Target:
         """Begin or renew the lease of a sync."""
         held = await self._ask(Held, "PUT", path_of("syncs", sync), report)
         if not held.term:
-            detail = f"the process {held.holder} holds the sync {sync}"
+            detail = (
+                f"{held.holder} holds the sync {sync}, until it is stopped or has been"
+                f" silent for {TAKE_OVER_S:g} s"
+            )
             raise Refused(detail, code=SyncHeld.code)
         return held
 
@@ -125,8 +132,8 @@ class Target:
         except msgspec.DecodeError:
             raise Unavailable(NOT_A_REGISTRY) from None
         except Refused as error:
-            if error.code == "not_found":
-                raise Refused(f"{error.detail}; {_TOO_OLD}") from None
+            if hint := _HINTS.get(error.code):
+                raise Refused(f"{error.detail}; {hint}", code=error.code) from None
             raise
 
 

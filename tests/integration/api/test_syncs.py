@@ -1,6 +1,6 @@
 """The reconciler of `registry sync` against a server, with a source that tests set."""
 
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 
 import pytest
 
@@ -185,6 +185,7 @@ async def test_an_edit_does_not_list_a_copy_whose_check_fails():
     async with registry() as bed:
         east, checked = bed.process(), {"service_id": "db", "health_endpoint": "/up"}
         await east.has(pod(1, **checked))
+        assert bed.listed() == []  # It has not passed yet.
         verdict = SetStatus(
             service_id="db", generation=bed.catalog.registration("db").generation,
             status=Status.UNHEALTHY, cause="check_failed: 503", by_check=True, at_ms=0,
@@ -261,7 +262,7 @@ async def test_why_and_the_metrics_show_a_sync_that_is_stale_and_then_gone():
         east.failed("403 Forbidden")
         await east.round()
         assert "403 Forbidden" in (await bed.findings())["sync_stale"]
-        assert "sync_stale" in await bed.findings("not-listed-yet")
+        assert "1 of 1" in (await bed.findings("not-listed-yet"))["sync_problems"]
 
         bed.later(30)
 
@@ -326,3 +327,93 @@ async def test_a_dry_run_writes_nothing():
 
         assert [one.result for one in dry.changes] == ["changed", "added", "removed"]
         assert (len(dry.reconciler.problems()), bed.listed()) == (1, [1, 2])
+
+
+async def test_why_finds_a_pod_by_its_name_and_shows_only_problems_that_concern_it():
+    async with registry() as bed:
+        east = bed.process()
+        problems = ["Service prod/cafe: no port", "Service prod/cart: no name"]
+        await east.has(pod(1, "not ready"), problems=problems)
+        await east.round()
+
+        assert (await bed.findings("web-1")).keys() == {"none_healthy", "unhealthy"}
+        assert "no name" in (await bed.findings("cart"))["sync_problems"]
+
+
+def in_file(file, number, **more):
+    body = pod(number, **more).body
+    return Wanted.of("east", (str(number),), f"file {file}", body)
+
+
+async def test_a_refused_definition_keeps_no_other_service_of_its_file():
+    async with registry() as bed:
+        east, refused = bed.process(), in_file("a", 9, name="cart", weight=-1)
+        await east.has(in_file("a", 1), refused)
+
+        await east.has(in_file("a", 2), refused)
+
+        assert bed.listed() == [2]
+
+
+async def test_a_kept_copy_loses_neither_its_id_nor_its_service_to_a_rival():
+    async with registry() as bed:
+        east, keeps = bed.process(), "file a".__eq__
+        await east.has(in_file("a", 1, service_id="db"))
+
+        await east.has(in_file("b", 2, service_id="db"), keeps=keeps)
+        await east.has(in_file("b", 3), keeps=keeps, owner_of=str)
+
+        assert bed.listed() == [1]
+
+
+@pytest.mark.parametrize("identity", ["same", "other"])
+async def test_a_process_without_a_list_renews_and_changes_nothing_else(identity):
+    async with registry() as bed:
+        first, second = bed.process(ttl_s=0.0), bed.process()
+        first.identity = "same"
+        await first.has(pod(1))
+        await first.reconciler.report(is_stopping=True)
+        await second.round()
+        assert bed.catalog.syncs.records["east"].report.ttl_seconds == 0
+
+        second.identity, second.now = identity, Listing([pod(2)])
+        second.changed()
+        with suppress(Refused):
+            await second.reconciler.reconcile()
+
+        assert bed.listed() == ([2] if identity == "same" else [1])
+
+
+async def test_a_heartbeat_does_not_overrule_the_source():
+    async with registry() as bed:
+        await bed.process().has(pod(1, "not ready", service_id="db"))
+
+        await bed.api.request("POST", "/heartbeat/db", body={"status": "healthy"})
+
+        assert bed.listed() == []
+
+
+async def test_another_token_gets_neither_an_empty_sync_nor_a_running_term():
+    async with registry(gate=gate_of("shop", "ops")) as bed:
+        owner, other = bed.process("west", "ops"), bed.process("west", "shop")
+        await owner.has()
+        holder = bed.catalog.syncs.records["west"].report.holder
+        report = {"kind": "kubernetes", "holder": holder, "ttl_seconds": 60}
+
+        with pytest.raises(Refused, match="not_permitted"):
+            await other.target.report("west", report)
+        await owner.has(pod(1))
+        with pytest.raises(Refused, match="sync_held"):
+            await other.target.report("west", report)
+
+
+async def test_the_last_report_of_a_former_holder_takes_nothing_over():
+    async with registry() as bed:
+        former, once = bed.process(), bed.process(ttl_s=0.0)
+        await former.has(pod(1))
+        bed.later(20)
+        await once.has(pod(1))
+        await once.reconciler.report(is_stopping=True)
+
+        with pytest.raises(Refused, match="sync_held"):
+            await former.reconciler.report(is_stopping=True)

@@ -26,7 +26,7 @@ from registry.commands.syncing.starting import checked_name, start, sync_options
 @click.option(
     "--name", metavar="NAME", help="The sync's name. Default: made from the engine's."
 )
-@sync_options("5m")
+@sync_options("10m")
 def docker(
     host: str | None, network: str | None, name: str | None, **options: Any
 ) -> None:

@@ -115,7 +115,8 @@ def services_of(labels: Mapping[str, str]) -> list[Service]:
         # An empty value is the only way to take back a label of the image.
         value = read(text) if text else None
         if text and value is None:
-            raise ValueError(f"the label {label}={text!r} must be {rule}")
+            shown = "" if re.search("[@?]", text) else f"={text!r}"  # A URL's secrets.
+            raise ValueError(f"the label {label}{shown} must be {rule}")
         if groups.setdefault(prefix, {}).setdefault(field, value) != value:
             raise ValueError(f"the label {prefix}{field} is given in two spellings")
     return [_service(prefix, fields) for prefix, fields in groups.items()]

@@ -1,7 +1,7 @@
 """Where a container can be called. In doubt, it asks the user and does not guess."""
 
 import socket
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 
 from registry.addresses import is_loopback, is_wildcard
@@ -31,20 +31,31 @@ class Machine:
         return self.host
 
 
-def machine_of(info: Info, running: Sequence[Summary], own: Sequence[str]) -> Machine:
-    """``own`` are the addresses of this process on its ways to the registry."""
+def machine_of(
+    info: Info,
+    running: Sequence[Summary],
+    own: Sequence[str],
+    has: Callable[[str], bool],
+) -> Machine:
+    """``own`` are the addresses of this process on its ways to the registry.
+
+    ``has`` tells if this process can listen on an address.
+    """
     if info.name != socket.gethostname() or "Docker Desktop" in info.operating_system:
         return Machine(doubt="the sync runs in a container or on another machine")
     if not own:
         return Machine(doubt="the sync has no route to the registry")
-    # This also finds a sync in a container that has the machine's name.
-    internal = {
-        address
+    networks = [
+        attached
         for one in running
         if one.network_settings
         for attached in (one.network_settings.networks or {}).values()
-        for address in (attached.ipv4, attached.ipv6, attached.gateway)
-    }
+    ]
+    # These rules also find a sync in a container that has the machine's name.
+    gateways = {one.gateway for one in networks if one.gateway}
+    if gateways and not any(map(has, gateways)):
+        return Machine(doubt="the sync has another network than the engine")
+    internal = {at for one in networks for at in (one.ipv4, one.ipv6)} | gateways
     outer = [one for one in own if not is_loopback(one) and one not in internal]
     if not outer:
         return Machine(doubt=f"the sync reaches the registry only from {own[0]}")

@@ -37,6 +37,8 @@ from registry.commands.syncing.source import Source
 ROUND_S = 30.0
 RETRY_S = 1.0
 MAX_INSPECTIONS_AT_ONCE = 8
+# Of one inspection. After that, the next round tries again.
+MAX_RETRIES = 2
 # A container that outlives its stop time-out by so long has ignored a `docker kill`.
 SURVIVED_S = 120.0
 _DEFAULT_STOP_TIMEOUT_S = 10
@@ -85,6 +87,8 @@ class DockerSource(Source):
         self._unread: dict[str, str] = {}
         # When each signal was last sent.
         self._signals: dict[str, dict[str, float]] = {}
+        # The services that this process has found an address for, by their prefixes.
+        self._placed: dict[str, set[str]] = {}
         self._outdated: set[str] = set()
         self._inspecting: set[str] = set()
         self._slots = asyncio.Semaphore(MAX_INSPECTIONS_AT_ONCE)
@@ -110,7 +114,7 @@ class DockerSource(Source):
             running = await engine.running()
             await self._find_machine(info, running)
             ours = {one.id for one in running if asks_for_sync(one.labels or {})}
-            for by_id in (self._containers, self._unread, self._signals):
+            for by_id in (self._containers, self._unread, self._signals, self._placed):
                 for ended in by_id.keys() - ours:
                     del by_id[ended]
             self._outdated, self._inspecting = set(ours), set(ours)
@@ -137,7 +141,8 @@ class DockerSource(Source):
         """An address stays while the machine has it, even if a name lookup fails."""
         host = self._machine.host
         if not self._given_host and not (host and Network().has(host)):
-            self._machine = machine_of(info, running, await own_addresses(self._urls))
+            own = await own_addresses(self._urls)
+            self._machine = machine_of(info, running, own, Network().has)
 
     async def _read_events(
         self, engine: Engine, stream: aiohttp.StreamReader, group: asyncio.TaskGroup
@@ -171,6 +176,7 @@ class DockerSource(Source):
 
     async def _inspect(self, engine: Engine, container_id: str) -> None:
         """Each container has its own task, so one that hangs delays no other."""
+        retries = MAX_RETRIES
         while container_id in self._outdated:
             try:
                 async with self._slots:
@@ -178,6 +184,11 @@ class DockerSource(Source):
                     found = await engine.inspect(container_id)
             except EngineFailed as error:
                 self._unread[container_id] = str(error)
+                # The first list does not wait for retries.
+                if retries and not self.error:
+                    retries -= 1
+                    self._outdated.add(container_id)
+                    await asyncio.sleep(self._retry_s)
                 continue
             if container_id in self._outdated:
                 continue  # The answer may be older than the event.
@@ -211,6 +222,7 @@ class DockerSource(Source):
             except ValueError as error:
                 problems.append(f"{origin}: {error}")
                 continue
+            placed = self._placed.setdefault(container.id, set())
             for one in services:
                 if not one.name:
                     warnings.append(f"{origin}: {one.prefix}name is empty; not listed")
@@ -219,9 +231,12 @@ class DockerSource(Source):
                     host, port = place_of(one, container, self._machine, self._network)
                 except ValueError as error:
                     problems.append(f"{origin}, service {one.name}: {error}")
-                    if isinstance(error, MachineUnknown) and not trouble:
+                    # If it never had an address, an option of the sync may be wrong.
+                    is_unknown = isinstance(error, MachineUnknown) or not placed
+                    if is_unknown and not trouble:
                         kept.add(container.id)
                     continue
+                placed.add(one.prefix)
                 body = {"name": one.name, "host": host, "port": port, **one.fields}
                 key = (name, one.prefix, one.name)
                 wanted.append(Wanted.of(self.name, key, origin, body, trouble))

@@ -1,8 +1,9 @@
 """What the labels and annotations of a Service ask for. Both count alike. Pure."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sized
 from dataclasses import dataclass, field
+from typing import TypeVar
 
 import msgspec
 
@@ -17,6 +18,11 @@ _NAMES = Names(_KEYS, {"enable": "sync", "enabled": "sync", "service-name": "nam
 _METADATA = "metadata."
 # The Helm chart puts this label on a Service of the replicas.
 _OF_CHART = f"{PREFIX}replicas-of"
+# The other half is for what the sync adds.
+MAX_METADATA_KEYS = limits.MAX_METADATA_KEYS // 2
+MAX_METADATA_BYTES = limits.MAX_METADATA_BYTES // 2
+
+T = TypeVar("T", bound=Sized)
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,7 +116,8 @@ def _settings(service: Service, given: dict[str, str], reading: Reading) -> Sett
         try:
             if key.startswith(_METADATA):
                 text = _short(given[key], limits.MAX_METADATA_STRING_LENGTH)
-                metadata[key.removeprefix(_METADATA)] = text
+                more = metadata | {key.removeprefix(_METADATA): text}
+                metadata = _small(more, MAX_METADATA_KEYS, MAX_METADATA_BYTES)
             elif given[key]:
                 fields[key] = _field(key, given[key])
         except ValueError as rule:
@@ -121,9 +128,10 @@ def _settings(service: Service, given: dict[str, str], reading: Reading) -> Sett
 def _field(key: str, text: str) -> object:
     """Raises ValueError with the rule that the text breaks."""
     if key == "version":
-        return _short(text, limits.MAX_LABEL_LENGTH)
+        return _line(text, limits.MAX_LABEL_LENGTH)
     if key == "tags":
-        return [_short(tag, limits.MAX_TAG_LENGTH) for tag in _tags(text) if tag]
+        tags = [_line(tag, limits.MAX_TAG_LENGTH) for tag in _tags(text) if tag]
+        return _small(tags, limits.MAX_TAGS, limits.MAX_TAGS_BYTES)
     weight = whole_number(text)
     if weight is None or not limits.MIN_WEIGHT <= weight <= limits.MAX_WEIGHT:
         raise ValueError(f"must be a whole number from 0 to {limits.MAX_WEIGHT}")
@@ -134,6 +142,18 @@ def _short(text: str, max_chars: int) -> str:
     if len(text) > max_chars:
         raise ValueError(f"is longer than {max_chars} characters")
     return text
+
+
+def _line(text: str, max_chars: int) -> str:
+    if not text.isprintable():
+        raise ValueError("may hold printable characters only")
+    return _short(text, max_chars)
+
+
+def _small(items: T, max_items: int, max_bytes: int) -> T:
+    if len(items) > max_items or len(msgspec.json.encode(items)) > max_bytes:
+        raise ValueError(f"goes beyond {max_items} entries or {max_bytes} bytes in all")
+    return items
 
 
 def _tags(text: str) -> list[str]:

@@ -77,7 +77,8 @@ class KubernetesSource(Source):
             wrong = [*joined.reading.problems]
             unusual = [*joined.reading.warnings]
             if name := joined.listed_name:
-                owner = owners.setdefault(name, service)
+                # A Service that lists no new pods takes no name, and loses none.
+                owner = owners.setdefault(name, service) if joined.settings else service
                 if owner.metadata.namespace != namespace:
                     wrong.append(
                         f"the older {owner.title} has the name {name}; choose another"
@@ -108,6 +109,7 @@ class KubernetesSource(Source):
             problems + self._exporter.problems(),
             lambda origin: origin in kept or origin.startswith(unknown),
             warnings,
+            owner_of=lambda origin: origin.partition("/")[0],
         )
 
     def _errors(self) -> dict[str, str]:

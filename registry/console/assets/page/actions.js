@@ -170,7 +170,7 @@ export function deregister(told) {
     title: `Deregister ${id}?`,
     look,
     more: told.sync
-      ? html`<p>This is a copy of ${told.origin}. The sync ${told.sync} will list it again while its source has it. Remove it there, or drain it instead.</p>`
+      ? html`<p>This is a copy of ${told.origin}. The sync ${told.sync} will list it again whenever it runs. Remove it at the source, or drain it instead.</p>`
       : told.lease.expired
       ? html`<p>Its lease has expired. Once it is deregistered, neither a passing check nor a heartbeat brings it back.</p>`
       : html`<p>Deregistering does not stop the process, which was last seen <${Since} time=${told.last_heartbeat} /> ago. If the process

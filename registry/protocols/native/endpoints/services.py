@@ -94,8 +94,8 @@ class ServicesApi(Endpoints):
         )
         ended = self._context.catalog.last_holder(service_id)
         if ended is not None and (copy := ended.copy) is not None:
-            text = f"the sync {copy.sync} will list it again while its source has it"
-            warn(request, f"{text}: remove it there, or drain it")
+            text = f"the sync {copy.sync} will list it again whenever it runs"
+            warn(request, f"{text}: remove it at the source, or drain it")
         return written(service_id, "deregistered", index)
 
     @handles("POST /heartbeat/{service_id}")

@@ -11,7 +11,7 @@ from registry.commands.failures import WrongSetting
 from registry.commands.syncing.docker.engine import Address, Info, Summary
 from registry.commands.syncing.docker.places import machine_of
 from tests.integration.links.certificates import Authority
-from tests.integration.sync_docker.fake_engine import STARTED_S, FakeEngine
+from tests.integration.syncing.docker.fake_engine import STARTED_S, FakeEngine
 from tests.support.until import until
 
 
@@ -115,7 +115,25 @@ def test_the_machines_address_is_not_guessed(is_here, own, host):
     networks = {"Networks": {"n": {"IPAddress": "172.18.0.2", "Gateway": "172.18.0.1"}}}
     summary = {"Id": "x", "Labels": {}, "NetworkSettings": networks}
 
-    assert machine_of(info, [msgspec.convert(summary, Summary)], own).host == host
+    running = [msgspec.convert(summary, Summary)]
+
+    assert machine_of(info, running, own, lambda _: True).host == host
+    assert machine_of(info, running, own, lambda _: False).host == ""
+
+
+async def test_a_mistyped_network_ends_no_copy(engine):
+    engine.add("web")
+    (listed,) = (await engine.listing()).wanted
+
+    assert (await engine.listing(network="brigde")).keeps(listed.origin)
+
+
+async def test_the_password_in_a_wrong_label_is_not_repeated(engine):
+    engine.add("web", ".check=http://user:secret@web/up")
+
+    (problem,) = (await engine.listing()).problems
+
+    assert "secret" not in problem
 
 
 async def test_copies_stay_while_their_state_or_address_is_unknown(engine):

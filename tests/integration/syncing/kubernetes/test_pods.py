@@ -6,7 +6,14 @@ import msgspec
 import pytest
 
 from registry.commands.syncing.kubernetes.objects import Slice
-from tests.integration.sync_kubernetes.fake import A, B, C, joined_with, pod, slice_of
+from tests.integration.syncing.kubernetes.fake import (
+    A,
+    B,
+    C,
+    joined_with,
+    pod,
+    slice_of,
+)
 
 
 def put(joined, *pods, name="a", **fields):

@@ -13,7 +13,7 @@ from registry.commands.syncing.kubernetes.exporter import Resolver, needed_write
 from registry.commands.syncing.kubernetes.instances import Instances
 from registry.commands.syncing.kubernetes.objects import Slice
 from registry.commands.syncing.target import Target
-from tests.integration.sync_kubernetes.fake import A, B, joined_with
+from tests.integration.syncing.kubernetes.fake import A, B, joined_with
 from tests.support.until import until
 
 

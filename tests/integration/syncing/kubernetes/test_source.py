@@ -2,11 +2,13 @@
 
 import ssl
 
+import orjson
 import pytest
 
 from registry.commands.syncing.source import NOT_READ
+from registry.protocols.registrations import registration
 from tests.integration.links.certificates import Authority
-from tests.integration.sync_kubernetes.fake import (
+from tests.integration.syncing.kubernetes.fake import (
     SLICES,
     A,
     B,
@@ -165,3 +167,21 @@ def test_wrong_options_are_refused_with_the_reason(words, told):
     result = run(url, *usual, *words.split())
     assert result.exit_code != 0
     assert told in result.output
+
+
+async def test_a_typo_in_an_older_service_takes_no_name():
+    api = shop(service({"sync": "flase"}, "dev", "2020"))
+    async with api.followed(()) as source:
+        await lists(source, A)
+
+
+@pytest.mark.parametrize(
+    "notes", [{"version": "1\n2"}, {f"metadata.k{n}": "x" for n in range(63)}]
+)
+async def test_a_key_that_the_registry_would_refuse_is_left_out(notes):
+    async with FakeApi(service(notes), slice_of(pod(A))).followed() as source:
+        await lists(source, A)
+        listing = source.listing()
+
+    assert listing.problems
+    assert registration.parse(orjson.dumps(listing.wanted[0].body)).host == A
