@@ -132,6 +132,7 @@ monitoring:
 sync:
   enabled: null
   # Your name for this Kubernetes cluster, such as prod. Required.
+  # After a change, run `registry sync remove kubernetes-FORMER`, or ended pods stay listed for the `ttl`.
   cluster: ""
   # The sync gets a Role in each, so they must exist. Default: the namespace of the release.
   namespaces: []
@@ -143,7 +144,7 @@ sync:
   # With tokens: the names under which it may list pods, and the services that it may write to slices.
   register: ["*"]
   discover: ["*"]
-  # How long the pods stay listed while no sync runs.
+  # How long the pods stay listed while no sync runs: 20s to 30 days.
   ttl: 1h
   resources:
     requests: {cpu: 50m, memory: 128Mi}

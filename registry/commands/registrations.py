@@ -171,7 +171,7 @@ def deregister(service_id: str, url: str, output: str, *, every: bool) -> None:
     advice = _register_again(left.lost[0]) if left.lost else ""
     # The registry warns only of a copy, which must not be registered by hand.
     is_copy = any(answer.texts("warnings") for _, answer in done)
-    left.warn("its sync brings it back" if is_copy else advice)
+    left.warn("Its sync brings it back" if is_copy else advice)
 
 
 def _has_ended(urls: list[str], service_id: str) -> bool:

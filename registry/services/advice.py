@@ -359,7 +359,7 @@ ADVICE = {
     "failed_too_long": "the registration asked to be removed if this check fails for"
     " that long: repair the service, and let it register again",
     # Syncs and their copies.
-    "sync_gone": "start it again; its log says why it ended. If it is no longer needed:"
+    "sync_gone": "see its log, and start it if it has ended. If it is no longer needed:"
     " `registry sync remove {sync}`",
     "sync_stale": "mend its access to the source; the log of {holder} has the details."
     " Its copies stay as they are until then",

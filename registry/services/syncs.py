@@ -118,7 +118,7 @@ def sync_findings(
         yield finding("sync_stale", text, holder=report.holder)
     if has_details and (problem := next(filter(concerns, report.problems), "")):
         more = report.problem_count - 1
-        text = f"the sync {name} cannot list everything: {problem}"
+        text = f"the sync {name} has a problem: {problem}"
         yield finding("sync_problems", text + (f" (and {more} more)" * (more > 0)))
 
 
@@ -237,10 +237,13 @@ class SyncWriter:
         if old.kind != new.kind or (
             is_other and self._distance_s(record) < OTHER_SOURCE_S
         ):
+            remedy = f"wait {OTHER_SOURCE_S / 60:g} minutes"
+            if old.kind != new.kind:
+                remedy = f"run `registry sync remove {self._name}`"
             raise SyncNameTaken(
                 f"the sync {self._name} copies another source ({old.kind}, from"
                 f" {old.holder}), whose copies this one would end: choose another"
-                f" name, or stop that one and run `registry sync remove {self._name}`"
+                f" name. If this one replaces it, stop that one and {remedy}"
             )
 
     def _distance_s(self, record: SyncRecord) -> float:

@@ -289,6 +289,8 @@ class Why:
         names = dict.fromkeys(copy.sync for copy in copies)
         records, now_ms = self.catalog.syncs.records, self._clock.wall_ms()
         origins = tuple({copy.origin for copy in copies})
+        pods = (o.removeprefix("pod ") for o in origins if o.startswith("pod "))
+        origins += tuple({f"namespace {pod.partition('/')[0]}:" for pod in pods})
 
         def concerns(problem: str) -> bool:
             return problem.startswith(origins) or query in _WORDS.findall(problem)

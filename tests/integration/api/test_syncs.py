@@ -338,6 +338,9 @@ async def test_why_finds_a_pod_by_its_name_and_shows_only_problems_that_concern_
 
         assert (await bed.findings("web-1")).keys() == {"none_healthy", "unhealthy"}
         assert "no name" in (await bed.findings("cart"))["sync_problems"]
+        await east.has(pod(1), problems=["namespace prod: 403"])
+        await east.round()
+        assert "403" in (await bed.findings())["sync_problems"]
 
 
 def in_file(file, number, **more):

@@ -75,12 +75,12 @@ class Api:
         self.identity = hashlib.sha256(self._installation().encode()).hexdigest()[:32]
 
     def _installation(self) -> str:
-        """The uid of a ServiceAccount is unique, and outlasts its pods and tokens."""
-        with suppress(ValueError, LookupError, TypeError):
+        """Not the uid of the ServiceAccount, which changes with each installation."""
+        with suppress(ValueError, LookupError, OSError):
             payload = base64.urlsafe_b64decode(self._token().split(".")[1] + "==")
             claims = msgspec.json.decode(payload, type=dict)
-            of_secret = claims.get("kubernetes.io/serviceaccount/service-account.uid")
-            return str(of_secret or claims["kubernetes.io"]["serviceaccount"]["uid"])
+            cluster = self._ca_file.read_bytes().hex() if self._ca_file else self.url
+            return f"{claims['iss']} {claims['sub']} {cluster}"
         is_local = is_loopback(urlsplit(self.url).hostname or "")
         return self.url + (socket.gethostname() if is_local else "")
 

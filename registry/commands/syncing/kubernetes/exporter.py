@@ -93,6 +93,17 @@ async def needed_writes(
             return [], []
     resolved = await resolver.addresses({h for h, _ in zones if family_of(h) is None})
     backends, problems = _backends(service, zones, resolved, present)
+    if not zones:
+        problems.append(
+            f"calls to it fail, as {settings.name} has no healthy instance besides the"
+            f" pods of this sync: `registry why {settings.name}`"
+        )
+    called = {0, *(one.port for one in service.spec.ports)}
+    if service.spec.cluster_ip == "None" and any(p not in called for _, p in zones):
+        problems.append(
+            "a headless Service maps no ports: give it a cluster IP, or the ports of"
+            f" the instances of {settings.name}"
+        )
     return slices.plan(service, settings, registry, backends, present), problems
 
 

@@ -61,6 +61,7 @@ class Spec(_Fields):
     """The specification of a Service. The first address family is the primary one."""
 
     type: str = ""
+    cluster_ip: str = msgspec.field(name="clusterIP", default="")
     selector: dict[str, str] = {}
     ports: tuple[Port, ...] = ()
     ip_families: tuple[str, ...] = ("IPv4",)

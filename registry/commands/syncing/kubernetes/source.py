@@ -68,7 +68,10 @@ class KubernetesSource(Source):
     def listing(self) -> Listing:
         """See Source."""
         errors = self._errors()
-        problems = [f"namespace {name}: {error}" for name, error in errors.items()]
+        problems = [
+            f"namespace {name}: its copies may be outdated: {error}"
+            for name, error in errors.items()
+        ]
         wanted, warnings, kept = list[Wanted](), list[str](), set[str]()
         owners: dict[str, Service] = {}
         for service in sorted(self._marked.values(), key=_age):

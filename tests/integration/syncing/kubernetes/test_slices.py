@@ -51,7 +51,14 @@ async def test_change_touches_only_the_slice_of_its_instance():
     assert list(map(len, addresses(joined))) == [100, 100, 50]
     assert await apply(joined, listing(*hosts)) == ([], [])
     assert await apply(joined, listing(*hosts[1:])) == (["PUT"], [])
-    assert await apply(joined, listing()) == (["DELETE"] * 3, [])
+    methods, (problem,) = await apply(joined, listing())
+    assert methods == ["DELETE"] * 3
+    assert "db has no healthy instance" in problem
+
+
+async def test_headless_service_with_another_port_is_reported():
+    _, (problem,) = await apply(filled_service(clusterIP="None"), listing(A))
+    assert "maps no ports" in problem
 
 
 async def test_each_family_has_a_slice_and_other_ports_lead_to_their_target():

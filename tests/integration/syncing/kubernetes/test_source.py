@@ -1,10 +1,12 @@
 """The source beside a failing API server. The pitfalls are those of other syncs."""
 
+import base64
 import ssl
 
 import orjson
 import pytest
 
+from registry.commands.syncing.kubernetes.api import Api
 from registry.commands.syncing.source import NOT_READ
 from registry.protocols.registrations import registration
 from tests.integration.links.certificates import Authority
@@ -185,3 +187,13 @@ async def test_a_key_that_the_registry_would_refuse_is_left_out(notes):
 
     assert listing.problems
     assert registration.parse(orjson.dumps(listing.wanted[0].body)).host == A
+
+
+def test_an_account_that_was_created_again_is_the_same_source(tmp_path):
+    def identity(account, uid):
+        about = {"serviceaccount": {"uid": uid}}
+        claims = orjson.dumps({"iss": "k8s", "sub": account, "kubernetes.io": about})
+        (tmp_path / "token").write_bytes(b"a.%s.b" % base64.urlsafe_b64encode(claims))
+        return Api("https://127.0.0.1:1", tmp_path / "token").identity
+
+    assert identity("sync", "1") == identity("sync", "2") != identity("other", "1")
