@@ -86,7 +86,6 @@ def start(
     urls, address = parse_urls(url), _address(listen) if listen else None
     target = Target(urls, authorization_for(urls), named_authorities(urls))
     if once or dry_run:
-        logs.configure(level="error", stream=sys.stderr)
         uvloop.run(apply_once(source, target, is_dry_run=dry_run, output=output))
         return
     logs.configure(log_format="json" if output == "json" else "auto", stream=sys.stdout)

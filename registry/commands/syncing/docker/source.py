@@ -12,7 +12,6 @@ import asyncio
 from collections.abc import Sequence
 
 import aiohttp
-import structlog
 
 from registry.client.presence.hosts import Network, own_addresses
 from registry.commands.syncing.docker.engine import (
@@ -53,8 +52,6 @@ _TROUBLES = {
     "starting": "docker's health check has not passed yet",
     "unhealthy": "docker's health check fails",
 }
-
-log = structlog.get_logger()
 
 
 class DockerSource(Source):
@@ -132,8 +129,6 @@ class DockerSource(Source):
         if identity != self.identity and (await engine.info()).id != info.id:
             # An id that changes with each answer identifies nothing.
             identity = unique_name(readable, info.name)
-        if identity != self.identity:
-            log.info("Found docker", address=str(self._address), machine=info.name)
         self.identity, self._engine_name = identity, info.name
         self.name = self.name or self._given_name or identity
 
