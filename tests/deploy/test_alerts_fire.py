@@ -46,6 +46,8 @@ WELL: Series = {
     'registry_raft_peer_up{peer="first"}': _for_ever("1"),
     'registry_raft_peer_up{peer="second"}': _for_ever("1"),
     "registry_raft_slow_syncs_total": _for_ever("0"),
+    'registry_sync_age_seconds{sync="vm"}': _for_ever("5"),
+    'registry_sync_problems{sync="vm"}': _for_ever("0"),
     "registry_raft_disk_free_bytes": _for_ever("2e9"),
     "registry_raft_disk_free_inodes": _for_ever("1e6"),
     'registry_degraded{code="disk_low"}': _for_ever("_"),

@@ -81,6 +81,7 @@ class Client:
             ("service_id", "id"),
             ("host", host),
             ("machine", host),
+            ("sync", "vms"),
             ("instance", f"{host}:80"),
             ("action", "open"),
             ("node_id", "b"),

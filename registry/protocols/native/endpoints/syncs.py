@@ -56,6 +56,7 @@ class SyncsApi(Endpoints):
     @handles("PUT /syncs/{sync}")
     async def report(self, request: web.Request) -> web.Response:
         """A standby gets the term 0, and no error: nothing is wrong with it."""
+        Rights(request).permit_any()
         report = syncs.report(await self._context.read_body(request))
         await self._context.reach()
         term = await self._writer(request).report(report)
