@@ -151,7 +151,7 @@ class Reconciler:
             await self._remove(ended[start : start + limits.MAX_COPIES_AT_ONCE])
 
     def _by_id(self, wanted: Sequence[Wanted]) -> dict[str, Wanted]:
-        """Of two with one id, the one that is listed already stays."""
+        """If two copies have one id, the one that is listed already stays."""
         found: dict[str, Wanted] = {}
         self._duplicates = []
         for one in wanted:

@@ -36,7 +36,7 @@ from registry.commands.syncing.source import Source
 ROUND_S = 30.0
 RETRY_S = 1.0
 MAX_INSPECTIONS_AT_ONCE = 8
-# Of one inspection. After that, the next round tries again.
+# How often a failed inspection is repeated. After that, the next round tries again.
 MAX_RETRIES = 2
 # A container that outlives its stop time-out by so long has ignored a `docker kill`.
 SURVIVED_S = 120.0

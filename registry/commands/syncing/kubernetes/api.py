@@ -22,7 +22,7 @@ from registry.texts.scalars import whole_number
 
 CONNECT_S = 5.0
 ANSWER_S = 40.0
-# Of a page of a list, or of one event.
+# The largest page of a list, and the largest event.
 MAX_BYTES = 64 * 1024 * 1024
 MAX_RETRY_AFTER_S = 60
 _MAX_REFUSAL_BYTES = 16 * 1024
