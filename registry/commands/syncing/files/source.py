@@ -105,7 +105,7 @@ class FileSource(Source):
                 except Exception as error:
                     tell(error)
                 cost_s = time.thread_time() - began_s
-                # Of two looks in a row, usually one has parsed nothing.
+                # The cheaper of the last two looks has usually parsed nothing.
                 pause_s = min(cost_s, former_cost_s) / IDLE_CPU_SHARE
                 pause_s = min(max(pause_s, LOOK_EACH_S), MAX_PAUSE_S)
                 former_cost_s = cost_s
