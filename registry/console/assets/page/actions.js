@@ -303,3 +303,23 @@ export function undrainHost(host) {
     },
   });
 }
+
+// -- an outage
+
+// name: a service that is down, or an unknown name that callers ask for.
+export function DismissButton({ name }) {
+  const why = OBSTACLES.drain(name);
+  const dismiss = () => openDialog({
+    title: `Dismiss ${name}?`,
+    body: html`
+      <p id="dialog-facts">The console, the doctor and alerts stop reporting ${name} until it has had a healthy instance again.
+        Callers that ask for it still get no instance.</p>`,
+    label: "Dismiss",
+    run: async () => {
+      await ask(path("services", name, "dismiss"), { method: "POST" });
+      return `${name} is dismissed.`;
+    },
+  });
+  return html`
+    <button type="button" aria-label=${`Dismiss ${name}`} disabled=${Boolean(why)} title=${why || undefined} onClick=${dismiss}>Dismiss …</button>`;
+}
