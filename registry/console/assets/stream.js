@@ -17,7 +17,7 @@ export class Picture {
     this.doubt = ""; // the registry's warning about the query
     this.ageMs = 0;
     this.heardAt = 0;
-    this.tell = tell; // called with (event, before) for each change, and without arguments for any other news
+    this.tell = tell; // called with (event, before) for each change or reset, and without arguments for any other news
     this.lastId = "";
     this.block = [];
   }
@@ -92,6 +92,7 @@ export class Picture {
   apply(event, isState) {
     if (event.kind === "reset") {
       this.services.clear();
+      this.tell(event);
       return;
     }
     const name = event.service_name, at = address(event);

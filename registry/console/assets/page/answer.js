@@ -5,14 +5,14 @@ import { useEffect, useRef, useState } from "./dom.js";
 
 const LEAST_MS = 2_000; // between two questions, however much changes
 
-class Question {
+export class Question {
   constructor(path, everyMs, tell) {
-    Object.assign(this, { path, everyMs, tell, askedAt: -LEAST_MS, isBusy: false, isOutdated: false, isOver: false });
+    Object.assign(this, { path, everyMs, tell, leastMs: LEAST_MS, askedAt: -LEAST_MS, isBusy: false, isOutdated: false, isOver: false });
   }
 
   soon() {
     this.isOutdated = true;
-    if (!this.isBusy) this.wait(Math.max(0, this.askedAt + LEAST_MS - performance.now()));
+    if (!this.isBusy) this.wait(Math.max(0, this.askedAt + this.leastMs - performance.now()));
   }
 
   wait(ms) {

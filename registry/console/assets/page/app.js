@@ -7,6 +7,8 @@ import { Dialogs } from "./dialog.js";
 import { html, render, useEffect, useRef, visible } from "./dom.js";
 import { Instance } from "./instance.js";
 import { Login } from "./login.js";
+import { Machines } from "./machines.js";
+import { MapPage } from "./map.js";
 import { Overview } from "./overview.js";
 import { Register } from "./register.js";
 import { Replica } from "./replica.js";
@@ -24,12 +26,14 @@ const VIEWS = {
   services: ([, name, id], query) =>
     id ? html`<${Instance} key=${id} name=${name} id=${id} />`
       : name ? html`<${Service} key=${name} name=${name} query=${query} />` : html`<${Services} query=${query} />`,
+  map: ([, name], query) => html`<${MapPage} name=${name} query=${query} />`,
+  machines: ([, host], query) => html`<${Machines} host=${host} query=${query} />`,
   register: (_, query) => html`<${Register} query=${query} />`,
   access: () => html`<${Access} />`,
   replicas: ([, id]) => id ? html`<${Replica} key=${id} id=${id} />` : html`<${Overview} />`,
 };
 
-const TITLES = new Map([["services", "Services"], ["register", "Register an instance"], ["access", "Your permissions"]]);
+const TITLES = new Map([["services", "Services"], ["map", "Map"], ["machines", "Machines"], ["register", "Register an instance"], ["access", "Your permissions"]]);
 
 // Tells tabs, bookmarks and the entries of the back button apart: "shop-7 · shop · service-registry".
 function titleOf([view, ...names]) {
@@ -79,7 +83,7 @@ function Header() {
     <header>
       <a class="skip" href="#main" onClick=${(event) => { event.preventDefault(); document.getElementById("main").focus(); }}>Skip to the content</a>
       <a class="brand" href=${link([])}>service-registry${cluster.state ? html` <small>${cluster.state.node_id}</small>` : ""}</a>
-      <nav aria-label="Views">${tab("", "Overview")}${tab("services", "Services")}<a href="docs">API</a></nav>
+      <nav aria-label="Views">${tab("", "Overview")}${tab("services", "Services")}${tab("map", "Map")}${tab("machines", "Machines")}<a href="docs">API</a></nav>
       <${Search} />
       ${catalog.isFollowing && html`<span id="live" data-state=${isLive ? "on" : "off"}>${isLive ? "live" : "not connected"}</span>`}
       <${Who} />

@@ -3,7 +3,9 @@
 import { Picture } from "../stream.js";
 import { useListener } from "./dom.js";
 import { ask } from "./api.js";
-import { LEVELS, judgeService } from "./verdicts.js";
+import { outages } from "./outages.js";
+import { session } from "./session.js";
+import { LEVELS, judgeService, outageText } from "./verdicts.js";
 
 const DRAW_EACH_MS = 250;
 const MAX_INSTANCES = 100_000; // about 200 MB in the browser
@@ -27,6 +29,9 @@ class Catalog {
   // query: of GET /events; empty: all services; null: none.
   async follow(query) {
     this.query = query;
+    if (session.access.admin || session.access.discover.length) {
+      outages.follow(new URLSearchParams(location.search).getAll("service"), () => this.drawSoon());
+    }
     if (query === null) {
       this.drawSoon();
       return;
@@ -52,6 +57,8 @@ class Catalog {
     const instances = this.picture.services.get(event.service_name);
     if (instances) this.verdicts.delete(instances);
     if (!instances || instances.size === 1) this.names = null;
+    // A service that has left the list, also by a reset of the whole list, may be down now.
+    if (!instances || outages.down.has(event.service_name)) outages.refresh();
   }
 
   drawSoon() {
@@ -63,28 +70,37 @@ class Catalog {
 
   // -- what follows from it
 
+  // { level, listed, total, words, why }, and `outage` if the service is down; null if it has no instance and is not down.
   verdict(name) {
     const instances = this.picture.services.get(name);
-    if (!instances) return null;
-    let found = this.verdicts.get(instances);
-    if (!found) this.verdicts.set(instances, found = judgeService(instances));
-    return found;
+    let found = this.verdicts.get(instances) ?? null;
+    if (instances && !found) this.verdicts.set(instances, found = judgeService(instances));
+    const outage = outages.down.get(name);
+    // An event reports a recovery before GET /outages does.
+    if (!outage || (found?.listed && this.picture.isLive)) return found;
+    return { total: 0, words: {}, ...found, listed: 0, level: "bad", why: outageText(outage), outage };
   }
 
-  // Names of services, problems first.
+  // The outages, newest first.
+  down() {
+    return [...outages.down.keys()].flatMap((name) => this.verdict(name).outage ?? []);
+  }
+
+  // Names of services: those that are down, then other problems, then the rest.
   sorted() {
     this.names ??= [...this.picture.services.keys()].sort();
     const found = Object.fromEntries(LEVELS.map((level) => [level, []]));
     for (const name of this.names) {
       const verdict = this.verdict(name);
-      if (verdict) found[verdict.level].push(name);
+      if (verdict && !verdict.outage) found[verdict.level].push(name);
     }
-    return LEVELS.flatMap((level) => found[level]);
+    return [...this.down().map((one) => one.service_name), ...LEVELS.flatMap((level) => found[level])];
   }
 
   totals() {
-    const told = { services: this.picture.services.size, instances: 0, listed: 0, levels: {}, words: {} };
-    for (const name of this.picture.services.keys()) {
+    const names = this.sorted();
+    const told = { services: names.length, instances: 0, listed: 0, levels: {}, words: {} };
+    for (const name of names) {
       const { total, listed, level, words } = this.verdict(name);
       told.instances += total;
       told.listed += listed;

@@ -42,4 +42,11 @@ export function judgeService(instances) {
   return { ...told, level, why: worst ? `${address(worst)} ${reason(worst)}` : "" };
 }
 
+// Why a service is down, for an outage of GET /outages.
+export function outageText({ reason: kind, cause, address: at }) {
+  const last = [at, causeText(cause)].filter(Boolean).join(", ");
+  const what = { ended: "its last instance was lost", failing: "no instance is healthy" }[kind] ?? "callers ask for it and get no instance";
+  return last ? `${what} (${last})` : what;
+}
+
 export const byLevel = (a, b) => ORDER[a] - ORDER[b];
