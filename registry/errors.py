@@ -376,6 +376,15 @@ class NotDrained(RegistryError):
     retry_safe = True
 
 
+class NotDown(RegistryError):
+    """There is no outage to dismiss."""
+
+    status = 409
+    code = "not_down"
+    title = "The service is not down"
+    retry_safe = True
+
+
 class BreakerChanged(RegistryError):
     """The breaker or the registration changed in the meantime."""
 

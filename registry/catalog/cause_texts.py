@@ -31,6 +31,24 @@ WAITING = "waiting"
 MAINTENANCE_OVER = "maintenance is over"
 # Between the cause of an expiry and the cause that it replaces.
 BEFORE = "; before: "
+CRASHED = "crashed: "
+_LOSSES = (
+    "lease_expired",
+    "deregistered: failing for",
+    "deregistered: unhealthy for",
+    CRASHED,
+    REPLACED,
+)
+
+
+def is_loss(cause: str) -> bool:
+    """True if an instance that ends with this cause has not ended in order."""
+    return cause.startswith(_LOSSES)
+
+
+def crashed(how: str) -> str:
+    """Return the cause of the end of a program that has crashed."""
+    return f"{CRASHED}{how}"[:MAX_CAUSE_LENGTH]
 
 
 def drained(drain: Drain) -> str:

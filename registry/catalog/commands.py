@@ -33,6 +33,7 @@ BRINGS = {
     9: "an instance for each id of Consul and Eureka, machines, `checks` in our API,"
     " bodies of failed checks, two services at an exclusive address",
     10: "`registry sync`: copies of pods, containers and files",
+    11: "services that are down, and who calls whom",
 }
 # From this schema on, the catalog compares addresses by value.
 ADDRESSES_BY_VALUE = 6
@@ -40,6 +41,7 @@ NAMED_CHECKS = 7
 LENIENT_CHECKS = 8
 SEPARATE_INSTANCES = 9
 SYNCS = 10
+OUTAGES = 11
 # The newest schema that this version writes and understands.
 SCHEMA = max(BRINGS)
 
@@ -57,6 +59,8 @@ SeparateKey = tuple[ServiceName, str, int, ServiceId]
 InstanceKey = Key | SeparateKey
 # The term of a sync's holder, and the number of its request.
 Fence = tuple[int, int]
+# A service, what its caller is named by, and the caller's name; see ``callers``.
+DependencyKey = tuple[str, str, str]
 
 
 class Command(msgspec.Struct, frozen=True, gc=False, tag_field="type", kw_only=True):
@@ -103,6 +107,8 @@ class Deregister(Command, frozen=True, gc=False, tag="deregister", kw_only=True)
     at_ms: int
     # Schema 5: only if it is of this service, as it was when that was permitted.
     name: ServiceName = ServiceName("")
+    # Ignored before schema 11: how the program has crashed; empty: it ends in order.
+    crashed: str = ""
 
 
 class Renew(Command, frozen=True, gc=False, tag="renew", kw_only=True):
@@ -272,7 +278,7 @@ class Undrain(Command, frozen=True, gc=False, tag="undrain", kw_only=True):
 
 class Forget(Command, frozen=True, gc=False, tag="forget", kw_only=True):
     """Remove ended registrations, and drains without an instance, that are older than a
-    position: a limited number at a time.
+    position: a limited number at a time. Since schema 11 also callers and outages.
     """
 
     schema: int = 2
@@ -456,6 +462,70 @@ class EndSync(Command, frozen=True, gc=False, tag="end_sync", kw_only=True):
     at_ms: int
 
 
+class Dependency(
+    msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
+):
+    """One caller of one service."""
+
+    key: DependencyKey
+    # One of the addresses that it has asked from; may be empty.
+    address: str
+    ways: tuple[str, ...]
+    seen_ms: int
+    # The replica whose pulse covers it; empty: none.
+    steady_at: str = ""
+    # No service had this name when it was written.
+    is_unknown: bool = False
+    # The catalog sets it.
+    position: int = 0
+
+
+class NoteCallers(Command, frozen=True, gc=False, tag="note_callers", kw_only=True):
+    """The look-ups that one replica has answered; see ``callers``."""
+
+    schema: int = OUTAGES
+    replica: str
+    # The position of the replica's pulse; 0: it has none.
+    expected: int
+    # The replica has seen each of its steady dependencies since this time; 0: unknown.
+    steady_ms: int
+    dependencies: tuple[Dependency, ...] = ()
+    # These make room for new ones.
+    dropped: tuple[DependencyKey, ...] = ()
+    # Services that listed nothing, with the index at which they were asked for.
+    missed: tuple[tuple[ServiceName, int], ...] = ()
+    at_ms: int
+
+
+class Dismiss(Command, frozen=True, gc=False, tag="dismiss", kw_only=True):
+    """An operator accepts that a service lists nothing."""
+
+    schema: int = OUTAGES
+    name: ServiceName
+    # The position at which the outage began; 0 for an unknown name.
+    expected: int
+    at_ms: int
+
+
+class CallCounts(msgspec.Struct, gc=False, array_like=True):
+    """The reported calls of one dependency, within ``span_ms``."""
+
+    key: DependencyKey
+    span_ms: int = 0
+    calls: int = 0
+    errors: int = 0
+    # How many calls fell into each bucket of latency.
+    latencies: dict[int, float] = {}
+
+
+class NoteTraffic(Command, frozen=True, gc=False, tag="note_traffic", kw_only=True):
+    """The calls that were reported to one replica. For people; it changes nothing."""
+
+    schema: int = OUTAGES
+    items: tuple[CallCounts, ...]
+    at_ms: int
+
+
 AnyCommand = (
     Register
     | Deregister
@@ -479,6 +549,9 @@ AnyCommand = (
     | ReportSync
     | EndCopies
     | EndSync
+    | NoteCallers
+    | Dismiss
+    | NoteTraffic
 )
 
 

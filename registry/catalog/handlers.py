@@ -4,8 +4,8 @@ A handler sees the command, its position and the state, nothing else (I1). A ref
 an outcome and leaves the state untouched (I2), so every handler decides before it
 changes anything. The wall times in commands are shown to people and decide nothing.
 
-``Suspect``, ``Opinion`` and ``Outcomes`` change nothing: the machine passes them to its
-listeners.
+``Suspect``, ``Opinion``, ``Outcomes`` and ``NoteTraffic`` change nothing: the machine
+passes them to its listeners.
 """
 
 from collections.abc import Iterator
@@ -286,20 +286,18 @@ def deregister(state: State, position: int, command: Deregister) -> Outcome:
     registration = former.registration
     if command.name and registration.name != command.name:
         return Outcome(Code.UNKNOWN_SERVICE_ID)
-    state.log_event(event_log.DEREGISTERED, registration, when, cause_texts.BY_REQUEST)
+    cause, logged = cause_texts.DEREGISTERED, cause_texts.BY_REQUEST
+    if command.crashed and state.knows_outages:
+        cause = logged = cause_texts.crashed(command.crashed)
+    state.log_event(event_log.DEREGISTERED, registration, when, logged)
     if lease is not None:
         status = state.slot_of(registration).status
-        state.remove(service_id, when, cause_texts.DEREGISTERED)
-        state.ended.remember(gone_of(lease, status, cause_texts.DEREGISTERED, when))
+        state.remove(service_id, when, cause)
+        state.ended.remember(gone_of(lease, status, cause, when))
     elif gone is not None:
         state.gone.forget(service_id)
         state.ended.remember(
-            replace(
-                gone,
-                at_ms=when.at_ms,
-                position=position,
-                cause=cause_texts.DEREGISTERED,
-            )
+            replace(gone, at_ms=when.at_ms, position=position, cause=cause)
         )
     return Outcome(Code.OK)
 
@@ -637,10 +635,12 @@ def _cause_of_expiry(lease: Lease, after_s: float) -> str:
 
 def forget(state: State, position: int, command: Forget) -> Outcome:
     """Remove ended registrations, and drains without an instance, that are older than
-    ``before``: oldest first, a bounded number.
+    ``before``: oldest first, a bounded number. Callers and outages end likewise.
     """
     # Not counted: after an upgrade, replicas may remember different ended ones.
     state.ended.forget_before(command.before, FORGOTTEN_AT_ONCE)
+    state.outages.lapse_before(command.before, FORGOTTEN_AT_ONCE)
+    state.callers.forget_before(command.before, FORGOTTEN_AT_ONCE, position)
     left = FORGOTTEN_AT_ONCE
     left -= state.gone.forget_before(command.before, left)
     absent = [
@@ -819,6 +819,7 @@ def set_breaker(state: State, position: int, command: SetBreaker) -> Outcome:
         service_id = registration.service_id
         line = state.history.note(key, service_id, when, before, after, command.cause)
         state.events.add(event_log.BREAKER, key[0], line)
+        state.follow_outage(service, line)
     return Outcome(Code.OK, position)
 
 

@@ -110,12 +110,12 @@ class Addresses:
         found = ports.get(port, ())
         return found if isinstance(found, dict) or not found else (found,)
 
-    def of_host(self, host: str) -> list[Key]:
-        """Return the keys at all ports of a host, in no certain order."""
+    def of_host(self, host: str) -> Iterator[Key]:
+        """Yield the keys at all ports of a host, in no certain order."""
         ports = self._hosts.get(host_value(host), {})
         if not isinstance(ports, dict):
-            return [ports]
-        return [key for port in ports for key in self.at(host, port)]
+            return iter((ports,))
+        return (key for port in ports for key in self.at(host, port))
 
     def add_all(self, keys: Iterable[Key]) -> None:
         """Add keys."""

@@ -109,6 +109,13 @@ MAX_COPIES_AT_ONCE = 100
 MAX_COPIES_BYTES = 512 * 1024
 MAX_COPIES_ENDED = 500
 
+# Records of services that are down; as many dismissed ones, and as many idle ones.
+MAX_OUTAGES = 20_000
+# Pairs of a caller and a service: in all, of one service, and of unknown names.
+MAX_DEPENDENCIES = 50_000
+MAX_CALLERS = 500
+MAX_UNKNOWN_DEPENDENCIES = 1_000
+
 MAX_DRAINS = 10_000
 MAX_POLICIES = 10_000
 MAX_REASON_LENGTH = 200
@@ -144,6 +151,10 @@ class Limits:
     events: int = MAX_EVENTS
     syncs: int = MAX_SYNCS
     copies_ended: int = MAX_COPIES_ENDED
+    outages: int = MAX_OUTAGES
+    dependencies: int = MAX_DEPENDENCIES
+    callers: int = MAX_CALLERS
+    unknown_dependencies: int = MAX_UNKNOWN_DEPENDENCIES
 
 
 LIMITS = Limits()

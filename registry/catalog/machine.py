@@ -12,10 +12,17 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
-from registry.catalog import handlers, outcomes, snapshot, sync_handlers
+from registry.catalog import (
+    caller_handlers,
+    handlers,
+    outcomes,
+    snapshot,
+    sync_handlers,
+)
 from registry.catalog.commands import (
     AnyCommand,
     Deregister,
+    Dismiss,
     Drain,
     EndCopies,
     EndSync,
@@ -24,6 +31,8 @@ from registry.catalog.commands import (
     Forget,
     InstanceKey,
     Key,
+    NoteCallers,
+    NoteTraffic,
     Opinion,
     Outcomes,
     Register,
@@ -77,19 +86,21 @@ _HANDLERS: dict[type, Handler] = {
     ReportSync: sync_handlers.report_sync,
     EndCopies: sync_handlers.end_copies,
     EndSync: sync_handlers.end_sync,
+    NoteCallers: caller_handlers.note_callers,
+    Dismiss: caller_handlers.dismiss,
 }
 
 
 class Listener(ABC):
     """Follows the catalog on every replica, also while the log is replayed at a start.
 
-        within an entry      renewed, suspected, opined, heard
+        within an entry      renewed, suspected, opined, heard, counted
         after an entry       policy_changed, changed, instances_changed, applied
         after a snapshot     restored
 
     1. These calls announce every change that a reader can see, except the time of the
-       last heartbeat, the output of a check that passes again, bodies of checks, and
-       the reports of syncs.
+       last heartbeat, the output of a check that passes again, bodies of checks,
+       the reports of syncs, callers and outages.
     2. A listener reads the catalog and never another listener, so the order of
        ``CatalogMachine.listeners`` does not matter. Within an entry it must not read
        the catalog either.
@@ -141,6 +152,10 @@ class Listener(ABC):
 
     def heard(self, position: int, command: Outcomes) -> None:
         """A replica reported how calls went."""
+        return
+
+    def counted(self, command: NoteTraffic) -> None:
+        """A replica has counted the reported calls of each caller."""
         return
 
 
@@ -220,7 +235,7 @@ class CatalogMachine:
                     listener.renewed(decoded)
         elif isinstance(decoded, Register):
             outcome = handlers.register(self._state, position, decoded, len(command))
-        else:  # Suspect, Opinion or Outcomes
+        else:
             self._pass_on(position, decoded)
             outcome = Outcome(Code.OK)
         return outcomes.encode(outcome)
@@ -234,6 +249,8 @@ class CatalogMachine:
                     listener.opined(position, command)
                 case Outcomes():
                     listener.heard(position, command)
+                case NoteTraffic():
+                    listener.counted(command)
 
     def applied(self, index: int) -> None:
         """Make ``index`` the catalog's index: its entry is applied completely."""

@@ -169,6 +169,7 @@ def register_new(
             shown = Instance(registration, status, REGISTERED, at_ms, 1, at_ms)
         service.shown[key] = shown
         service.index, service.view = index, None
+        may_be_down = service.healthy == service.cut_off
         if status is healthy:
             service.healthy += 1
             state.healthy += 1
@@ -176,6 +177,8 @@ def register_new(
         noted = Transition(
             position, at_ms, service_id, host, port, "", after, shown.cause
         )
+        if may_be_down:
+            state.follow_outage(service, noted)
         transitions.append((name, noted))
         keys.append(key)
         room_bytes -= size_bytes

@@ -257,6 +257,11 @@ class Service(msgspec.Struct, gc=False):
     # The addresses with several instances.
     crowds: dict[Key, Crowd] = {}
 
+    @property
+    def lists_any(self) -> bool:
+        """True if a caller without a filter gets an instance."""
+        return self.healthy > self.cut_off or self.ejected > 0
+
 
 def key_of(registration: Registration) -> Key:
     """Return the key of a registration's address."""

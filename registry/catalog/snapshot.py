@@ -2,8 +2,8 @@
 
     chunk 1   Header: format and schema, the indices, how many items of each kind follow
     then      Services, Drains, Breakers, Results, Bodies, Maintenances, Leases, Slots,
-              Gones, Ended, Transitions, Policies, Events, SyncRecords, in this order,
-              each in as many chunks as needed
+              Gones, Ended, Transitions, Policies, Events, SyncRecords, OutageRecords,
+              Pulses, Dependencies, in this order, each in as many chunks as needed
 
 Each chunk is one msgpack array that begins with its kind. A snapshot holds everything
 that decides; what is derived (what readers see, names, counters) is rebuilt. Equal
@@ -22,16 +22,20 @@ from typing import Any
 
 import msgspec
 
+from registry.catalog.callers import Pulse
 from registry.catalog.commands import (
     LENIENT_CHECKS,
     NAMED_CHECKS,
+    OUTAGES,
     SEPARATE_INSTANCES,
     SYNCS,
+    Dependency,
     Key,
 )
 from registry.catalog.event_log import NEVER_SHIPPED, CatalogEvent
 from registry.catalog.interning import share, share_lease, share_transition
 from registry.catalog.limits import Limits
+from registry.catalog.outages import Outage
 from registry.catalog.records import Lease, PolicyRecord, SeparateSlot, Slot, key_of
 from registry.catalog.state import State
 from registry.catalog.syncs import SyncRecord
@@ -48,7 +52,7 @@ from registry.model import (
 
 FORMAT = "registry-catalog"
 # The newest snapshot schema that this version writes and understands.
-SCHEMA = SYNCS
+SCHEMA = OUTAGES
 # The schema of a state without breakers, policies and a shipped log.
 PLAIN_SCHEMA = 2
 
@@ -170,6 +174,24 @@ class SyncRecords(msgspec.Struct, frozen=True, array_like=True, tag="syncs"):
     items: list[tuple[str, SyncRecord]]
 
 
+class OutageRecords(msgspec.Struct, frozen=True, array_like=True, tag="outages"):
+    """Services that are down, dismissed, then idle; oldest first. Schema 11."""
+
+    items: list[tuple[ServiceName, Outage]]
+
+
+class Pulses(msgspec.Struct, frozen=True, array_like=True, tag="pulses"):
+    """The pulses of the replicas, by name. Schema 11."""
+
+    items: list[tuple[str, Pulse]]
+
+
+class Dependencies(msgspec.Struct, frozen=True, array_like=True, tag="dependencies"):
+    """Callers of services, in the order in which they were written. Schema 11."""
+
+    items: list[Dependency]
+
+
 Chunk = (
     Header
     | Services
@@ -186,6 +208,9 @@ Chunk = (
     | Bodies
     | Maintenances
     | SyncRecords
+    | OutageRecords
+    | Pulses
+    | Dependencies
 )
 
 _encoder = msgspec.msgpack.Encoder()
@@ -232,6 +257,9 @@ def write(state: State) -> Iterator[bytes]:
         (Policies, list(state.policies.items())),
         (Events, list(state.events.entries)),
         (SyncRecords, list(state.syncs.records.items())),
+        (OutageRecords, list(state.outages.items())),
+        (Pulses, sorted(state.callers.pulses.items())),
+        (Dependencies, list(state.callers.entries.values())),
     ]
     return _chunks(header, names, indices, sections)
 
@@ -250,6 +278,8 @@ def _slots_of(state: State) -> list[Slot]:
 
 
 def _schema(state: State) -> int:
+    if state.outages or state.callers:
+        return OUTAGES
     if state.syncs.records:
         return SYNCS
     if state.bodies or state.gone.maintenance:
@@ -366,6 +396,14 @@ class Reader:
             self._state.policies.update(chunk.items)
         elif isinstance(chunk, SyncRecords):
             self._state.syncs.records.update(chunk.items)
+        elif isinstance(chunk, OutageRecords):
+            for name, outage in chunk.items:
+                self._state.outages.put(name, outage)
+        elif isinstance(chunk, Pulses):
+            self._state.callers.pulses.update(chunk.items)
+        elif isinstance(chunk, Dependencies):
+            for dependency in chunk.items:
+                self._state.callers.put(dependency)
         elif isinstance(chunk, Events):
             self._state.events.entries.extend(chunk.items)
         elif isinstance(chunk, Transitions):

@@ -16,6 +16,8 @@ These maps decide everything, and a snapshot holds exactly them:
     breakers  (name, host, port) -> Breaker  of instances that were cut off once
     policies  name               -> Policy   also of services without instances
     syncs     name               -> SyncRecord
+    outages   name               -> Outage   of services that list no instance
+    callers   (service, caller)  -> Dependency
     history   the last transitions of each service
     events    those that may not be in a shipped log yet
 
@@ -36,6 +38,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from registry.catalog.callers import Callers
 from registry.catalog.cause_texts import (
     ALL_EXPIRED,
     CHECK_FAILED,
@@ -48,6 +51,7 @@ from registry.catalog.cause_texts import (
 )
 from registry.catalog.commands import (
     ADDRESSES_BY_VALUE,
+    OUTAGES,
     SEPARATE_INSTANCES,
     InstanceKey,
     Key,
@@ -73,6 +77,7 @@ from registry.catalog.named_checks import (
     starts_by_results,
     status_by_results,
 )
+from registry.catalog.outages import Outages
 from registry.catalog.records import (
     Crowd,
     Lease,
@@ -123,6 +128,8 @@ class State:
         self.services: dict[ServiceName, Service] = {}
         self.machines = Machines()
         self.syncs = Syncs()
+        self.outages = Outages(limits.outages)
+        self.callers = Callers(limits)
         self.gone = GoneList(max_count=limits.gone, max_bytes=limits.gone_bytes)
         self.ended = GoneList(max_count=limits.ended, max_bytes=limits.ended_bytes)
         self.drains: OrderedDict[Key, Drain] = OrderedDict()
@@ -158,6 +165,11 @@ class State:
     def separates(self) -> bool:
         """True if the rules of schema 9 hold."""
         return self.schema >= SEPARATE_INSTANCES
+
+    @property
+    def knows_outages(self) -> bool:
+        """True if the rules of schema 11 hold."""
+        return self.schema >= OUTAGES
 
     def begin_cluster_at(self, index: int) -> None:
         """Mark every service as changed at ``index``; see ``CatalogMachine``."""
@@ -548,8 +560,14 @@ class State:
             was = before.status._value_
         service_id, now = after.registration.service_id, after.status._value_
         transition = self.history.note(key, service_id, when, was, now, cause)
+        self.follow_outage(service, transition)
         if was and was != now:
             self.events.add(STATUS, key[0], transition)
+
+    def follow_outage(self, service: Service, line: Transition) -> None:
+        """Begin, change or end the outage of a service after a transition."""
+        if self.schema >= OUTAGES:
+            self.outages.follow(service, line)
 
     def announce(self, slot: Slot) -> None:
         """Have the listeners told that an instance came, changed or went."""
@@ -621,7 +639,9 @@ class State:
         service.view = None
         service.index = when.index
         if cause:
-            self.history.note(key, service_id, when, shown.status._value_, "", cause)
+            was = shown.status._value_
+            line = self.history.note(key, service_id, when, was, "", cause)
+            self.follow_outage(service, line)
         if not service.shown:
             self._close_service(service, when.index)
         self.announce(slot)
@@ -676,6 +696,7 @@ class State:
         indexes = (
             self.addresses, self.breakers, self.history, self.names, self.events,
             self.results, self.substitutes, self.annotated, self.machines, self.syncs,
+            self.outages, self.callers,
         )  # fmt: skip
         for index in indexes:
             index.discard(count)

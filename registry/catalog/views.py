@@ -18,9 +18,12 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import islice
 
 from registry.addresses import canonical_host
+from registry.catalog.caller_handlers import missed_outage, outage_of
+from registry.catalog.callers import Callers
 from registry.catalog.commands import InstanceKey, Key, Register
 from registry.catalog.indexes import host_value
 from registry.catalog.machines import names_of
+from registry.catalog.outages import Outage, Outages, ServiceState
 from registry.catalog.outcomes import Code
 from registry.catalog.policy import DEFAULT, Policy
 from registry.catalog.records import (
@@ -348,6 +351,36 @@ class Catalog:
         """The syncs and their copies. Read-only, and valid until the next entry."""
         return self._state.syncs
 
+    @property
+    def knows_outages(self) -> bool:
+        """True if outages and callers are stored (schema 11)."""
+        return self._state.knows_outages
+
+    @property
+    def outages(self) -> Outages:
+        """The stored outages. Read-only, and valid until the next entry."""
+        return self._state.outages
+
+    @property
+    def callers(self) -> Callers:
+        """Who calls whom. Read-only, and valid until the next entry."""
+        return self._state.callers
+
+    def state_of(self, name: str) -> ServiceState:
+        """Return how a service is doing."""
+        if (outage := outage_of(self._state, ServiceName(name))) is not None:
+            return outage.state
+        return ServiceState.UP if name in self._state.services else ServiceState.UNKNOWN
+
+    def missed_outage(self, name: str, index: int) -> Outage | None:
+        """Return the present outage if a look-up at ``index`` counts as its miss."""
+        return missed_outage(self._state, ServiceName(name), index)
+
+    def services_on(self, host: str) -> set[ServiceName]:
+        """Return the services of the first instances at a host."""
+        keys = islice(self._state.addresses.of_host(host), MAX_AT_AN_ADDRESS)
+        return {key[0] for key in keys}
+
     def obstacle_of(self, command: Register) -> Code | None:
         """Return why another registration would keep this copy out."""
         assert command.copy is not None
@@ -424,6 +457,7 @@ class Catalog:
         state = self._state
         idle = (d.idle_since for k, d in state.drains.items() if k not in state.slots)
         oldest = [state.gone.oldest(), state.ended.oldest(), min(idle, default=0)]
+        oldest += [state.outages.oldest(), state.callers.oldest()]
         return min(filter(None, oldest), default=0)
 
     def history(self, name: str) -> tuple[Transition, ...]:

@@ -14,6 +14,7 @@ from registry.http.refusal_log import RefusalLog
 from registry.http.request import PlainRequest, Request
 from registry.http.watchers import Watchers
 from registry.replication.context import ReplicaContext
+from registry.services.callers.lookups import Lookups
 from registry.services.discovery import PLAIN, Consistency, Discovery, Provenance
 from registry.services.refusals import Refusals
 from registry.services.registration import Registrar
@@ -55,6 +56,11 @@ class ServerContext(ReplicaContext):
     def watchers(self) -> Watchers:
         """The clients that wait for changes."""
         return Watchers(self.queues[Priority.WATCH])
+
+    @cached_property
+    def lookups(self) -> Lookups:
+        """Where the protocols note who asks for which service."""
+        return Lookups(self.catalog)
 
     @cached_property
     def refusal_log(self) -> RefusalLog:

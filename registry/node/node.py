@@ -54,6 +54,8 @@ from registry.protocols.native.endpoints.status import all_degraded
 from registry.replication.consensus import ReplicaConsensus
 from registry.replication.context import ReplicaContext
 from registry.replication.proposals import Proposals
+from registry.services.callers.reporter import CallerReporter
+from registry.services.callers.traffic import TrafficMeter
 from registry.services.discovery import Discovery
 from registry.services.drains import Drains
 from registry.services.refusals import Refusals
@@ -253,6 +255,7 @@ class RegistryNode:
 
         # What others see of the replica: the protocols and the metrics.
         self._context = self._make_context(shared)
+        self._callers = CallerReporter(shared, self._context.lookups)
         self.frontends = [make(self._context) for make in PROTOCOLS]
         self._add_metrics()
         self.api = self._make_api()
@@ -337,16 +340,23 @@ class RegistryNode:
                 group.create_task(self._context.hosts.run())
                 for frontend in self.frontends:
                     group.create_task(frontend.run())
-                group.create_task(self._sample_activity())
+                group.create_task(self._observe())
                 group.create_task(systemd.keep_informed(self._view_with_troubles))
         except Exception:
             log.critical("A background task failed; this replica stops", exc_info=True)
         end_process("a background task ended")
 
-    async def _sample_activity(self) -> None:
-        await supervise(
-            self._context.activity.run, name="activity", observer=self._metrics
-        )
+    async def _observe(self) -> None:
+        """These tasks only inform people, so a defect in them stops no replica."""
+        context = self._context
+        tasks = {
+            "activity": context.activity.run,
+            "callers": self._callers.run,
+            "traffic": context.traffic.run,
+        }
+        async with asyncio.TaskGroup() as group:
+            for name, task in tasks.items():
+                group.create_task(supervise(task, name=name, observer=self._metrics))
 
     async def _stop_background_tasks(self) -> None:
         if self._background is not None:
@@ -387,6 +397,7 @@ class RegistryNode:
             reports=self.routing.reports,
             policies=self.routing.policies,
             breakers=self.routing.breakers,
+            traffic=TrafficMeter(shared),
             why=Why(
                 replace(shared, view=self._view_with_troubles),
                 refusals,
@@ -428,6 +439,7 @@ class RegistryNode:
             self.replication.counters,
             self.duties.counters,
             self.routing.counters,
+            self._callers.counters,
             lambda: {"registry_tasks": float(len(asyncio.all_tasks(loop)))},
         )
         if self._shipper is not None:

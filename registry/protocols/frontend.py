@@ -12,6 +12,7 @@ from registry.routing.breakers.control import BreakerControl
 from registry.routing.outcomes.reports import Reports
 from registry.routing.picks.picker import Picker
 from registry.routing.policies.policies import Policies
+from registry.services.callers.traffic import TrafficMeter
 from registry.services.drains import Drains
 from registry.services.watch import Watch
 from registry.services.why import Why
@@ -29,6 +30,7 @@ class Context(ServerContext):
     reports: Reports
     policies: Policies
     breakers: BreakerControl
+    traffic: TrafficMeter
     why: Why
     activity: Activity
     consensus: Operated

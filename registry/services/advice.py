@@ -281,6 +281,9 @@ ADVICE = {
     "bad_hello": "run the same version on all replicas",
     # A service and its instances.
     "unknown": "names must match exactly; `registry services` lists them",
+    "down": "bring an instance back. If the service is retired: `registry dismiss"
+    " {service}`",
+    "asked_for": "correct the name in these callers, or `registry dismiss {service}`",
     "none_left": "register it again",
     "none_healthy": "`registry why {service}` says why, and what to do",
     "expired": "is it still running, and can it reach the registry? Its next heartbeat"

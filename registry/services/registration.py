@@ -384,14 +384,23 @@ class Registrar:
         return msgspec.structs.replace(lenient, is_lenient=False, other=None)
 
     async def deregister(
-        self, service_id: ServiceId, *, deadline_s: float, name: str = ""
+        self,
+        service_id: ServiceId,
+        *,
+        deadline_s: float,
+        name: str = "",
+        crashed: str = "",
     ) -> int:
         """End one registration; with ``name``, only if it is of that service.
 
+        ``crashed`` says how its program has failed.
         Raises like ``register``, or UnknownServiceId.
         """
         command = Deregister(
-            service_id=service_id, at_ms=self._clock.wall_ms(), name=ServiceName(name)
+            service_id=service_id,
+            at_ms=self._clock.wall_ms(),
+            name=ServiceName(name),
+            crashed=crashed,
         )
         return await self._propose(command, service_id, deadline_s)
 

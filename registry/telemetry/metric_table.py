@@ -33,6 +33,15 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_catalog_index": (GAUGE, "Raft index of the last change in the"
             " catalog"),
     },
+    "Outages and callers": {
+        "registry_service_down": (GAUGE, "1 for each of the 200 services that went down"
+            " last", "service_name"),
+        "registry_services_down": (GAUGE, "Services that are down: ended, failing or"
+            " missed", "reason"),
+        "registry_dependencies": (GAUGE, "Known pairs of a caller and a service"),
+        "registry_lookups_dropped_total": (COUNTER, "Look-ups whose caller was not"
+            " noted because of a limit"),
+    },
     "Syncs": {
         "registry_syncs": (GAUGE, "Syncs that are current, applied, stale, gone or"
             " expired", "state"),

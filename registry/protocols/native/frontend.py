@@ -14,6 +14,7 @@ from registry.protocols.native.endpoints.drains import DrainingApi
 from registry.protocols.native.endpoints.explain import ExplainApi
 from registry.protocols.native.endpoints.machines import MachinesApi
 from registry.protocols.native.endpoints.members import MembersApi
+from registry.protocols.native.endpoints.outages import OutagesApi
 from registry.protocols.native.endpoints.policies import PolicyApi
 from registry.protocols.native.endpoints.prometheus import PrometheusApi
 from registry.protocols.native.endpoints.report import ReportApi
@@ -47,6 +48,7 @@ _GROUPS = (
     ExplainApi,
     MachinesApi,
     MembersApi,
+    OutagesApi,
     PolicyApi,
     PrometheusApi,
     ReportApi,

@@ -38,7 +38,7 @@ WRITE_ID = Rule(Right.REGISTER, is_by_id=True)
 RENEW = Rule(Right.REGISTER, is_by_id=True, is_routine=True)
 DRAIN = Rule(Right.REGISTER, is_by_id=True, is_local=True)
 # The handlers keep to the services of the client's token.
-READ_MACHINE = Rule(Right.DISCOVER)
+READ_SOME = Rule(Right.DISCOVER)
 WRITE_MACHINE = Rule(Right.REGISTER, is_local=True)
 SET_POLICY = Rule(Right.POLICY, named, is_local=True)
 
@@ -87,8 +87,8 @@ RULES: dict[str, Rule] = {
     "POST /instances/{service_id}/undrain": DRAIN,
     "POST /hosts/{host}/drain": ADMIN,
     "POST /hosts/{host}/undrain": ADMIN,
-    "GET /machines": READ_MACHINE,
-    "GET /machines/{machine}": READ_MACHINE,
+    "GET /machines": READ_SOME,
+    "GET /machines/{machine}": READ_SOME,
     "DELETE /machines/{machine}": WRITE_MACHINE,
     "PUT /machines/{machine}/maintenance": WRITE_MACHINE,
     "DELETE /machines/{machine}/maintenance": WRITE_MACHINE,
@@ -99,7 +99,12 @@ RULES: dict[str, Rule] = {
     "GET /syncs/{sync}/copies": Rule(Right.REGISTER),
     "POST /syncs/{sync}/copies": Rule(Right.REGISTER),
     "POST /syncs/{sync}/preview": Rule(Right.REGISTER, is_routine=True),
-    "GET /why": Rule(Right.DISCOVER),
+    "GET /outages": READ_SOME,
+    "GET /failures": READ_SOME,
+    "GET /dependencies": READ_SOME,
+    "GET /services/{service_name}/callers": READ,
+    "POST /services/{service_name}/dismiss": Rule(Right.REGISTER, named, is_local=True),
+    "GET /why": READ_SOME,
     "GET /refusals": ALL,
     "GET /breakers": Rule(Right.DISCOVER, filtered),
     "POST /breakers/{service_name}/{instance}/{action}": ADMIN,
@@ -123,6 +128,10 @@ PRIORITIES: dict[str, Priority] = {
     "GET /history": Priority.COSTLY,
     "GET /sd/prometheus": Priority.COSTLY,
     "GET /snapshot": Priority.COSTLY,
+    "GET /outages": Priority.COSTLY,
+    "GET /failures": Priority.COSTLY,
+    "GET /dependencies": Priority.COSTLY,
+    "GET /services/{service_name}/callers": Priority.COSTLY,
     "GET /why": Priority.COSTLY,
     "GET /refusals": Priority.COSTLY,
     "GET /breakers": Priority.COSTLY,

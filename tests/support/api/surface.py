@@ -19,6 +19,7 @@ from registry.protocols.host_addresses import HostAddresses
 from registry.protocols.native.endpoints import Endpoints
 from registry.protocols.native.frontend import NativeFrontend
 from registry.protocols.native.rules import WITHOUT_HEAD
+from registry.services.callers.traffic import TrafficMeter
 from tests.support.api.use_cases import UseCases
 
 
@@ -52,6 +53,7 @@ def context_of(
         "reports": cases.routing.reports,
         "policies": cases.routing.policies,
         "breakers": cases.routing.breakers,
+        "traffic": TrafficMeter(cases.context),
         "why": cases.why,
         "activity": cases.activity,
         "consensus": cases.consensus,

@@ -44,6 +44,8 @@ def check(state: State) -> None:
     _check_syncs(state)
     _check_services(state)
     _check_counters(state)
+    _check_outages(state)
+    _check_callers(state)
     _check_breakers(state)
     _check_gone(state)
     _check_substitutes(state)
@@ -148,6 +150,37 @@ def _check_syncs(state: State) -> None:
     _demand(ids.keys() <= syncs.records.keys(), "a copy without its sync")
     _demand(own.isdisjoint(at), "a copy beside an instance that registered itself")
     _demand(len(syncs.records) <= state.limits.syncs, "too many syncs")
+
+
+def _check_outages(state: State) -> None:
+    outages = state.outages
+    _demand(len(list(outages.items())) == len(outages), "an outage has two states")
+    for name, outage in outages.items():
+        service = state.services.get(name)
+        _demand(not service or not service.lists_any, "an outage of what is up", name)
+        is_found = outages.get(name) is outage and name in outages.spelled(name.upper())
+        _demand(is_found, "the indexes of outages differ", name)
+    renewed = [outage.renewed_at for outage in outages.down.values()]
+    _demand(all(renewed) and renewed == sorted(renewed), "outages are out of order")
+    _demand(len(renewed) <= state.limits.outages, "too many outages")
+
+
+def _check_callers(state: State) -> None:
+    callers, services, names, steady = state.callers, {}, {}, {}
+    for key, one in callers.entries.items():
+        services.setdefault(key[0], set()).add(key)
+        names.setdefault(key[2], set()).add(key)
+        steady.setdefault(one.steady_at, set()).add(key)
+    steady.pop("", None)
+    unknown = {key for key, one in callers.entries.items() if one.is_unknown}
+    indexes = (callers.of_service, callers.of_caller, callers.steady, callers.unknown)
+    _demand(indexes == (services, names, steady, unknown), "indexes of callers differ")
+    _demand(steady.keys() == callers.pulses.keys(), "a pulse without a steady caller")
+    positions = [one.position for one in callers.entries.values()]
+    _demand(positions == sorted(positions), "callers are out of order")
+    _demand(len(callers) <= state.limits.dependencies, "too many dependencies")
+    most = max(map(len, services.values()), default=0)
+    _demand(most <= state.limits.callers + 1, "too many callers of one service")
 
 
 def _value(host: str) -> str:

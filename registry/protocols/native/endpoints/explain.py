@@ -31,6 +31,7 @@ from registry.protocols.native.messages.explained import (
 from registry.protocols.native.messages.render import timestamp
 from registry.protocols.registrations.checks import lenient_fields
 from registry.replication.readiness import degraded
+from registry.services.callers.dependencies import Dependencies
 from registry.services.client_troubles import ClientTrouble
 from registry.services.findings import Explanation
 from registry.services.machines import Sees
@@ -149,6 +150,11 @@ class ExplainApi(Endpoints):
         if explanation.matched == "nothing":
             # The question may match something that the client is not allowed to see.
             permit(request, Right.DISCOVER, _service_of(asked))
+        known = Dependencies(self._context, self._context.traffic, _sees(request), {})
+        if first := list(
+            filter(None, map(known.finding, explanation.names or [asked]))
+        ):
+            explanation = replace(explanation, findings=(*first, *explanation.findings))
         return json_response(orjson.dumps(_document(explanation, why)), headers)
 
     @handles("GET /refusals")

@@ -394,6 +394,14 @@ REFUSED_NAME = Option(
     "name", STRING, "Only writes for this service, id or host", if_empty=IGNORED
 )
 REFUSED_LIMIT = replace(LIMIT, kind=whole(1, KEPT))
+OUTAGES_LIMIT = replace(LIMIT, kind=whole(1, 1_000))
+DEPENDENCIES_LIMIT = replace(LIMIT, kind=whole(1, 5_000))
+CRASHED = Option(
+    "crashed",
+    text(limits.MAX_REASON_LENGTH),
+    "How the program has failed. If it was the last instance, the service is down",
+    if_empty=IGNORED,
+)
 CONFIRM = Option(
     "confirm",
     _FLAG,

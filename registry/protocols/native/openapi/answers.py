@@ -667,6 +667,13 @@ class Upgrade(Struct):
     brings: list[str]
 
 
+class Dismissed(Struct):
+    """The service no longer counts as down."""
+
+    service_name: str
+    state: Literal["dismissed"]
+
+
 class Sync(Struct):
     """A sync. Its copies show the source as it was `age_seconds` ago, or later."""
 

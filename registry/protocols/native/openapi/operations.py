@@ -17,6 +17,7 @@ from registry.errors import (
     NoAvailableInstance,
     NoLeader,
     NotCaughtUp,
+    NotDown,
     NotDrained,
     NotFound,
     PolicyChanged,
@@ -49,6 +50,8 @@ from registry.protocols.native.openapi import answers, problems
 from registry.protocols.native.openapi.problems import Problems
 from registry.protocols.registrations import registration
 from registry.routing.outcomes.reports import ReportAnswer
+from registry.services.callers import dependencies
+from registry.services.failures import Failures
 
 # The name of the policy's schema, which is both a body and an answer.
 POLICY = "Policy"
@@ -106,7 +109,10 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             example={"status": "healthy"},
         ),
         "DELETE /deregister/{service_id}": Operation(
-            "End a registration", answers.Written, _UNKNOWN_ID
+            "End a registration",
+            answers.Written,
+            (*_UNKNOWN_ID, InvalidField),
+            (options.CRASHED,),
         ),
     },
     "Finding": {
@@ -259,6 +265,34 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             "Remove a machine with its checks and its maintenance. Its instances stay",
             answers.MachineWritten,
             (*problems.WRITE, InvalidField, UnknownMachine),
+        ),
+    },
+    "Outages and callers": {
+        "GET /outages": Operation(
+            "The services that are down, and unknown names that callers ask for",
+            dependencies.OutageList,
+            problems.READ,
+            (options.OUTAGES_LIMIT, *_READ),
+        ),
+        "POST /services/{service_name}/dismiss": Operation(
+            "Stop showing a service as down, until an instance has returned",
+            answers.Dismissed,
+            (*problems.WRITE, InvalidField, NotDown),
+        ),
+        "GET /services/{service_name}/callers": Operation(
+            "Who calls a service, and what it calls",
+            dependencies.ServiceCallers,
+            problems.READ,
+            _READ,
+        ),
+        "GET /dependencies": Operation(
+            "Who calls whom",
+            dependencies.Edges,
+            problems.READ,
+            (options.DEPENDENCIES_LIMIT, *_READ),
+        ),
+        "GET /failures": Operation(
+            "The hosts of failing instances", Failures, problems.READ, _READ
         ),
     },
     "Syncs": {

@@ -1,0 +1,77 @@
+"""What the commands about callers and outages do to the catalog. Pure."""
+
+from msgspec.structs import replace
+
+from registry.catalog.callers import Pulse
+from registry.catalog.commands import Dismiss, NoteCallers
+from registry.catalog.outages import Outage, ServiceState, idle_since
+from registry.catalog.outcomes import Code, Outcome
+from registry.catalog.records import POSITION_BITS
+from registry.catalog.state import State
+from registry.model import ServiceName, Transition
+
+
+def note_callers(state: State, position: int, command: NoteCallers) -> Outcome:
+    """Store what one replica has seen. A service that was missed is down."""
+    callers, replica = state.callers, command.replica
+    pulse = callers.pulses.get(replica)
+    if command.expected != (pulse.position if pulse else 0):
+        return Outcome(Code.STALE_GENERATION)
+    for key in command.dropped:
+        callers.drop(key)
+    for dependency in command.dependencies:
+        callers.note(dependency, position)
+    if replica in callers.steady:
+        seen_ms = command.steady_ms or callers.pulses[replica].seen_ms
+        callers.pulses[replica] = Pulse(position, seen_ms)
+    for name, index in command.missed:
+        if (outage := missed_outage(state, name, index)) is not None:
+            down = replace(
+                outage,
+                state=ServiceState.DOWN,
+                renewed_at=position,
+                renewed_ms=command.at_ms,
+                was_missed=True,
+            )
+            state.outages.put(name, down)
+    return Outcome(Code.OK)
+
+
+def dismiss(state: State, position: int, command: Dismiss) -> Outcome:
+    """Stop showing an outage, or an unknown name, until an instance is listed."""
+    name = command.name
+    outage = state.outages.get(name)
+    if outage is None and name not in state.services:
+        outage = Outage(ServiceState.DISMISSED, 0, command.at_ms, "", "")
+    if outage is None or outage.position != command.expected:
+        return Outcome(Code.STALE_GENERATION)
+    state.outages.put(name, replace(outage, state=ServiceState.DISMISSED))
+    return Outcome(Code.OK)
+
+
+def outage_of(state: State, name: ServiceName) -> Outage | None:
+    """Return the record of a service; None: it lists an instance, or is unknown.
+
+    A service has no stored record if it has listed nothing since before schema 11, or
+    if the record was dropped. Then its history or an instance stands in.
+    """
+    service = state.services.get(name)
+    if service is not None and service.lists_any:
+        return None
+    if (outage := state.outages.get(name)) is not None:
+        return outage
+    if service is not None:
+        one = next(iter(service.shown.values()))
+        r, at_ms = one.registration, one.since_ms
+        where = (r.service_id, r.host, r.port)
+        return idle_since(Transition(r.generation, at_ms, *where, "", "", one.cause))
+    ends = (line for line in reversed(state.history.of(name)) if not line.after)
+    return next(map(idle_since, ends), None)
+
+
+def missed_outage(state: State, name: ServiceName, index: int) -> Outage | None:
+    """Return the present outage if a look-up at ``index`` counts as its miss."""
+    outage = outage_of(state, name)
+    if outage is None or outage.state is ServiceState.DISMISSED:
+        return None
+    return outage if index >= outage.position >> POSITION_BITS else None

@@ -1,0 +1,137 @@
+"""Which caller asks for which service, and when it last did. Pure; schema 11.
+
+Most callers ask all the time, and the log must not get a line for each of them again
+and again. So a replica marks such a dependency as *steady*, and from then on writes one
+*pulse* for all of them: "I have seen each of my steady dependencies since this time".
+When a caller stops, the replica writes its last time, without the mark.
+
+1. The time that readers get is never later than a replica has seen the caller.
+2. ``steady`` and ``pulses`` have the same replicas.
+3. ``entries`` is in the order of ``position``.
+"""
+
+from collections import OrderedDict
+from typing import TypeVar
+
+import msgspec
+from msgspec.structs import replace
+
+from registry.catalog.commands import Dependency, DependencyKey
+from registry.catalog.limits import Limits
+
+# In place of a service: the client fetches all services.
+EVERYTHING = "*"
+# What a caller is named by. OTHERS stands for all that a limit has kept out.
+ITSELF, TOKEN, SERVICE, ADDRESS = "itself", "token", "service", "address"
+OTHERS = "others"
+
+T = TypeVar("T")
+
+
+class Pulse(
+    msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
+):
+    """The last NoteCallers of a replica that has steady dependencies."""
+
+    position: int
+    seen_ms: int
+
+
+class Callers:
+    """The dependencies, and indexes of their keys."""
+
+    def __init__(self, limits: Limits) -> None:
+        self.limits = limits
+        self.entries: OrderedDict[DependencyKey, Dependency] = OrderedDict()
+        self.pulses: dict[str, Pulse] = {}
+        self.of_service: dict[str, set[DependencyKey]] = {}
+        self.of_caller: dict[str, set[DependencyKey]] = {}
+        # By replica.
+        self.steady: dict[str, set[DependencyKey]] = {}
+        self.unknown: set[DependencyKey] = set()
+
+    def seen_ms(self, dependency: Dependency) -> int:
+        """Return when a stored dependency was last seen."""
+        pulse = self.pulses.get(dependency.steady_at)
+        return max(dependency.seen_ms, pulse.seen_ms if pulse else 0)
+
+    def has_room(self, key: DependencyKey, *, is_unknown: bool) -> bool:
+        """True if no limit keeps this dependency out."""
+        limits = self.limits
+        if key in self.entries:
+            return True
+        if len(self.entries) >= limits.dependencies:
+            return False
+        if is_unknown and len(self.unknown) >= limits.unknown_dependencies:
+            return False
+        return key[1] == OTHERS or not self.is_full(key[0])
+
+    def is_full(self, service: str) -> bool:
+        """True if a service has as many named callers as it may have."""
+        keys = self.of_service.get(service, ())
+        return len(keys) - ((service, OTHERS, "") in keys) >= self.limits.callers
+
+    def note(self, new: Dependency, position: int) -> None:
+        """Add what a replica has seen to what is known."""
+        if (former := self.entries.get(new.key)) is not None:
+            ways = tuple(sorted({*former.ways, *new.ways}))
+            seen_ms = max(new.seen_ms, self.seen_ms(former))
+            new = replace(new, ways=ways, seen_ms=seen_ms)
+        if self.has_room(new.key, is_unknown=new.is_unknown):
+            self.put(replace(new, position=position))
+
+    def put(self, dependency: Dependency) -> None:
+        """Store a dependency as the newest."""
+        key, replica = dependency.key, dependency.steady_at
+        pulse = self.pulses.get(replica)
+        self.drop(key)
+        self.entries[key] = dependency
+        self.of_service.setdefault(key[0], set()).add(key)
+        self.of_caller.setdefault(key[2], set()).add(key)
+        if dependency.is_unknown:
+            self.unknown.add(key)
+        if replica:
+            self.steady.setdefault(replica, set()).add(key)
+            self.pulses[replica] = pulse or Pulse(dependency.position, 0)
+
+    def drop(self, key: DependencyKey) -> None:
+        """Remove a dependency, if it is there."""
+        if (former := self.entries.pop(key, None)) is None:
+            return
+        _remove(self.of_service, key[0], key)
+        _remove(self.of_caller, key[2], key)
+        self.unknown.discard(key)
+        if replica := former.steady_at:
+            _remove(self.steady, replica, key)
+            if replica not in self.steady:
+                del self.pulses[replica]
+
+    def oldest(self) -> int:
+        """Return the position that ``forget_before`` looks at first; 0: none."""
+        return next(iter(self.entries.values())).position if self.entries else 0
+
+    def forget_before(self, before: int, count: int, position: int) -> None:
+        """Remove up to ``count`` old dependencies. Steady ones move to ``position``."""
+        for _ in range(count):
+            if not 0 < self.oldest() < before:
+                return
+            oldest = next(iter(self.entries.values()))
+            pulse = self.pulses.get(oldest.steady_at)
+            if pulse is not None and pulse.position >= before:
+                self.put(replace(oldest, position=position))
+            else:
+                self.drop(oldest.key)
+
+    def discard(self, count: int) -> None:
+        """Free about ``count`` entries; see ``indexes``."""
+        for _ in range(min(count, len(self.entries))):
+            self.drop(next(iter(self.entries)))
+
+    def __len__(self) -> int:
+        return len(self.entries)
+
+
+def _remove(index: dict[str, set[T]], name: str, key: T) -> None:
+    index[name].remove(key)
+    if not index[name]:
+        del index[name]

@@ -1,0 +1,180 @@
+"""The services that list no instance, and which of them are down. Pure; schema 11.
+
+    up --its last listed instance goes--> idle --a failure, a miss--> down
+                                            ^---a day without a miss---/ \\--> dismissed
+
+1. A name is in one of the three maps at most, and in none while it lists an instance.
+2. A failure is an unhealthy instance, or one that ends without deregistering. A miss is
+   a look-up that got nothing.
+3. Programs often turn unhealthy while they shut down. So if the last instance then
+   deregisters, and no caller has missed it, the service is idle again.
+4. A full map drops its oldest record. Each has its own limit, so that finished jobs
+   cannot push out an outage or a dismissal.
+"""
+
+from collections import OrderedDict
+from collections.abc import Iterator
+from enum import StrEnum
+
+import msgspec
+from msgspec.structs import replace
+
+from registry.addresses import host_port
+from registry.catalog.cause_texts import is_loss
+from registry.catalog.records import Service
+from registry.model import ServiceName, Status, Transition
+
+
+class ServiceState(StrEnum):
+    """How a service is doing. Only the first three are stored."""
+
+    DOWN = "down"
+    DISMISSED = "dismissed"
+    IDLE = "idle"
+    UP = "up"
+    # As far as the catalog remembers, no service has had this name.
+    UNKNOWN = "unknown"
+
+
+class Reason(StrEnum):
+    """Why a service is down."""
+
+    ENDED = "ended"
+    FAILING = "failing"
+    MISSED = "missed"
+
+
+class Outage(
+    msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
+):
+    """A time in which a service lists no instance."""
+
+    state: ServiceState
+    # The position at which it began. Commands about another outage have no effect.
+    position: int
+    since_ms: int
+    # What happened to the instance at ``address``.
+    cause: str
+    address: str
+    reason: Reason = Reason.MISSED
+    # The position and wall time of the last miss, or else of the failure.
+    renewed_at: int = 0
+    renewed_ms: int = 0
+    was_missed: bool = False
+
+
+def idle_since(line: Transition) -> Outage:
+    """Return the record of a service that has listed nothing since this transition."""
+    address = host_port(line.host, line.port)
+    return Outage(ServiceState.IDLE, line.position, line.at_ms, line.cause, address)
+
+
+class Outages:
+    """The records by name. Those in ``down`` are in the order of ``renewed_at``."""
+
+    def __init__(self, max_each: int) -> None:
+        self._max_each = max_each
+        self.down: OrderedDict[ServiceName, Outage] = OrderedDict()
+        self._by_state = {
+            ServiceState.DOWN: self.down,
+            ServiceState.DISMISSED: OrderedDict(),
+            ServiceState.IDLE: OrderedDict(),
+        }
+        self._all: dict[str, Outage] = {}
+        self.get = self._all.get
+        self._by_lower: dict[str, set[ServiceName]] = {}
+
+    def items(self) -> Iterator[tuple[ServiceName, Outage]]:
+        """Yield all records, in the order in which ``put`` restores them."""
+        for records in self._by_state.values():
+            yield from records.items()
+
+    def spelled(self, name: str) -> tuple[ServiceName, ...]:
+        """Return the names of the records that have this name in any letter case."""
+        return tuple(sorted(self._by_lower.get(name.lower(), ())))
+
+    def put(self, name: ServiceName, outage: Outage) -> None:
+        """Store a record as the newest of its state."""
+        self.drop(name)
+        records = self._by_state[outage.state]
+        records[name] = self._all[name] = outage
+        self._by_lower.setdefault(name.lower(), set()).add(name)
+        if len(records) > self._max_each:
+            self.drop(next(iter(records)))
+
+    def drop(self, name: ServiceName) -> None:
+        """Remove a record, if there is one."""
+        if (former := self._all.pop(name, None)) is not None:
+            del self._by_state[former.state][name]
+            spellings = self._by_lower[name.lower()]
+            spellings.remove(name)
+            if not spellings:
+                del self._by_lower[name.lower()]
+
+    def follow(self, service: Service, line: Transition) -> None:
+        """Update the record of a service after a transition of one of its instances."""
+        former = self._all.get(service.name)
+        if service.lists_any:
+            self.drop(service.name)
+        elif (outage := _after(line, former, service)) is not None:
+            self.put(service.name, outage)
+
+    def oldest(self) -> int:
+        """Return the position that ``lapse_before`` looks at first; 0: none."""
+        return next(iter(self.down.values())).renewed_at if self.down else 0
+
+    def lapse_before(self, position: int, count: int) -> None:
+        """Make up to ``count`` services idle that no caller has missed since then."""
+        for _ in range(count):
+            if not 0 < self.oldest() < position:
+                return
+            name, o = next(iter(self.down.items()))
+            idle = Outage(ServiceState.IDLE, o.position, o.since_ms, o.cause, o.address)
+            self.put(name, idle)
+
+    def discard(self, count: int) -> None:
+        """Free about ``count`` entries; see ``indexes``."""
+        for records in self._by_state.values():
+            for _ in range(min(count, len(records))):
+                self.drop(next(iter(records)))
+
+    def __len__(self) -> int:
+        return len(self._all)
+
+
+def _after(line: Transition, former: Outage | None, service: Service) -> Outage | None:
+    """Return the new record of a service that lists nothing; None: no change."""
+    new, reason = idle_since(line), None
+    if not line.after and is_loss(line.cause):
+        reason = Reason.ENDED
+    elif line.after == Status.UNHEALTHY != line.before:
+        reason = Reason.FAILING
+    if former is None:
+        ill = (i for i in service.shown.values() if i.status is Status.UNHEALTHY)
+        if reason is None and (other := next(ill, None)):
+            reason, r = Reason.FAILING, other.registration
+            new = replace(new, cause=other.cause, address=host_port(r.host, r.port))
+    elif former.state is ServiceState.IDLE:
+        new = replace(new, position=former.position)
+    elif former.state is ServiceState.DISMISSED or former.reason is Reason.ENDED:
+        return None
+    elif former.reason is Reason.MISSED:
+        if reason is None:
+            return None
+        new = replace(former, cause=new.cause, address=new.address)
+    elif service.shown:
+        return None
+    elif reason is Reason.ENDED or former.was_missed:
+        # The first cause says more than "unhealthy for too long".
+        new, reason = former, reason or Reason.MISSED
+    else:
+        new = replace(new, position=former.position)
+    if reason is None:
+        return new
+    return replace(
+        new,
+        state=ServiceState.DOWN,
+        reason=reason,
+        renewed_at=line.position,
+        renewed_ms=line.at_ms,
+    )

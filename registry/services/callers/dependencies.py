@@ -1,0 +1,332 @@
+"""What one client may know of outages and callers. The structs are the API's answers.
+
+The name of a caller counts as the name of a service: a client that may not discover it
+learns only that there is such a caller.
+"""
+
+from collections.abc import Iterable
+from datetime import UTC, datetime
+from heapq import nlargest
+from itertools import chain, islice
+
+from msgspec import Struct
+
+from registry.catalog.callers import ADDRESS, EVERYTHING, OTHERS, TOKEN
+from registry.catalog.commands import Dependency, DependencyKey
+from registry.catalog.outages import Reason, ServiceState
+from registry.catalog.views import Catalog
+from registry.replication.context import ReplicaContext
+from registry.services.advice import Finding, finding
+from registry.services.callers.naming import Naming
+from registry.services.callers.traffic import Traffic, TrafficMeter
+from registry.services.machines import Sees
+from registry.services.nearest import nearest_names
+from registry.services.why import cause_for
+from registry.texts.enumerations import listed
+
+MAX_NAMED = 10
+MAX_CALLS = 500
+MAX_UNKNOWN_NAMES = 20
+# An unknown name is shown for this time after its last look-up.
+UNKNOWN_FOR_MS = 3_600_000
+MAX_WITH_METRICS = 200
+NO_ADDRESS = "unknown address"
+NOTES = (
+    "The registry sees look-ups, not calls, and keeps a caller for a day.",
+    "Eureka's clients fetch all services, so it is unknown which of them they call.",
+    "DNS queries come through resolvers, so their address may not be the caller's.",
+)
+
+
+class Caller(Struct):
+    """A client that has looked a service up.
+
+    `named_by` is `itself`, `token`, `service` (the only other one at its address) or
+    `address`. `ways` has `read`, `watch`, `pick` or `dns`.
+    """
+
+    name: str
+    named_by: str
+    address: str
+    services_at_address: list[str]
+    ways: tuple[str, ...]
+    last_seen: datetime
+    traffic: Traffic | None
+
+
+class DownService(Struct):
+    """A service that lists no instance. `cause` is that of the one at `address`."""
+
+    service_name: str
+    since: datetime
+    reason: Reason
+    cause: str
+    address: str
+    instances: int
+    callers: list[Caller]
+    caller_count: int
+
+
+class UnknownName(Struct):
+    """A name that callers ask for, although no service has had it."""
+
+    service_name: str
+    nearest: str | None
+    last_seen: datetime
+    callers: list[Caller]
+    caller_count: int
+
+
+class OutageList(Struct):
+    """The services that are down, and the unknown names; newest first."""
+
+    down: list[DownService]
+    down_count: int
+    unknown_names: list[UnknownName]
+    unknown_count: int
+
+
+class Called(Struct):
+    """A service that another one looks up."""
+
+    service_name: str
+    state: ServiceState
+    ways: list[str]
+    last_seen: datetime
+    traffic: Traffic | None
+
+
+class ServiceCallers(Struct):
+    """Who calls a service, and what it calls. `has_more`: a limit was reached."""
+
+    service_name: str
+    state: ServiceState
+    outage: DownService | None
+    nearest: str | None
+    callers: list[Caller]
+    hidden_callers: int
+    has_more: bool
+    fetch_everything: list[Caller]
+    calls: list[Called]
+    traffic: Traffic | None
+    notes: tuple[str, ...] = NOTES
+
+
+class Edge(Struct):
+    """One caller of one service."""
+
+    service_name: str
+    state: ServiceState
+    caller: Caller
+
+
+class Edges(Struct):
+    """Who calls whom. `total` counts also those beyond the limit."""
+
+    dependencies: list[Edge]
+    total: int
+
+
+class Dependencies:
+    """Answers one request."""
+
+    def __init__(
+        self,
+        context: ReplicaContext,
+        traffic: TrafficMeter,
+        sees: Sees,
+        nearest: dict[str, str | None],
+    ) -> None:
+        """``nearest`` keeps the results of searches for this client's next requests."""
+        self._catalog = context.catalog
+        self._now_ms = context.clock.wall_ms()
+        self._lane = context.pacer.lane("dependencies")
+        self._naming = Naming(context.catalog)
+        self._traffic = traffic
+        self._sees = sees
+        self._nearest = nearest
+
+    async def outages(self, limit: int) -> OutageList:
+        """Return the services that are down, and the unknown names."""
+        catalog, lane = self._catalog, self._lane
+        times: list[tuple[int, str]] = []
+        async for part in lane.slices(list(catalog.outages.down.items())):
+            times += [(one.since_ms, name) for name, one in part if self._sees(name)]
+        down = [self._down(n) async for _, n in lane.paced(nlargest(limit, times))]
+        names = filter(self._sees, {key[0] for key in catalog.callers.unknown})
+        asked = [(ms, n) async for n in lane.paced(names) if (ms := self.asked_ms(n))]
+        unknown = [
+            UnknownName(name, await self._meant(name), _time(ms), *self._latest(name))
+            for ms, name in nlargest(MAX_UNKNOWN_NAMES, asked)
+        ]
+        count = len(times) - down.count(None)
+        return OutageList(list(filter(None, down)), count, unknown, len(asked))
+
+    async def of_service(self, name: str) -> ServiceCallers:
+        """Return the callers of a service, and what it calls."""
+        is_unknown = self._catalog.state_of(name) is ServiceState.UNKNOWN
+        nearest = await self._meant(name) if is_unknown else None
+        stored, known = self._of(name), self._catalog.callers
+        callers = await self._visible(stored)
+        is_full = len(known) >= known.limits.dependencies
+        return ServiceCallers(
+            name,
+            self._catalog.state_of(name),
+            self._down(name),
+            nearest,
+            callers,
+            len(stored) - len(callers),
+            is_full or (name, OTHERS, "") in known.entries,
+            await self._visible(self._of(EVERYTHING)),
+            await self._called_by(name),
+            self._traffic.of(name),
+        )
+
+    async def edges(self, limit: int) -> Edges:
+        """Return who calls whom, without the clients that fetch everything."""
+        found: list[Dependency] = []
+        async for part in self._lane.slices(
+            list(self._catalog.callers.entries.values())
+        ):
+            found += [
+                one
+                for one in part
+                if one.key[0] != EVERYTHING and self._sees(one.key[0])
+                if self._may_name(one.key)
+            ]
+        edges = [
+            Edge(one.key[0], self._catalog.state_of(one.key[0]), self._caller(one))
+            async for one in self._lane.paced(sorted(found[:limit], key=_key))
+        ]
+        return Edges(edges, len(found))
+
+    def finding(self, name: str) -> Finding | None:
+        """Return what `registry why` says first about a name."""
+        if not self._sees(name):
+            return None
+        state = self._catalog.state_of(name)
+        if (down := self._down(name)) is not None:
+            since = down.since.strftime("%Y-%m-%dT%H:%M:%SZ")
+            cause = down.cause
+            if down.reason is Reason.MISSED:
+                cause = f"callers ask for it and get nothing; {cause}"
+            text = f"{name} is down since {since}: {cause} ({down.address})."
+            text += f" Callers: {_in_words(down.callers, down.caller_count)}"
+            if state is ServiceState.DISMISSED:
+                text = f"an operator has dismissed the outage of {name} since {since}"
+                return Finding("dismissed", text)
+            return finding("down", text, service=name)
+        if self.asked_ms(name):
+            callers = _in_words(*self._latest(name))
+            text = f"callers ask for {name}, but no service has this name: {callers}"
+            return finding("asked_for", text, service=name)
+        return None
+
+    def asked_ms(self, name: str) -> int:
+        """Return when an unknown name was last asked for; 0: not lately."""
+        if self._catalog.state_of(name) is not ServiceState.UNKNOWN:
+            return 0
+        at_ms = max(map(self._catalog.callers.seen_ms, self._of(name)), default=0)
+        is_shown = at_ms > self._now_ms - UNKNOWN_FOR_MS and name != EVERYTHING
+        return at_ms if is_shown else 0
+
+    def _down(self, name: str) -> DownService | None:
+        outage = self._catalog.outages.get(name)
+        if outage is None or not outage.renewed_at:
+            return None
+        return DownService(
+            name,
+            _time(outage.since_ms),
+            outage.reason,
+            cause_for(outage.cause, self._sees),
+            outage.address,
+            self._catalog.counts(name)[0],
+            *self._latest(name),
+        )
+
+    async def _meant(self, name: str) -> str | None:
+        if name in self._nearest:
+            return self._nearest[name]
+        known = chain(self._catalog.names(), list(self._catalog.outages.down))
+        found = await nearest_names(name, filter(self._sees, known), 1, self._lane)
+        return self._nearest.setdefault(name, found[0] if found else None)
+
+    def _of(self, name: str) -> list[Dependency]:
+        """Return the callers of a service, the last seen first."""
+        callers = self._catalog.callers
+        keys = (key for key in callers.of_service.get(name, ()) if key[1] != OTHERS)
+        found = (callers.entries[key] for key in keys)
+        return sorted(found, key=lambda one: (-callers.seen_ms(one), one.key))
+
+    def _latest(self, name: str) -> tuple[list[Caller], int]:
+        stored = self._of(name)
+        visible = (self._caller(one) for one in stored if self._may_name(one.key))
+        return list(islice(visible, MAX_NAMED)), len(stored)
+
+    async def _visible(self, stored: Iterable[Dependency]) -> list[Caller]:
+        each = self._lane.paced(stored)
+        return [self._caller(one) async for one in each if self._may_name(one.key)]
+
+    def _may_name(self, key: DependencyKey) -> bool:
+        return key[1] == ADDRESS or (key[1] != OTHERS and self._sees(key[2]))
+
+    def _caller(self, one: Dependency) -> Caller:
+        service, named_by, name = one.key
+        there = self._naming.services_on(name) if named_by == ADDRESS else ()
+        others = (each for each in there if each != service and self._sees(each))
+        return Caller(
+            name or NO_ADDRESS,
+            named_by,
+            one.address,
+            list(islice(others, MAX_NAMED)),
+            one.ways,
+            _time(self._catalog.callers.seen_ms(one)),
+            self._traffic.of(service, [one.key]),
+        )
+
+    async def _called_by(self, name: str) -> list[Called]:
+        callers = self._catalog.callers
+        found: dict[str, list[Dependency]] = {}
+        async for key in self._lane.paced(list(callers.of_caller.get(name, ()))):
+            if key in callers.entries and key[0] != EVERYTHING and self._sees(key[0]):
+                found.setdefault(key[0], []).append(callers.entries[key])
+        return [
+            Called(
+                service,
+                self._catalog.state_of(service),
+                sorted({way for one in found[service] for way in one.ways}),
+                _time(max(map(callers.seen_ms, found[service]))),
+                self._traffic.of(service, map(_key, found[service])),
+            )
+            async for service in self._lane.paced(sorted(found)[:MAX_CALLS])
+        ]
+
+
+def outage_metrics(catalog: Catalog) -> dict[str, dict[str, float]]:
+    """Return the numbers of each metric by the value of its label.
+
+    The newest outages get a series, so that old ones cannot keep an alert silent.
+    """
+    down = catalog.outages.down
+    names = nlargest(MAX_WITH_METRICS, down, key=lambda n: (down[n].position, n))
+    reasons = [outage.reason for outage in down.values()]
+    return {
+        "registry_service_down": dict.fromkeys(names, 1),
+        "registry_services_down": {r.value: reasons.count(r) for r in Reason},
+    }
+
+
+def _in_words(callers: list[Caller], count: int) -> str:
+    names = [f"the token {c.name}" if c.named_by == TOKEN else c.name for c in callers]
+    if not names:
+        return f"{count} that this token may not see" if count else "none is known"
+    more = f" and {count - len(names)} more" if count > len(names) else ""
+    return listed(list(dict.fromkeys(names))) + more
+
+
+def _key(dependency: Dependency) -> DependencyKey:
+    return dependency.key
+
+
+def _time(at_ms: int) -> datetime:
+    return datetime.fromtimestamp(at_ms // 1000, UTC)

@@ -1,0 +1,199 @@
+"""Rate, errors and latency of the calls that clients report, for the whole cluster.
+
+Each replica writes its counts into the log once a round, and keeps those of all
+replicas for a minute. Nothing is stored, and counts that miss the log are lost.
+"""
+
+import asyncio
+from collections import deque
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from itertools import accumulate
+from math import log
+from typing import NamedTuple
+
+import msgspec
+
+from registry.catalog.commands import CallCounts, DependencyKey, NoteTraffic
+from registry.catalog.limits import MAX_DEPENDENCIES
+from registry.catalog.machine import Listener
+from registry.catalog.outages import ServiceState
+from registry.errors import RegistryError
+from registry.replication.context import ReplicaContext
+from registry.replication.proposals import encode
+from registry.services.callers.naming import Client, Naming
+from registry.services.callers.reporter import MAX_BYTES, ROUND_S
+
+WINDOW_MS = 60_000
+# The counts of all replicas have arrived after this time.
+COMPLETE_MS = int(ROUND_S * 1000) + 1_000
+# The commands of one replica in a round, and those of all replicas that are kept.
+MAX_COMMANDS, MAX_KEPT = 4, 250
+# Each bucket of latency is this factor above the one before: 10 % off at most.
+BUCKET_FACTOR = 1.2
+MIN_LATENCY_MS, MAX_LATENCY_MS = 0.1, 3_600_000.0
+
+
+class Traffic(msgspec.Struct, frozen=True):
+    """The reported calls of the last minute. Latencies are null if none was given."""
+
+    calls_per_second: float
+    error_ratio: float
+    p50_ms: float | None
+    p95_ms: float | None
+    p99_ms: float | None
+
+
+class _Counted(NamedTuple):
+    at_ms: int
+    counts: CallCounts
+
+
+class TrafficMeter(Listener):
+    """Runs on every replica."""
+
+    def __init__(self, context: ReplicaContext) -> None:
+        self._context = context
+        self._clock = context.clock
+        self._lane = context.pacer.lane("callers")
+        self._pending: dict[tuple[str, Client], CallCounts] = {}
+        self._since_s = self._clock.now_s()
+        # What did not fit into the last round, oldest first.
+        self._unsent: dict[DependencyKey, CallCounts] = {}
+        self._kept: deque[NoteTraffic] = deque()
+        self._heard: dict[str, dict[DependencyKey, list[_Counted]]] = {}
+        context.listen(self)
+
+    def add(
+        self,
+        service: str,
+        client: Client,
+        *,
+        calls: int,
+        errors: int,
+        latencies_ms: Sequence[float] = (),
+    ) -> None:
+        """Count calls that have just ended. ``latencies_ms`` is a sample of them."""
+        if (counts := self._pending.get((service, client))) is None:
+            if not calls or len(self._pending) >= MAX_DEPENDENCIES:
+                return
+            counts = self._pending[service, client] = CallCounts((service, "", ""))
+        counts.calls += calls
+        counts.errors += errors
+        buckets = counts.latencies
+        for latency_ms in latencies_ms:
+            bounded_ms = min(MAX_LATENCY_MS, max(MIN_LATENCY_MS, latency_ms))
+            bucket = round(log(bounded_ms, BUCKET_FACTOR))
+            buckets[bucket] = buckets.get(bucket, 0.0) + calls / len(latencies_ms)
+
+    async def run(self) -> None:
+        """Report until cancelled."""
+        while True:
+            await asyncio.sleep(ROUND_S)
+            await self.report()
+
+    async def report(self) -> None:
+        """Write the counts of this round."""
+        context, now_s = self._context, self._clock.now_s()
+        pending, self._pending = self._pending, {}
+        span_ms, self._since_s = max(1, int((now_s - self._since_s) * 1000)), now_s
+        if not context.catalog.knows_outages or not context.proposals.has_leader():
+            return
+        naming = Naming(context.catalog)
+        async for (service, client), counts in self._lane.paced(pending.items()):
+            key = naming.key(service, client, is_direct=True)
+            is_known = context.catalog.state_of(service) is not ServiceState.UNKNOWN
+            if is_known and (
+                key in self._unsent or len(self._unsent) < MAX_DEPENDENCIES
+            ):
+                _add_to(self._unsent.setdefault(key, CallCounts(key)), counts)
+        for counts in self._unsent.values():
+            counts.span_ms += span_ms
+        with suppress(RegistryError):
+            for _ in range(MAX_COMMANDS):
+                if items := self._take_unsent():
+                    at_ms = self._clock.wall_ms()
+                    await context.propose(NoteTraffic(items=items, at_ms=at_ms))
+
+    def _take_unsent(self) -> tuple[CallCounts, ...]:
+        items, size_bytes = [], 0
+        for counts in self._unsent.values():
+            if size_bytes > MAX_BYTES:
+                break
+            items.append(counts)
+            size_bytes += len(encode(counts))
+        return tuple([self._unsent.pop(counts.key) for counts in items])
+
+    def restored(self) -> None:
+        """Counts may have been skipped, so the rates begin again."""
+        self._kept.clear()
+        self._heard.clear()
+
+    def counted(self, command: NoteTraffic) -> None:
+        self._kept.append(command)
+        for counts in command.items:
+            callers = self._heard.setdefault(counts.key[0], {})
+            callers.setdefault(counts.key, []).append(_Counted(command.at_ms, counts))
+        old_ms = self._clock.wall_ms() - COMPLETE_MS - WINDOW_MS
+        while len(self._kept) > MAX_KEPT or (
+            self._kept and self._kept[0].at_ms < old_ms
+        ):
+            for counts in self._kept.popleft().items:
+                callers = self._heard[counts.key[0]]
+                del callers[counts.key][0]
+                if not callers[counts.key]:
+                    del callers[counts.key]
+                if not callers:
+                    del self._heard[counts.key[0]]
+
+    def of(
+        self, service: str, keys: Iterable[DependencyKey] | None = None
+    ) -> Traffic | None:
+        """Return the traffic of a service, or of some of its callers; None: unknown."""
+        callers = self._heard.get(service, {})
+        end_ms = self._clock.wall_ms() - COMPLETE_MS
+        found = [
+            one
+            for key in (callers if keys is None else keys)
+            for one in callers.get(key, ())
+            if one.at_ms > end_ms - WINDOW_MS
+        ]
+        if not found:
+            return None
+        total = CallCounts((service, "", ""))
+        for one in found:
+            _add_to(total, one.counts)
+        return Traffic(
+            _short(_per_second(found, end_ms)),
+            _short(total.errors / total.calls),
+            *(_percentile_ms(total.latencies, share) for share in (0.5, 0.95, 0.99)),
+        )
+
+
+def _add_to(total: CallCounts, counts: CallCounts) -> None:
+    total.calls += counts.calls
+    total.errors += counts.errors
+    for bucket, calls in counts.latencies.items():
+        total.latencies[bucket] = total.latencies.get(bucket, 0.0) + calls
+
+
+def _per_second(found: list[_Counted], end_ms: int) -> float:
+    """The rounds of replicas overlap, so each counts by its part of the window."""
+    end_ms = max(end_ms, min(at_ms for at_ms, _ in found))
+    begin_ms = max(end_ms - WINDOW_MS, min(at_ms - c.span_ms for at_ms, c in found))
+    calls = 0.0
+    for at_ms, counts in found:
+        inside_ms = min(at_ms, end_ms) - max(at_ms - counts.span_ms, begin_ms)
+        calls += counts.calls * max(0, inside_ms) / counts.span_ms
+    return 1000 * calls / (end_ms - begin_ms)
+
+
+def _percentile_ms(latencies: dict[int, float], share: float) -> float | None:
+    buckets, wanted = sorted(latencies), share * sum(latencies.values())
+    below = accumulate(latencies[bucket] for bucket in buckets)
+    reached = (b for b, calls in zip(buckets, below, strict=True) if calls >= wanted)
+    return next((_short(BUCKET_FACTOR**bucket) for bucket in reached), None)
+
+
+def _short(value: float) -> float:
+    return float(f"{value:.3g}")

@@ -1,0 +1,123 @@
+"""Where the failing instances are: one host or zone may explain most of them.
+
+Lost instances count, too. Without checks, a dead host leaves nothing else behind.
+"""
+
+from collections import Counter
+from typing import Literal
+
+from msgspec import Struct
+
+from registry.catalog.cause_texts import REPLACED, is_loss
+from registry.catalog.commands import Key
+from registry.catalog.outages import ServiceState
+from registry.catalog.records import is_forced_open, key_of
+from registry.model import Instance, Registration, Status
+from registry.replication.context import ReplicaContext
+from registry.services.machines import Sees
+
+LOST_FOR_MS = 3_600_000
+MAX_HOSTS = 100
+# A place is named if it has at least so many failures, and more than half of all, ...
+MIN_FAILURES = 3
+# ... and its instances fail at least this many times as often as the others.
+MIN_FACTOR = 2
+
+
+class FailingHost(Struct):
+    """The failing instances of a host, and those that it has lost."""
+
+    name: str
+    failing: int
+    lost: int
+
+
+class FailureSummary(Struct):
+    """The host or zone that has most of the failures."""
+
+    by: Literal["host", "zone"]
+    name: str
+    failures: int
+    text: str
+
+
+class Failures(Struct):
+    """Instances that are unhealthy or cut off, or were lost in the last hour."""
+
+    total: int
+    hosts: list[FailingHost]
+    summary: FailureSummary | None
+
+
+async def failures_of(context: ReplicaContext, sees: Sees) -> Failures:
+    """Count the failures of the services that a client may discover."""
+    catalog, lane = context.catalog, context.pacer.lane("failures")
+    hosts, zones = _Places(), _Places()
+    async for keys in lane.slices(catalog.keys()):
+        for instance in filter(None, map(catalog.shown, keys)):
+            r, has_failed = instance.registration, _has_failed(instance)
+            if sees(r.name):
+                hosts.add(r.host, has_failed=has_failed)
+                zones.add(r.zone, has_failed=has_failed)
+    lost: Counter[str] = Counter()
+    async for r in lane.paced(await _lost(context)):
+        if sees(r.name):
+            lost[r.host] += 1
+            hosts.add(r.host, has_failed=True)
+            zones.add(r.zone, has_failed=True)
+    worst = [
+        FailingHost(host, count - lost[host], lost[host])
+        for host, count in hosts.failed.most_common(MAX_HOSTS)
+    ]
+    host, zone = hosts.summary("host", "on"), zones.summary("zone", "in")
+    return Failures(hosts.failed.total(), worst, host or zone)
+
+
+def _has_failed(instance: Instance) -> bool:
+    if instance.status is Status.HEALTHY:
+        return instance.is_cut_off and not is_forced_open(instance)
+    return instance.status is Status.UNHEALTHY
+
+
+async def _lost(context: ReplicaContext) -> list[Registration]:
+    """Return the last registration of each empty address, if it ended in a loss."""
+    catalog, since_ms = context.catalog, context.clock.wall_ms() - LOST_FOR_MS
+    lane = context.pacer.lane("failures")
+    ends = [gone for gone in catalog.gone_lately() if gone.at_ms > since_ms]
+    lost: dict[Key, Registration] = {}
+    async for gone in lane.paced(sorted(ends, key=lambda gone: gone.position)):
+        key = key_of(gone.registration)
+        lost.pop(key, None)
+        if (
+            key[0]
+            and is_loss(gone.cause)
+            and not gone.cause.startswith(REPLACED)
+            and not catalog.count_at(key)
+            and catalog.state_of(key[0]) is not ServiceState.DISMISSED
+        ):
+            lost[key] = gone.registration
+    return list(lost.values())
+
+
+class _Places:
+    """Counts instances by host, or by zone."""
+
+    def __init__(self) -> None:
+        self.all: Counter[str] = Counter()
+        self.failed: Counter[str] = Counter()
+
+    def add(self, name: str, *, has_failed: bool) -> None:
+        self.all[name] += 1
+        if has_failed:
+            self.failed[name] += 1
+
+    def summary(self, by: Literal["host", "zone"], word: str) -> FailureSummary | None:
+        name, count = next(iter(self.failed.most_common(1)), ("", 0))
+        total, here = self.failed.total(), self.all[name]
+        elsewhere = self.all.total() - here
+        if not name or count < MIN_FAILURES or 2 * count <= total or not elsewhere:
+            return None
+        if count < here and count / here < MIN_FACTOR * (total - count) / elsewhere:
+            return None
+        text = f"{count} of {total} failing instances are {word} the {by} {name}"
+        return FailureSummary(by, name, count, text)
