@@ -6,40 +6,37 @@ import ssl
 import uuid
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
-from typing import Self, TypeVar, Unpack
+from typing import Self, Unpack
 from urllib.parse import quote
 
-import msgspec
-
 from registry.client.asking.addresses import DEFAULT_URL, URL_SETTING, replica_urls
-from registry.client.asking.asker import Asker
+from registry.client.asking.asker import Asker, decoded
+from registry.client.asking.caller import Caller, unnoted
 from registry.client.asking.queries import (
     RouteOptions,
     Words,
     route_path,
     service_path,
 )
-from registry.client.asking.transport import HttpTransport, ReplicaResponse
+from registry.client.asking.transport import HttpTransport
 from registry.client.authorities import tls_context
 from registry.client.calling.calls import Calls, Choice
 from registry.client.calling.picking import key_of
 from registry.client.calling.reporter import Reporter
 from registry.client.credentials import Authorization
-from registry.client.decoding import UNREADABLE, decode
-from registry.client.errors import Refused, UnknownServiceId
+from registry.client.errors import UnknownServiceId
 from registry.client.instance import Instance, MetadataValue, Pick, ServiceSummary
 from registry.client.options import warn_of_unknown
 from registry.client.presence.claim import Details, claim_of
+from registry.client.presence.crashes import crash_of
 from registry.client.presence.keeper import Registered
 from registry.client.presence.registrations import DRAIN_S, Registrations
 from registry.client.presence.signals import DEPARTURES
-from registry.client.watching.feed import Feed
 from registry.client.watching.polling import InstanceList
+from registry.client.watching.source import ServicePage, ViewSource
 from registry.client.watching.view import View
 
 TIMEOUT_S = 10.0
-
-T = TypeVar("T")
 
 
 class AsyncRegistry:
@@ -69,6 +66,7 @@ class AsyncRegistry:
         headers: Mapping[str, str] | None = None,
         token: str = "",
         tls: ssl.SSLContext | None = None,
+        caller: str = "",
     ) -> None:
         """Make a client; it connects when it is first used.
 
@@ -79,14 +77,22 @@ class AsyncRegistry:
           the client is used.
         - ``tls``: for a client certificate. By default the authorities are those in the
           file that ``SERVICE_REGISTRY_CA_FILE`` names, else those of the system.
+        - ``caller``: the name under which the registry shows this client among the
+          callers of a service; ``-``: not at all. Default: the value of
+          ``SERVICE_REGISTRY_CALLER``, or the service that the client or process has
+          registered.
 
-        Raises ValueError for a wrong address, token, time limit or file of authorities.
+        Raises ValueError for a wrong argument or setting.
         """
         given = replica_urls(urls or os.environ.get(URL_SETTING) or DEFAULT_URL)
         authorization = Authorization(given, token)
         self._timeout_s = timeout_s = float(timeout_s)  # Settings are often texts.
+        self._caller = Caller(caller)
         self._transport = HttpTransport(
-            headers, authorization=authorization, tls=tls or tls_context(given)
+            headers,
+            authorization=authorization,
+            tls=tls or tls_context(given),
+            caller=self._caller,
         )
         self._asker = Asker(
             authorization.urls,
@@ -94,28 +100,35 @@ class AsyncRegistry:
             timeout_s=timeout_s,
             reads_ca_setting=tls is None,
         )
-        self.registrations = Registrations(self._asker, timeout_s=timeout_s)
-        self._feed = Feed(
+        self.registrations = Registrations(
+            self._asker, self._caller, timeout_s=timeout_s
+        )
+        self._views = ViewSource(
             self._asker,
             self._transport,
+            self._caller,
             on_new_cluster=self.registrations.renew_all,
         )
         self._reporter = Reporter(self._asker)
-        self.calls = Calls(self.watch, self._reporter, self._names)
+        self.calls = Calls(self._views, self._reporter)
 
     async def __aenter__(self) -> Self:
         return self
 
-    async def __aexit__(self, *_: object) -> None:
+    async def __aexit__(
+        self, _kind: object = None, error: BaseException | None = None, *_: object
+    ) -> None:
+        self.registrations.crashed(crash_of(error))
         await self.close()
 
     async def close(self) -> None:
         """Deregister everything that ``registered`` keeps, and disconnect."""
         # All steps run, even if one of them is cancelled.
         async with AsyncExitStack() as steps:
+            steps.callback(self._caller.close)
             steps.push_async_callback(self._transport.close)
             steps.push_async_callback(self._reporter.close)
-            steps.push_async_callback(self._feed.close)
+            steps.push_async_callback(self._views.close)
             steps.push_async_callback(self.calls.close)
             await self.registrations.end_all()
 
@@ -136,7 +149,7 @@ class AsyncRegistry:
         The library sends the heartbeats, and registers again under the same id if the
         registry has lost the registration. At the end of the block, and on SIGTERM, the
         instance leaves the list first. Then it has ``drain_s`` seconds to serve callers
-        with an older list.
+        with an older list. An exception that leaves the block is reported as a crash.
 
         - ``host``: default: the address of this machine on the way to the registry.
         - ``details``: see ``registry.client.presence.claim.Details``.
@@ -153,6 +166,9 @@ class AsyncRegistry:
             await self.registrations.begin(keeper, is_ending=is_ending)
             try:
                 yield keeper
+            except BaseException as error:
+                keeper.crashed(crash_of(error))
+                raise
             finally:
                 await self.registrations.end(keeper)
 
@@ -162,6 +178,7 @@ class AsyncRegistry:
         """Register an instance, and return its id. The caller sends the heartbeats."""
         claim = claim_of(name, host, port, details, new_id=str(uuid.uuid4()))
         await self._asker.write("POST", "/register", claim)
+        self._caller.registered(name, is_kept=False)
         return claim.service_id
 
     async def heartbeat(
@@ -205,7 +222,7 @@ class AsyncRegistry:
         The list is empty if there are none, or if the service is unknown.
         """
         path = service_path(name, zone=zone, tag=tag, metadata=metadata, status=status)
-        return _decoded(await self._asker.read(path), InstanceList).instances
+        return decoded(await self._asker.read(path), InstanceList).instances
 
     async def services(self) -> list[ServiceSummary]:
         """Return all services, sorted by name."""
@@ -213,17 +230,11 @@ class AsyncRegistry:
         after = ""
         while True:
             query = f"?after={quote(after, safe='')}" if after else ""
-            page = _decoded(await self._asker.read(f"/services{query}"), _Services)
+            page = decoded(await self._asker.read(f"/services{query}"), ServicePage)
             found += page.services
             if page.next <= after:
                 return found
             after = page.next
-
-    async def _names(self, after: str, limit: int) -> tuple[list[str], bool]:
-        """Return the service names that follow ``after``, and if there are more."""
-        query = f"?after={quote(after, safe='')}&limit={limit}"
-        page = _decoded(await self._asker.read(f"/services{query}"), _Services)
-        return [one.service_name for one in page.services], bool(page.next)
 
     async def watch(self, name: str) -> View:
         """Return a view of a service that the registry keeps up to date.
@@ -238,9 +249,9 @@ class AsyncRegistry:
         >>> asyncio.run(main())
         8080
         """
-        answer = await self._asker.read(service_path(name))
-        listed = _decoded(answer, InstanceList)
-        return self._feed.add(name, listed.instances, answer.index)
+        # A registration may follow and name the client. Only the stream can be renamed.
+        with unnoted(not self._caller.name):
+            return await self._views.watch(name)
 
     @asynccontextmanager
     async def call(
@@ -274,7 +285,7 @@ class AsyncRegistry:
         """
         for option in options.keys() - RouteOptions.__optional_keys__:
             warn_of_unknown("route", option)
-        return _decoded(await self._asker.read(route_path(name, **options)), Pick)
+        return decoded(await self._asker.read(route_path(name, **options)), Pick)
 
     async def report(
         self,
@@ -301,17 +312,3 @@ class AsyncRegistry:
             body["status"] = status
         to = pick.report_to.removesuffix("/report")
         await self._asker.report("/report", body, to=to, is_once=bool(pick.pick))
-
-
-class _Services(msgspec.Struct):
-    services: list[ServiceSummary]
-    next: str = ""
-
-
-def _decoded(answer: ReplicaResponse, kind: type[T]) -> T:
-    try:
-        return decode(answer.body, kind)
-    except UNREADABLE as error:
-        raise Refused(
-            f"{answer.url} does not answer like a service registry: {error}"
-        ) from error

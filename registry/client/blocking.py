@@ -28,6 +28,7 @@ from registry.client.errors import ClientClosed
 from registry.client.instance import Instance
 from registry.client.loop_thread import SHARED, wait_for
 from registry.client.presence.claim import Details
+from registry.client.presence.crashes import crash_of
 from registry.client.presence.keeper import Registered
 from registry.client.presence.registrations import DRAIN_S
 from registry.client.presence.signals import DEPARTURES
@@ -82,6 +83,7 @@ class Registry:
         headers: Mapping[str, str] | None = None,
         token: str = "",
         tls: ssl.SSLContext | None = None,
+        caller: str = "",
     ) -> None:
         """Make a client; the arguments are those of AsyncRegistry."""
         self._new = functools.partial(
@@ -91,6 +93,7 @@ class Registry:
             headers=headers,
             token=token,
             tls=tls,
+            caller=caller,
         )
         self._inner = self._new()
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -100,7 +103,10 @@ class Registry:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(
+        self, _kind: object = None, error: BaseException | None = None, *_: object
+    ) -> None:
+        self._inner.registrations.crashed(crash_of(error))
         self.close()
 
     def close(self) -> None:
@@ -144,6 +150,9 @@ class Registry:
             wait_for(loop, registrations.begin(keeper, is_ending=is_ending))
             try:
                 yield keeper
+            except BaseException as error:
+                keeper.crashed(crash_of(error))
+                raise
             finally:
                 if pid == os.getpid():
                     with suppress(ClientClosed):  # Closing has deregistered it.

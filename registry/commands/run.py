@@ -19,6 +19,7 @@ import click
 
 from registry.addresses import is_wildcard
 from registry.catalog.limits import MAX_TTL_SECONDS, MIN_TTL_SECONDS
+from registry.client.asking.caller import CALLER_SETTING, NO_CALLER
 from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.options import Seconds, instance_fields, instance_options
 from registry.commands.output import say, show_warnings
@@ -34,6 +35,8 @@ FORWARDED_SIGNALS = (
 )  # fmt: skip
 # A terminal sends these to the program itself, which is in our process group.
 TERMINAL_SIGNALS = (signal.SIGINT, signal.SIGQUIT, signal.SIGWINCH)
+# After one of these the program ends in order, whatever its exit code.
+STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
 LOOK_EVERY_S = 0.1
 CONNECT_S = 1.0
 WARN_AFTER_S = 10.0
@@ -67,7 +70,8 @@ def run(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
     """Run a program, and keep it registered while it runs.
 
     It is listed as soon as its port takes connections, and leaves the list before it
-    gets SIGTERM. Signals and its exit code are passed through.
+    gets SIGTERM. Signals and its exit code are passed through. If it crashes, the
+    registry is told the cause.
     """
     urls = parse_urls(url)
     fields = instance_fields(given)
@@ -97,11 +101,12 @@ async def _supervise(
     # Imported here, as it brings aiohttp, which other commands do not need.
     from registry.client import AsyncRegistry, RegistryError
 
+    environ = os.environ | {CALLER_SETTING: os.environ.get(CALLER_SETTING) or name}
     try:
-        process = await asyncio.create_subprocess_exec(*command)
+        process = await asyncio.create_subprocess_exec(*command, env=environ)
     except OSError as error:
         return _not_started(command[0], error)
-    _forward_signals_to(process)
+    received = _forward_signals_to(process)
     ended = asyncio.create_task(process.wait())
     host = "" if is_wildcard(host) else host
     hosts = await _possible_hosts(host, urls)
@@ -109,18 +114,29 @@ async def _supervise(
         return await ended
     try:
         async with (
-            AsyncRegistry(urls) as registry,
+            AsyncRegistry(urls, caller=NO_CALLER) as registry,
             registry.registered(
                 name, port=port, host=host, drain_s=drain_s, **details
             ) as registration,
         ):
-            await ended
+            code = await ended
+            if code and received.isdisjoint(STOP_SIGNALS):
+                registry.registrations.crashed(_cause(code))
             registration.drain_s = 0.0  # No process is left to answer late calls.
     except RegistryError as error:
         process.terminate()
         await ended
         raise CommandFailed(f"{name} cannot be registered: {error}") from None
     return await ended
+
+
+def _cause(code: int) -> str:
+    if code > 0:
+        return f"exit code {code}"
+    try:
+        return f"signal {signal.Signals(-code).name}"
+    except ValueError:  # Most real-time signals have no name.
+        return f"signal {-code}"
 
 
 def _not_started(program: str, error: OSError) -> int:
@@ -131,14 +147,19 @@ def _not_started(program: str, error: OSError) -> int:
     return NOT_FOUND if is_missing else NOT_EXECUTABLE
 
 
-def _forward_signals_to(process: Process) -> None:
+def _forward_signals_to(process: Process) -> set[int]:
+    """Return a set to which each signal is added when it arrives."""
+    received: set[int] = set()
+
     def forward(number: int, frame: FrameType | None) -> None:
+        received.add(number)
         has_got_it = number in TERMINAL_SIGNALS and os.isatty(0)
         if process.returncode is None and not has_got_it:
             process.send_signal(number)
 
     for number in FORWARDED_SIGNALS:
         signal.signal(number, forward)
+    return received
 
 
 async def _opens_port(

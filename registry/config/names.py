@@ -25,6 +25,7 @@ OTHER_ENV: frozenset[str] = frozenset(
         "SERVICE_REGISTRY_TOKEN",
         "SERVICE_REGISTRY_TOKEN_FILE",
         "SERVICE_REGISTRY_CA_FILE",
+        "SERVICE_REGISTRY_CALLER",
     }
 )
 KNOWN: frozenset[str] = OTHER_ENV | {s.env for s in SETTINGS if s.env}

@@ -17,6 +17,7 @@ import random as random_module
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
+from typing import TypeVar
 
 import msgspec
 
@@ -29,7 +30,7 @@ from registry.client.asking.transport import (
     Transport,
 )
 from registry.client.decoding import UNREADABLE, decode
-from registry.client.errors import Unavailable, problem_of, refusal
+from registry.client.errors import Refused, Unavailable, problem_of, refusal
 
 # Time limit of one try at one replica; longer than an election.
 TRY_S = 3.0
@@ -46,6 +47,8 @@ _CHECK_S = 1.0
 # A replica that waits so long for an index may belong to a new cluster: see
 # ``is_new_cluster``. Normally an acknowledged write is everywhere long before.
 LONG_WAIT_S = 1.0
+
+T = TypeVar("T")
 
 _log = logging.getLogger("registry.client")
 
@@ -274,6 +277,16 @@ class Asker:
 def now_s() -> float:
     """Return the time of the running loop."""
     return asyncio.get_running_loop().time()
+
+
+def decoded(answer: ReplicaResponse, kind: type[T]) -> T:
+    """Parse an answer. Raises Refused if it is not a registry's."""
+    try:
+        return decode(answer.body, kind)
+    except UNREADABLE as error:
+        raise Refused(
+            f"{answer.url} does not answer like a service registry: {error}"
+        ) from error
 
 
 def _is_done(path: str, answer: ReplicaResponse) -> bool:

@@ -11,6 +11,7 @@ from typing import Protocol
 import aiohttp
 import msgspec
 
+from registry.client.asking.caller import CALLER_HEADER, Caller
 from registry.client.credentials import Authorization
 from registry.client.decoding import UNREADABLE, decode
 from registry.client.errors import ClientClosed
@@ -83,10 +84,13 @@ class HttpTransport:
         *,
         authorization: Authorization | None = None,
         tls: ssl.SSLContext | None = None,
+        caller: Caller | None = None,
     ) -> None:
         self._tls: ssl.SSLContext | bool = True if tls is None else tls
         self._authorization = authorization
         self._headers = {"Accept": "application/json", **(headers or {})}
+        is_named = CALLER_HEADER.lower() in map(str.lower, self._headers)
+        self._caller = None if is_named else caller
         # By purpose: see ``_MAX_CONNECTIONS_FOR``.
         self._sessions: dict[str, aiohttp.ClientSession] = {}
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -146,8 +150,9 @@ class HttpTransport:
             await self._sessions.popitem()[1].close()
 
     def _headers_to(self, url: str) -> dict[str, str]:
-        token = self._authorization
-        return {**({} if token is None else token.header(url)), **self._headers}
+        token = self._authorization.header(url) if self._authorization else {}
+        name = self._caller.header() if self._caller else {}
+        return {**token, **name, **self._headers}
 
     def _session(self, purpose: str) -> aiohttp.ClientSession:
         """Return the session for reads, writes or streams. Raises ClientClosed."""

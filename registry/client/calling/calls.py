@@ -1,12 +1,19 @@
-"""Calls to other services: picks an instance, measures the call, and counts it."""
+"""Calls to other services: picks an instance, measures the call, and counts it.
+
+    first call --> watched --no call for IDLE_S--> idle --a call--> watched
+
+The registry takes a client for a caller of all that it watches. So idle services move
+to a second stream, which the registry does not note. Their lists stay up to date, and a
+rare call works even while the registry is down.
+"""
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterator
+from collections.abc import Callable, Collection, Coroutine, Iterator
 from contextlib import contextmanager
 from typing import Any, TypedDict, TypeVar, Unpack
 
-from registry.client.calling.names import ReadNames, UrlName, alike, choose
+from registry.client.calling.names import UrlName, alike, choose
 from registry.client.calling.outcomes import (
     CANCELLED,
     NOT_CONNECTED,
@@ -18,12 +25,15 @@ from registry.client.calling.reporter import Reporter
 from registry.client.errors import NoInstance, Refused, Unavailable
 from registry.client.instance import Instance
 from registry.client.options import warn_of_unknown
+from registry.client.watching.source import ViewSource
 from registry.client.watching.view import View
 
 # A call that takes longer counts as slow. The registry has the same default.
 SLOW_S = 2.0
 # Each called service is watched. Beyond this number, the oldest view is closed.
 MAX_VIEWS = 1_000
+# A service becomes idle after one to two such times without a call.
+IDLE_S = 300.0
 # How long a name without an instance is not looked up again.
 LOOK_AGAIN_S = 5.0
 NOT_PERMITTED = 403
@@ -71,17 +81,14 @@ class Call:
 class Calls:
     """Keeps a view of each called service."""
 
-    def __init__(
-        self,
-        watch: Callable[[str], Awaitable[View]],
-        reporter: Reporter,
-        names: ReadNames,
-    ) -> None:
-        """``names`` reads the names of services."""
-        self._watch = watch
+    def __init__(self, source: ViewSource, reporter: Reporter) -> None:
+        self._source = source
         self._reporter = reporter
-        self._names = names
         self._views: dict[str, View] = {}
+        self._idle: dict[str, View] = {}
+        # The services that were called since the last search for idle ones.
+        self._called: set[str] = set()
+        self._idle_timer: asyncio.TimerHandle | None = None
         # For names in URLs: the registered name, and when to look again if it has no
         # instance.
         self._found: dict[UrlName, tuple[str, float]] = {}
@@ -93,7 +100,7 @@ class Calls:
 
         Raises Refused or Unavailable.
         """
-        return self._views.get(name) or await self._once(self._begin, name)
+        return self._resumed(name) or await self._once(self._begin, name)
 
     async def find(self, wanted: UrlName) -> View:
         """Return the view of the service that a URL names.
@@ -103,6 +110,8 @@ class Calls:
         refusal, until_s = self._refused.get(wanted, (None, 0.0))
         if refusal is not None and time.monotonic() < until_s:
             raise refusal.with_traceback(None)
+        if wanted in self._found:
+            self._resumed(self._found[wanted][0])
         return self.found(wanted) or await self._once(self._find, wanted)
 
     def found(self, wanted: UrlName) -> View | None:
@@ -119,6 +128,9 @@ class Calls:
     async def close(self) -> None:
         """Forget all views; the feed closes them."""
         self._views.clear()
+        self._idle.clear()
+        if self._idle_timer is not None:
+            self._idle_timer.cancel()
         beginning = list(self._beginning.values())
         for task in beginning:
             task.cancel()
@@ -136,11 +148,30 @@ class Calls:
         return await asyncio.shield(beginning)
 
     async def _begin(self, name: str) -> View:
-        view = self._views[name] = await self._watch(name)
+        view = self._views[name] = await self._source.watch(name)
+        self._called.add(name)
         self._reporter.start()
-        if len(self._views) > MAX_VIEWS:
-            self._views.pop(next(iter(self._views))).close()
+        if self._idle_timer is None:
+            self._move_idle()
+        if len(self._views) + len(self._idle) > MAX_VIEWS:
+            views = self._idle or self._views
+            oldest = next(iter(views))
+            views.pop(oldest).close()
+            self._called.discard(oldest)
         return view
+
+    def _move_idle(self) -> None:
+        called, self._called = self._called, set()
+        for name in [name for name in self._views if name not in called]:
+            self._idle[name] = self._source.set_aside(self._views.pop(name))
+        loop = asyncio.get_running_loop()
+        self._idle_timer = loop.call_later(IDLE_S, self._move_idle)
+
+    def _resumed(self, name: str) -> View | None:
+        """Return the view if there is one, and end its idleness."""
+        if name in self._idle:
+            self._views[name] = self._source.resume(self._idle.pop(name))
+        return self._views.get(name)
 
     async def _find(self, wanted: UrlName) -> View:
         try:
@@ -157,20 +188,24 @@ class Calls:
     async def _view_of(self, wanted: UrlName) -> View:
         """Ignore a port in the URL, unless a service has it in its name."""
         try:
-            view = await self.view(wanted.name) if wanted.is_exact else None
-            if view is None or not view.instances:
-                view = await self.view(await self._registered_name(wanted))
+            if wanted.is_exact and await self._has_instances(wanted.name):
+                return await self.view(wanted.name)
+            return await self.view(await self._registered_name(wanted))
         except Refused as error:
             is_unknown = isinstance(error, NoInstance) or error.status == NOT_PERMITTED
             if not (wanted.has_port and is_unknown):
                 raise
             name = wanted.name.rpartition(":")[0]
             return await self._view_of(UrlName(name, wanted.is_exact))
-        return view
+
+    async def _has_instances(self, name: str) -> bool:
+        """Try a spelling without a watch, which the registry would show as a typo."""
+        view = self._views.get(name) or self._idle.get(name)
+        return bool(view.instances if view else await self._source.peek(name))
 
     async def _registered_name(self, wanted: UrlName) -> str:
         try:
-            names = await alike(wanted.name, self._names)
+            names = await alike(wanted.name, self._source.names)
         except (Refused, Unavailable):
             # A token that is limited to some services may not list all names.
             return wanted.name
@@ -191,6 +226,7 @@ class Calls:
         for option in choice:
             if option not in Choice.__optional_keys__:
                 warn_of_unknown("call", option)
+        self._called.add(view.name)
         instance = view.pick(
             choice.get("policy") or ROUND_ROBIN,
             key=choice.get("key", ""),
@@ -209,11 +245,13 @@ class Calls:
             outcome = call.outcome or outcome_of(None)
             is_reached = None if outcome == CANCELLED else outcome != NOT_CONNECTED
             view.ended(instance, is_reached=is_reached)
+            took_s = call.took_s
             self._reporter.count(
                 view.name,
                 key_of(instance),
                 outcome,
-                is_slow=call.took_s > (SLOW_S if slow_s is None else slow_s),
+                took_s=took_s,
+                is_slow=took_s > (SLOW_S if slow_s is None else slow_s),
             )
 
 

@@ -6,10 +6,11 @@ is not repeated, as it would count twice.
 
 import asyncio
 import logging
+import random
 import threading
 import time
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 import msgspec
 
@@ -22,6 +23,10 @@ SUCCESS_S = 5.0
 FAILURE_S = 0.25
 # A report may hold 1,000 entries, and an instance needs up to two.
 MAX_INSTANCES = 400
+# The latencies in one report: for each instance, and for all together.
+MAX_SAMPLE, MAX_SAMPLES = 32, 2_000
+# The registry refuses a report with a longer one.
+MAX_LATENCY_S = 86_400.0
 # The field of each failed outcome. Other failures are not the instance's fault.
 _FIELDS = {
     "error": "error",
@@ -32,6 +37,8 @@ _FIELDS = {
 # Time limit of the last report, when the client closes.
 CLOSE_S = 2.0
 
+# Not the shared generator, which the program may have seeded for its own use.
+_random = random.Random()
 _log = logging.getLogger("registry.client")
 
 
@@ -45,6 +52,7 @@ class Counts(msgspec.Struct, omit_defaults=True):
     error: int = 0
     timeout: int = 0
     connect_error: int = 0
+    sample_ms: list[float] = []
 
     def add(self, other: "Counts") -> None:
         """Add other counts of the same instance."""
@@ -64,10 +72,33 @@ class _InstanceCounts:
 
     before: Counts
     since: Counts | None = None
+    calls: int = 0
+    # The number of the last successful call.
+    last_success: int = 0
+    # The numbers and latencies of some calls.
+    sample: list[tuple[int, float]] = field(default_factory=list)
+
+    def measured(self, took_s: float) -> None:
+        """Give each call the same chance to be in the sample (reservoir sampling)."""
+        self.calls += 1
+        if self.calls <= MAX_SAMPLE:
+            self.sample.append((self.calls, took_s))
+        elif (place := _random.random() * self.calls) < MAX_SAMPLE:
+            self.sample[int(place)] = self.calls, took_s
+
+    def finish(self, max_sample: int) -> list[Counts]:
+        """Return the entries of the report, each with the latencies of its calls."""
+        before, since, sample = self.before, self.since, self.sample
+        if len(sample) > max_sample:
+            sample = _random.sample(sample, max_sample)
+        for number, took_s in sample:
+            counts = since if since and number > self.last_success else before
+            counts.sample_ms.append(round(min(took_s, MAX_LATENCY_S) * 1000, 2))
+        return ([before] if before.ok else []) + ([since] if since else [])
 
 
 class Tally:
-    """Counts the outcomes of calls until they are reported. Pure.
+    """Counts the outcomes of calls until they are reported.
 
     Invariant: ``due_s`` is None if and only if there is nothing to report.
     """
@@ -79,7 +110,14 @@ class Tally:
         self.dropped = 0
 
     def count(
-        self, service: str, instance: str, outcome: str, now_s: float, *, is_slow: bool
+        self,
+        service: str,
+        instance: str,
+        outcome: str,
+        now_s: float,
+        *,
+        took_s: float,
+        is_slow: bool,
     ) -> bool:
         """Count one call; return True if the report is now due earlier."""
         name = _FIELDS.get(outcome)
@@ -92,7 +130,9 @@ class Tally:
                 return self._is_sooner(now_s + FAILURE_S)  # To make room soon.
             entry = _InstanceCounts(Counts(service, instance))
             self._entries[service, instance] = entry
+        entry.measured(took_s)
         if name is None:
+            entry.last_success = entry.calls
             if entry.since is not None:
                 entry.before.add(entry.since)
                 entry.since = None
@@ -116,10 +156,7 @@ class Tally:
         entries, self._entries, self.due_s = self._entries, {}, None
         found = []
         for entry in entries.values():
-            if entry.before.ok:
-                found.append(entry.before)
-            if entry.since is not None:
-                found.append(entry.since)
+            found += entry.finish(MAX_SAMPLES // len(entries))
         return found
 
 
@@ -141,12 +178,17 @@ class Reporter:
             self._task = asyncio.create_task(self._run(), name="registry reports")
 
     def count(
-        self, service: str, instance: str, outcome: str, *, is_slow: bool
+        self, service: str, instance: str, outcome: str, *, took_s: float, is_slow: bool
     ) -> None:
         """Count one call, without blocking."""
         with self._lock:
             is_sooner = self._tally.count(
-                service, instance, outcome, time.monotonic(), is_slow=is_slow
+                service,
+                instance,
+                outcome,
+                time.monotonic(),
+                took_s=took_s,
+                is_slow=is_slow,
             )
         if is_sooner and self._loop is not None:
             with suppress(RuntimeError):  # Closed: the last report has been sent.

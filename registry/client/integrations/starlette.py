@@ -41,8 +41,11 @@ def registered(
 
     @asynccontextmanager
     async def living(app: Any) -> AsyncIterator[Mapping[str, Any]]:
+        registry = AsyncRegistry(urls)
+        # The application's own lifespan may call services before the registration.
+        registry.registrations.caller.registered(name, is_kept=True)
         async with (
-            AsyncRegistry(urls) as registry,
+            registry,
             lifespan(app) if lifespan else nullcontext() as state,
             registry.registered(name, port=port, host=host, drain_s=drain_s, **details),
         ):

@@ -23,15 +23,17 @@ from collections.abc import Callable
 from contextlib import suppress
 from enum import StrEnum
 from typing import Protocol
-from urllib.parse import quote, urlsplit
+from urllib.parse import quote, urlencode, urlsplit
 
 import msgspec
 
 from registry.addresses import canonical_host, host_port
 from registry.client.asking.asker import Asker, now_s
+from registry.client.asking.caller import unnoted
 from registry.client.decoding import UNREADABLE, decode
 from registry.client.errors import RegistryError, Unavailable, UnknownServiceId
 from registry.client.presence.claim import Claim
+from registry.client.presence.crashes import crash_of, fatal_error
 from registry.client.presence.hosts import OwnHost
 from registry.client.presence.listeners import is_reached_at, listening_hosts
 
@@ -174,6 +176,9 @@ class Keeper:
         self._first: asyncio.Task[None] | None = None
         self._keeper: asyncio.Task[None] | None = None
         self._leaving: asyncio.Task[None] | None = None
+        self._crash = ""
+        # A loop that was started in an ``except`` block sees that exception all along.
+        self._earlier_error: BaseException | None = None
         self._loop = asyncio.get_running_loop()
         self._pid = os.getpid()
 
@@ -251,6 +256,11 @@ class Keeper:
         """Send a heartbeat now."""
         self._wake.set()
 
+    def crashed(self, cause: str) -> None:
+        """Set the cause for ``leave``, unless that has begun, as after SIGTERM."""
+        if self._leaving is None:
+            self._crash = self._crash or cause
+
     async def leave(self) -> None:
         """Leave the list, then wait for ``drain_s``. It never raises.
 
@@ -265,6 +275,7 @@ class Keeper:
     # -- the tasks
 
     async def _try_first(self, timeout_s: float) -> None:
+        self._earlier_error = fatal_error()
         try:
             await self._register(timeout_s)
         except Unavailable as error:
@@ -390,6 +401,8 @@ class Keeper:
 
     async def _leave(self) -> None:
         until_s = now_s() + LEAVE_S
+        if (error := fatal_error()) is not self._earlier_error:
+            self._crash = self._crash or crash_of(error)
         may_be_listed = await self._end_tasks()
         was_listed = may_be_listed and await self._deregister(until_s)
         self._status = RegistrationStatus.LEFT
@@ -412,6 +425,8 @@ class Keeper:
         """Return True if callers may still have the instance in their lists."""
         was_listed = self._status is not RegistrationStatus.REGISTERING
         path = f"/deregister/{quote(self.service_id, safe='')}"
+        if self._crash:
+            path += f"?{urlencode({'crashed': self._crash})}"
         until = "until its lease ends" if self.claim.ttl_seconds else "permanently"
         left_s = max(MIN_TRY_S, until_s - now_s())
         try:
@@ -466,7 +481,8 @@ class Rivals:
         path = f"/instances/{quote(claim.service_id, safe='')}"
         try:
             async with asyncio.timeout(LOOK_S):
-                answer = await self._asker.read(path)
+                with unnoted():
+                    answer = await self._asker.read(path)
             listed = decode(answer.body, _Instance)
         except (RegistryError, TimeoutError, *UNREADABLE):
             return

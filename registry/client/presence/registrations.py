@@ -8,6 +8,7 @@ import msgspec
 
 from registry.addresses import is_wildcard
 from registry.client.asking.asker import Asker
+from registry.client.asking.caller import Caller
 from registry.client.errors import ClientClosed
 from registry.client.presence.claim import Details, claim_of, number
 from registry.client.presence.hosts import OwnHost
@@ -22,7 +23,8 @@ SPREAD_S = 1.0
 class Registrations:
     """Starts and ends registrations. It belongs to one event loop."""
 
-    def __init__(self, asker: Asker, *, timeout_s: float) -> None:
+    def __init__(self, asker: Asker, caller: Caller, *, timeout_s: float) -> None:
+        self.caller = caller
         self._asker = asker
         self._timeout_s = timeout_s
         self._own_host = OwnHost(asker)
@@ -71,6 +73,7 @@ class Registrations:
                 await keeper.leave()
             else:
                 await keeper.start(timeout_s=self._timeout_s)
+                self.caller.registered(keeper.claim.name, is_kept=True)
                 self._renew_others_at(keeper)
             if self._is_closed:
                 raise ClientClosed("this client is closed")
@@ -84,6 +87,11 @@ class Registrations:
             is_there = (one.host, one.port) == (new.host, new.port)
             if is_there and one.claim.name != new.claim.name:
                 one.wake()
+
+    def crashed(self, cause: str) -> None:
+        """Set the cause with which all registrations end. Any thread may call it."""
+        for keeper in self._kept.copy():
+            keeper.crashed(cause)
 
     async def end(self, keeper: Keeper) -> None:
         """End a registration. It never raises."""

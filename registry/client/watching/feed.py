@@ -5,7 +5,8 @@
         +-------------------+ connect again, and continue after the last id
 
 It connects again if the stream ends, breaks or falls silent, if the replica hears no
-leader, and when another service is watched. The views keep their content meanwhile.
+leader, and when the watched services or the client's name change. The views keep their
+content meanwhile.
 
 Some proxies forward only complete answers, and a stream is never complete. Then queries
 replace the events, and a stream is tried again after pauses that grow.
@@ -15,12 +16,14 @@ import asyncio
 import logging
 import random
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from urllib.parse import urlencode
 
 import aiohttp
 import msgspec
 
 from registry.client.asking.asker import BUSY, STALE_MS, Asker, now_s
+from registry.client.asking.caller import unnoted
 from registry.client.asking.reasons import reason
 from registry.client.asking.transport import FAILURES, HttpTransport
 from registry.client.errors import ClientClosed, problem_of
@@ -87,8 +90,13 @@ class Feed:
         transport: HttpTransport,
         *,
         on_new_cluster: Callable[[], None],
+        is_unnoted: bool = False,
     ) -> None:
-        """``on_new_cluster`` is called if the cluster lost its data and began again."""
+        """``on_new_cluster`` is called if the cluster lost its data and began again.
+
+        ``is_unnoted``: the stream does not make the client a caller of its services.
+        """
+        self._is_unnoted = is_unnoted
         self._asker = asker
         self._transport = transport
         self._on_new_cluster = on_new_cluster
@@ -131,6 +139,25 @@ class Feed:
         self._show({name})
         return view
 
+    def move(self, view: View, to: "Feed") -> View:
+        """Replace a view by one of another feed, without waiting for the registry."""
+        if not to._views:
+            to._mirror.cluster = self._mirror.cluster
+            to._polled_s, to._polled_until_s = self._polled_s, self._polled_until_s
+        index = max(self._min_index, self._mirror.index)
+        # If the other feed follows the service already, it keeps its own list.
+        moved = to.add(
+            view.name, view.instances, 0 if view.name in to._views else index
+        )
+        view.close()
+        return moved
+
+    def renamed(self) -> None:
+        """Connect again under the client's new name. Any thread may call it."""
+        if (task := self._task) is not None:
+            with suppress(RuntimeError):  # The loop is closed.
+                task.get_loop().call_soon_threadsafe(self._end_stream)
+
     async def close(self) -> None:
         """Close all views and the stream."""
         self._is_closed, task = True, self._task
@@ -150,14 +177,22 @@ class Feed:
             if not self._views and self._task is not None:
                 self._task.cancel()
                 self._task = None
+            elif not self._is_closed:
+                self._end_stream()  # Or the client would remain a caller.
 
     def _reconnect(self) -> None:
         """Connect again, to get the state of all services that are watched now."""
         self._min_index = max(self._min_index, self._mirror.index)
         self._mirror.restart()
         if self._task is None:
-            self._task = asyncio.create_task(self._run(), name="registry events")
-        elif self._span is not None and not self._span.expired():
+            with unnoted(self._is_unnoted):
+                self._task = asyncio.create_task(self._run(), name="registry events")
+        else:
+            self._end_stream()
+
+    def _end_stream(self) -> None:
+        """Make the task connect again."""
+        if self._span is not None and not self._span.expired():
             self._span.reschedule(now_s())
 
     # -- the task

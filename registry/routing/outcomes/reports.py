@@ -8,10 +8,13 @@
 
 A report takes O(1) in memory and waits for nothing. The leader decides later, on the
 reports to all replicas, whether a breaker changes.
+
+For the traffic of a service (rate, errors, latency), a call counts at the replica that
+got its report, whatever has become of its instance, lease or breaker.
 """
 
-from collections import Counter
-from collections.abc import Sequence
+from collections import Counter, OrderedDict
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from registry.addresses import split_host_port
@@ -30,11 +33,16 @@ from registry.routing.outcomes.counting import (
     fails,
 )
 from registry.routing.outcomes.gatherer import ON_TRIAL, OutcomeGatherer
-from registry.routing.picks.leases import PickLeases
+from registry.routing.picks.leases import ENDED_KEPT, PickLeases
 
 CUT_OFF = frozenset((BreakerState.OPEN, BreakerState.FORCED_OPEN))
 # From here on, a status may be an error by the policy of a service that is not known.
 FIRST_ERROR_STATUS = 400
+# Traffic is shown for this time. Of a report about a longer one, only a share counts.
+TRAFFIC_WINDOW_MS = 60_000
+
+# Takes a service, the numbers of calls and of errors, and a sample of latencies in ms.
+AddTraffic = Callable[[str, int, int, Sequence[float]], None]
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +68,8 @@ class Report:
     slow: int = 0
     # The calls ended within this time before the report; 0: just now.
     window_ms: int = 0
+    # The latencies of some of the counted calls.
+    sample_ms: tuple[float, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,8 +104,16 @@ class Reports:
         self._catalog = context.catalog
         self._leases = leases
         self._gatherer = gatherer
+        # The last picks in the traffic. The leases know only those that they ended.
+        self._in_traffic: OrderedDict[str, None] = OrderedDict()
 
-    def report(self, reports: Sequence[Report], *, reporter: str) -> ReportAnswer:
+    def report(
+        self,
+        reports: Sequence[Report],
+        *,
+        reporter: str,
+        add_traffic: AddTraffic | None = None,
+    ) -> ReportAnswer:
         """Take the reports of one client; breakers limit the weight of each."""
         answers: Counter[str] = Counter()
         ended: Counter[str] = Counter()
@@ -110,6 +128,8 @@ class Reports:
                 else self._of_instance(report, reporter)
             )
             answers[answer] += 1
+            if add_traffic is not None and answer != "duplicates":
+                self._count_traffic(report, add_traffic)
             if answer not in ("unknown", "duplicates"):
                 _count(report, ended)
         for outcome, count in ended.items():
@@ -123,6 +143,27 @@ class Reports:
         knows the service: one of an older version.
         """
         return self._leases.service_of(report.pick) if report.pick else report.service
+
+    def _count_traffic(self, report: Report, add: AddTraffic) -> None:
+        service = self.service_of(report)
+        if service is None:
+            service = report.service
+        is_known = self._catalog.counts(service)[0] or self._catalog.history(service)
+        if not is_known or report.pick in self._in_traffic:
+            return
+        if report.pick:
+            self._in_traffic[report.pick] = None
+            if len(self._in_traffic) > ENDED_KEPT:
+                self._in_traffic.popitem(last=False)
+        if report.outcome:
+            counts = self._counts(report, self._gatherer.settings(service))
+            sample_ms = (report.latency_ms,) if report.latency_ms else ()
+            add(service, 1, counts.errors + counts.connect_errors, sample_ms)
+            return
+        share = TRAFFIC_WINDOW_MS / max(TRAFFIC_WINDOW_MS, report.window_ms)
+        errors = report.error + report.timeout + report.connect_error
+        if total := round((report.ok + errors) * share):
+            add(service, total, round(errors * share), report.sample_ms)
 
     def _of_pick(self, report: Report, reporter: str, others: frozenset[str]) -> str:
         lease = self._leases.end(report.pick)

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from unittest.mock import Mock
 
 import orjson
 import pytest
@@ -54,13 +55,16 @@ class Surface:
 
 
 @asynccontextmanager
-async def running(*, body_within_s: float = 10.0) -> AsyncIterator[Surface]:
+async def running(
+    *, body_within_s: float = 10.0, traffic: Mock | None = None
+) -> AsyncIterator[Surface]:
     """Serve on a free port."""
     world = World(LoopClock())
     cases = UseCases(clock=world.clock)
     context = context_of(
         cases,
         reports=world.reports,
+        traffic=traffic or Mock(),
         discovery=Discovery(consensus=world.consensus, machine=world.machine),
         request_deadline_s=0.2,
         body_within_s=body_within_s,
@@ -76,6 +80,17 @@ async def running(*, body_within_s: float = 10.0) -> AsyncIterator[Surface]:
             yield surface
     finally:
         await runner.cleanup()
+
+
+async def test_calls_count_as_traffic_of_their_caller() -> None:
+    traffic, sums = Mock(), MANY | {"sample_ms": [7]}
+    async with running(traffic=traffic) as surface:
+        for caller in ("shop", "-"):
+            await surface.post([sums], headers={"X-Registry-Caller": caller})
+
+    traffic.add.assert_called_once_with(
+        "web", ("shop", "", LOOPBACK), calls=10, errors=1, latencies_ms=(7,)
+    )
 
 
 def _lines(*documents: object) -> bytes:

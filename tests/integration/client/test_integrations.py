@@ -27,9 +27,13 @@ from tests.support.until import until
 
 
 def reports(replica: ScriptedRegistry) -> list[dict[str, object]]:
-    """Return what was told of calls."""
+    """Return the reports of calls, without their latencies."""
     bodies = [b for b in replica.bodies if isinstance(b, dict) and "reports" in b]
-    return [report for body in bodies for report in body["reports"]]
+    return [
+        {name: value for name, value in report.items() if name != "sample_ms"}
+        for body in bodies
+        for report in body["reports"]
+    ]
 
 
 async def test_aiohttp_request_with_a_failed_redirect_is_not_repeated() -> None:

@@ -192,3 +192,40 @@ del forgotten
         assert await process.stdout.read() == b""
         assert await process.wait() == 0
         assert leaves(replica) == 1
+
+
+FAIL = 'raise KeyError("secret")'
+LEFT_OPEN = """
+registry = Registry(sys.argv[1])
+block = registry.registered("billing", port=80, drain_s=0)
+block.__enter__()
+"""
+IN_A_TASK = """
+async def keep(up):
+    async with AsyncRegistry(sys.argv[1]) as registry:
+        async with registry.registered("billing", port=80, drain_s=0):
+            up.set()
+            await asyncio.sleep(60)
+async def main():
+    task = asyncio.create_task(keep(up := asyncio.Event()))
+    await up.wait()
+    say("up")
+try: import no_faster_loop
+except ImportError: asyncio.run(main())
+"""
+ENDS = {
+    "blocking": (BLOCKING.replace('say("up")', FAIL), "KeyError"),
+    "asyncio": (ON_A_LOOP.replace('say("up")', FAIL), "KeyError"),
+    "left open": (LEFT_OPEN + FAIL, "KeyError"),
+    "another task fails": (IN_A_TASK.replace('say("up")', FAIL), "KeyError"),
+    "another task ends in order": (IN_A_TASK, ""),
+}
+
+
+@pytest.mark.parametrize(("text", "cause"), ENDS.values(), ids=list(ENDS))
+async def test_unhandled_exception_is_a_crash(text: str, cause: str) -> None:
+    async with service(text) as (replica, process):
+        await process.wait()
+
+    assert leaves(replica) == 1
+    assert replica.asked[-1].partition("?crashed=")[2] == cause

@@ -3,6 +3,7 @@
 import asyncio
 import time
 from typing import Any
+from unittest.mock import ANY
 
 import pytest
 
@@ -16,6 +17,7 @@ from registry.client import (
     Unavailable,
 )
 from registry.client.asking.asker import Asker
+from registry.client.asking.caller import Caller
 from registry.client.asking.transport import HttpTransport
 from registry.client.presence.registrations import Registrations
 from tests.support.fakes.scripted_registry import ScriptedRegistry, scripted_registry
@@ -161,7 +163,7 @@ async def test_unresolvable_replica_does_not_prevent_registration() -> None:
             timeout_s=5.0,
             random=lambda: 0.0,
         )
-        registrations = Registrations(asker, timeout_s=5.0)
+        registrations = Registrations(asker, Caller(), timeout_s=5.0)
         me = await registrations.prepare("web", host="", port=80, drain_s=0, details={})
         await registrations.begin(me)
 
@@ -359,7 +361,12 @@ async def test_reports_go_to_a_working_replica() -> None:
                         raise ConnectionResetError
             await until(lambda: times(replica, "POST /report") == 1)
 
-        report = {"service": "billing", "instance": "10.0.0.1:1", "error": 3}
+        report = {
+            "service": "billing",
+            "instance": "10.0.0.1:1",
+            "error": 3,
+            "sample_ms": [ANY] * 3,
+        }
         assert replica.bodies[replica.asked.index("POST /report")] == {
             "reports": [report]
         }

@@ -55,6 +55,11 @@ class ScriptedStream:
         """What it wants to know of."""
         return self.request.query.getall("service", [])
 
+    @property
+    def caller(self) -> str:
+        """The name that it gives itself."""
+        return self.request.headers.get("X-Registry-Caller", "")
+
     async def send(
         self,
         *events: tuple[str, dict[str, object]],
@@ -88,6 +93,7 @@ class ScriptedRegistry:
         self.url = ""
         self.asked: list[str] = []
         self.bodies: list[object] = []
+        self.callers: list[str] = []
         # By method and path, without the query.
         self.answers: dict[str, tuple[int, object]] = {}
         self.headers: dict[str, str] = {"X-Registry-Index": "7"}
@@ -105,6 +111,7 @@ class ScriptedRegistry:
         """Answer one request."""
         asked = f"{request.method} {request.path}"
         self.asked.append(f"{request.method} {request.path_qs}")
+        self.callers.append(request.headers.get("X-Registry-Caller", ""))
         self.bodies.append(await request.json() if request.body_exists else None)
         if asked in self.delays:
             await asyncio.sleep(self.delays[asked])

@@ -5,6 +5,7 @@ judges those a moment later, by the reports of all replicas. Then ``GET /breaker
 ``GET /why`` show its verdicts.
 """
 
+from collections.abc import Sequence
 from functools import partial
 from itertools import compress
 
@@ -14,6 +15,7 @@ from registry.errors import InvalidField, NotPermitted
 from registry.fields import NAME
 from registry.http.access.grants import EVERY, Right
 from registry.http.answers import JSON_TYPE, Reply
+from registry.http.callers import address_of, identity_of
 from registry.http.guard import judged_grant, may, permit
 from registry.http.reading import parse
 from registry.http.request import Request
@@ -21,7 +23,7 @@ from registry.http.warnings import warn
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import report_rules
 from registry.protocols.native.messages.report_rules import reporter_of
-from registry.routing.outcomes.reports import Report, ReportAnswer
+from registry.routing.outcomes.reports import AddTraffic, Report, ReportAnswer
 
 # Larger than for other requests, so that a thousand reports fit.
 MAX_BODY_BYTES = 256 * 1024
@@ -41,7 +43,12 @@ class ReportApi(Endpoints):
         """
         body = await self._context.read_large_body(request, MAX_BODY_BYTES, _TOO_LARGE)
         request[parse.BODY] = body  # The log of refusals looks there for the service.
-        reporter, taken = reporter_of(request.remote), self._context.reports
+        taken = self._context.reports
+        take = partial(
+            taken.report,
+            reporter=reporter_of(request.remote),
+            add_traffic=self._traffic_of(request),
+        )
         if (
             (one := _single(body)) is not None
             and self._context.discovery.is_fresh()
@@ -50,7 +57,7 @@ class ReportApi(Endpoints):
                 or _is_permitted(request, taken.service_of(one))
             )
         ):
-            return _reported(taken.report((one,), reporter=reporter))
+            return _reported(take((one,)))
         content_type = request.headers.get("Content-Type", "").partition(";")[0]
         found = report_rules.documents(body, content_type.strip().lower())
         reports: list[Report] = []
@@ -71,8 +78,20 @@ class ReportApi(Endpoints):
         await self._context.reach()
         answer = ReportAnswer(ignored=len(found) - len(reports))
         async for part in lane.slices(reports):
-            answer += taken.report(part, reporter=reporter)
+            answer += take(part)
         return _reported(answer)
+
+    def _traffic_of(self, request: Request) -> AddTraffic | None:
+        if (identity := identity_of(request)) is None:
+            return None
+        traffic, client = self._context.traffic, (*identity, address_of(request))
+
+        def add(service: str, calls: int, errors: int, sample: Sequence[float]) -> None:
+            traffic.add(
+                service, client, calls=calls, errors=errors, latencies_ms=sample
+            )
+
+        return add
 
 
 def _single(body: bytes) -> Report | None:

@@ -50,6 +50,7 @@ MAX_INSTANCE_LENGTH = limits.MAX_HOST_LENGTH + 6
 MAX_CALLS = 1_000_000
 MAX_LATENCY_MS = 86_400_000.0
 MAX_WINDOW_MS = 3_600_000
+MAX_SAMPLE = 100
 
 COUNTED = ("ok", "error", "timeout", "connect_error", "slow")
 _COUNTED = frozenset(COUNTED)
@@ -58,6 +59,7 @@ NDJSON = "application/x-ndjson"
 
 _EMPTY: tuple[object, ...] = ("", 0, [], {})
 _COUNT = integer(0, MAX_CALLS)
+_LATENCY = number(0, MAX_LATENCY_MS)
 
 
 def _word(max_length: int) -> Kind[str]:
@@ -78,6 +80,12 @@ def _slow(value: object, field: str, reading: Reading) -> int:
         rule = "may be at most ok, because it counts the slow ones of those"
         raise invalid(field, rule)
     return slow
+
+
+def _sample(value: object, field: str, reading: Reading) -> tuple[float, ...]:
+    if not isinstance(value, list) or len(value) > MAX_SAMPLE:
+        raise invalid(field, f"must be a list of at most {MAX_SAMPLE} numbers")
+    return tuple([_LATENCY.check(one, field, reading) for one in value])
 
 
 INSTANCE = _word(MAX_INSTANCE_LENGTH)
@@ -121,12 +129,19 @@ _ONE_CALL: Table = (
         unset=_EMPTY,
         other_words=("status_code",),
     ),
-    Field("latency_ms", number(0, MAX_LATENCY_MS), other_words=("duration_ms",)),
+    Field("latency_ms", _LATENCY, other_words=("duration_ms",)),
 )
 _MANY_CALLS: Table = (
     *(Field(name, _COUNT) for name in COUNTED if name != "slow"),
     Field("slow", Kind(_slow, _COUNT.schema), "How many of those in `ok` were slow"),
     Field("window_ms", integer(1, MAX_WINDOW_MS), unset=_EMPTY),
+    # Not ``latencies_ms``: version 0.2.0 would warn that it is a typo of latency_ms.
+    Field(
+        "sample_ms",
+        Kind(_sample, list_schema(_LATENCY.schema, MAX_SAMPLE)),
+        "The latencies of some of these calls, chosen at random",
+        unset=_EMPTY,
+    ),
 )
 _MANY_CALLS_CHECKED = reordered(_MANY_CALLS, "ok", "slow")
 _ALL = (*_BY_PICK, *_ONE_CALL, *_MANY_CALLS)

@@ -3,6 +3,8 @@
 from registry.client.calling.reporter import (
     FAILURE_S,
     MAX_INSTANCES,
+    MAX_SAMPLE,
+    MAX_SAMPLES,
     SUCCESS_S,
     Counts,
     Tally,
@@ -16,19 +18,19 @@ def counted(
 ) -> None:
     """Count calls, one after the other."""
     for outcome in outcomes:
-        tally.count("billing", instance, outcome, now_s, is_slow=False)
+        tally.count("billing", instance, outcome, now_s, took_s=0.001, is_slow=False)
 
 
 def test_failure_makes_the_report_due_soon() -> None:
     tally = Tally()
     counted(tally, "success", "success")
     assert tally.due_s == SUCCESS_S
-    assert tally.count("billing", A, "timeout", 1.0, is_slow=False)
+    assert tally.count("billing", A, "timeout", 1.0, took_s=0.001, is_slow=False)
     assert tally.due_s == 1.0 + FAILURE_S
 
     assert tally.take() == [
-        Counts("billing", A, ok=2),
-        Counts("billing", A, timeout=1),
+        Counts("billing", A, ok=2, sample_ms=[1, 1]),
+        Counts("billing", A, timeout=1, sample_ms=[1]),
     ]
     assert tally.due_s is None
 
@@ -38,8 +40,8 @@ def test_failures_in_a_row_are_a_separate_entry() -> None:
     counted(tally, "error", "success", "error", "reset", "connect_error")
 
     assert tally.take() == [
-        Counts("billing", A, ok=1, error=1),
-        Counts("billing", A, error=2, connect_error=1),
+        Counts("billing", A, ok=1, error=1, sample_ms=[1, 1]),
+        Counts("billing", A, error=2, connect_error=1, sample_ms=[1, 1, 1]),
     ]
 
 
@@ -53,9 +55,9 @@ def test_neutral_outcomes_are_not_reported() -> None:
 
 def test_slow_calls_are_successes_too() -> None:
     tally = Tally()
-    tally.count("billing", A, "success", 0.0, is_slow=True)
+    tally.count("billing", A, "success", 0.0, took_s=0.001, is_slow=True)
 
-    assert tally.take() == [Counts("billing", A, ok=1, slow=1)]
+    assert tally.take() == [Counts("billing", A, ok=1, slow=1, sample_ms=[1])]
 
 
 def test_full_report_is_due_soon() -> None:
@@ -63,14 +65,30 @@ def test_full_report_is_due_soon() -> None:
     for port in range(MAX_INSTANCES):
         counted(tally, "success", instance=f"10.0.0.1:{port}")
 
-    assert tally.count("billing", "10.0.0.2:80", "error", 1.0, is_slow=False)
+    assert tally.count(
+        "billing", "10.0.0.2:80", "error", 1.0, took_s=0.001, is_slow=False
+    )
     assert tally.due_s == 1.0 + FAILURE_S
 
 
 def test_size_of_a_report_is_bounded() -> None:
     tally = Tally()
     for port in range(1000):
-        counted(tally, "success", "error", instance=f"10.0.0.1:{port}")
+        counted(tally, *["success", "error"] * 5, instance=f"10.0.0.1:{port}")
 
-    assert len(tally.take()) <= 1000
+    entries = tally.take()
+    assert len(entries) <= 1000
+    assert sum(len(one.sample_ms) for one in entries) <= MAX_SAMPLES
     assert tally.dropped > 0
+
+
+def test_sample_is_small_and_covers_early_and_late_calls() -> None:
+    tally, late = Tally(), 0
+    for _ in range(100):
+        for number in range(200):
+            tally.count("billing", A, "success", 0, took_s=number // 100, is_slow=False)
+        [counts] = tally.take()
+        assert len(counts.sample_ms) == MAX_SAMPLE
+        late += counts.sample_ms.count(1000)
+
+    assert 0.4 < late / (100 * MAX_SAMPLE) < 0.6  # 12 standard deviations

@@ -1,6 +1,7 @@
 """After a failed connection, the next calls prefer other instances for a moment."""
 
 from random import Random
+from unittest.mock import Mock
 
 from registry.client.calling.calls import Calls
 from registry.client.calling.picking import AVOIDED_S, MAX_AVOIDED, Picker, Unreachable
@@ -70,16 +71,12 @@ def test_memory_is_bounded() -> None:
     assert len(unreachable._avoided) == MAX_AVOIDED
 
 
-async def no_names(after: str, limit: int) -> tuple[list[str], bool]:
-    return [], False
-
-
 class Silent(Reporter):
     def __init__(self) -> None:
         self.counted: list[str] = []
 
     def count(
-        self, service: str, instance: str, outcome: str, *, is_slow: bool
+        self, service: str, instance: str, outcome: str, *, took_s: float, is_slow: bool
     ) -> None:
         self.counted.append(outcome)
 
@@ -89,10 +86,7 @@ async def test_call_avoids_an_instance_after_a_refused_connection() -> None:
     view.update(BOTH)
     reporter = Silent()
 
-    async def watch(name: str) -> View:
-        return view
-
-    calls, hosts = Calls(watch, reporter, no_names), []
+    calls, hosts = Calls(Mock(), reporter), []
     for _ in range(6):
         with calls.made(view) as call:
             hosts.append(call.instance.host)

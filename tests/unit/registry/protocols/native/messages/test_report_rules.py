@@ -34,6 +34,7 @@ def _report(fields: dict[str, object], where: str = "") -> Report:
                 "service": "web",
                 "instance": "web-2",
                 "window_ms": 1000,
+                "sample_ms": [0, 2.5],
                 "ok": 950,
                 "error": 40,
                 "timeout": 10,
@@ -49,6 +50,7 @@ def _report(fields: dict[str, object], where: str = "") -> Report:
                 timeout=10,
                 slow=3,
                 window_ms=1_000,
+                sample_ms=(0, 2.5),
             ),
         ),
         (
@@ -109,6 +111,9 @@ def test_a_valid_report(fields: dict[str, object], report: Report) -> None:
         ({**SUMS, "timeout": True}, "timeout"),
         ({**SUMS, "slow": 6}, "slow"),
         ({**SUMS, "window_ms": 3_600_001}, "window_ms"),
+        ({**SUMS, "sample_ms": 5}, "sample_ms"),
+        ({**SUMS, "sample_ms": [-1]}, "sample_ms"),
+        ({**SUMS, "sample_ms": [1] * 101}, "sample_ms"),
     ],
 )
 def test_an_error_names_the_field(fields: dict[str, object], field: str) -> None:

@@ -1,0 +1,99 @@
+"""The name that a client gives itself, so that the registry knows who calls whom.
+
+Many programs register with one client and call with another, so this module has global
+state: the open clients of the process. A forked child keeps its parent's, as a worker
+belongs to the same service.
+"""
+
+import os
+import weakref
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+
+CALLER_HEADER = "X-Registry-Caller"
+CALLER_SETTING = "SERVICE_REGISTRY_CALLER"
+# The registry does not note a client with this name.
+NO_CALLER = "-"
+MAX_NAME_CHARS = 255
+
+_is_unnoted = ContextVar("is_unnoted", default=False)
+# Oldest first. Threads share it without a lock, so they iterate over a copy.
+_open: dict[weakref.ref["Caller"], None] = {}
+
+
+@contextmanager
+def unnoted(is_unnoted: bool = True) -> Iterator[None]:
+    """Keep the requests of this block, and of its new tasks, from making a caller."""
+    before = _is_unnoted.set(is_unnoted)
+    try:
+        yield
+    finally:
+        _is_unnoted.reset(before)
+
+
+class Caller:
+    """The name of one client: as given, else its service, else that of the process."""
+
+    def __init__(self, given: str = "") -> None:
+        """Raises ValueError for a name that does not fit into a header."""
+        self._given = (given or os.environ.get(CALLER_SETTING, "")).strip()
+        if not _fits(self._given):
+            raise ValueError(
+                f"{'caller' if given else CALLER_SETTING} must be a printable text of"
+                f" at most {MAX_NAME_CHARS} characters"
+            )
+        # The first service that the client keeps registered.
+        self._kept = ""
+        # The service that it has registered in single steps; empty if there were
+        # several, as it then registers other programs.
+        self._single: str | None = None
+        self._pid = os.getpid()
+        self.name = self._best_name()
+        # Called from any thread.
+        self.on_change: Callable[[], None] = lambda: None
+        _open[weakref.ref(self, lambda dead: _open.pop(dead, None))] = None
+
+    def header(self) -> dict[str, str]:
+        """Return the header for a request of the running task."""
+        name = NO_CALLER if _is_unnoted.get() else self.name
+        return {CALLER_HEADER: name} if name else {}
+
+    def registered(self, service: str, *, is_kept: bool) -> None:
+        """Note a registration. ``is_kept``: the library sends its heartbeats."""
+        service, before = str(service).strip(), (self._kept, self._single)
+        if not _fits(service):
+            return
+        if is_kept:
+            self._kept = self._kept or service
+        else:
+            self._single = service if self._single in (None, service) else ""
+        if (self._kept, self._single) != before:
+            for caller in _open_callers():
+                caller._rename()
+
+    def close(self) -> None:
+        """Stop giving this client's service as a name to other clients."""
+        _open.pop(weakref.ref(self), None)
+
+    def _rename(self) -> None:
+        before, self.name = self.name, self._best_name()
+        if self.name != before and self._pid == os.getpid():
+            self.on_change()
+
+    def _best_name(self) -> str:
+        return self._given or self._kept or self._single or self._of_process()
+
+    @staticmethod
+    def _of_process() -> str:
+        callers = _open_callers()
+        names = [*(one._kept for one in callers), *(one._single for one in callers)]
+        return next(filter(None, names), "")
+
+
+def _open_callers() -> list[Caller]:
+    return [caller for ref in _open.copy() if (caller := ref())]
+
+
+def _fits(name: str) -> bool:
+    return name.isprintable() and len(name) <= MAX_NAME_CHARS

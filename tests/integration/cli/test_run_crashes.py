@@ -1,0 +1,53 @@
+"""`registry run` names its program, and tells the registry how it has ended."""
+
+import signal
+import sys
+from contextlib import closing
+
+import pytest
+
+from tests.support.fakes.scripted_registry import scripted_registry
+from tests.support.processes.ports import ReservedPorts
+from tests.support.processes.signals import heard
+from tests.support.programs import line, program
+from tests.support.until import until
+
+pytestmark = pytest.mark.slow
+
+SERVICE = """
+import os, signal, socket, time
+signal.signal({number}, lambda *_: {end})
+server = socket.create_server(("127.0.0.1", {port}))
+print(os.environ["SERVICE_REGISTRY_CALLER"], flush=True)
+time.sleep(60)
+"""
+
+
+@pytest.mark.parametrize(
+    ("number", "end", "query"),
+    [
+        (signal.SIGUSR1, "os._exit(3)", "crashed=exit+code+3"),
+        (signal.SIGUSR1, "os.kill(os.getpid(), 9)", "crashed=signal+SIGKILL"),
+        (signal.SIGUSR1, "os._exit(0)", ""),
+        (signal.SIGINT, "os._exit(3)", ""),
+        (signal.SIGTERM, "os._exit(3)", ""),
+    ],
+)
+async def test_only_a_crash_has_a_cause(number: int, end: str, query: str) -> None:
+    with heard(), closing(ReservedPorts()) as ports:
+        port = ports.take()
+        service = SERVICE.format(number=number, end=end, port=port)
+        run = f"-m registry run --name web --port {port} --drain 0 --url".split()
+        async with (
+            scripted_registry() as replica,
+            program(
+                sys.executable, *run, replica.url, "--", sys.executable, "-c", service
+            ) as process,
+        ):
+            assert await line(process) == "web"
+            await until(lambda: "POST /register" in replica.asked)
+            process.send_signal(number)
+            await process.wait()
+
+    [left] = [asked for asked in replica.asked if asked.startswith("DELETE")]
+    assert left.partition("?")[2] == query

@@ -1,0 +1,119 @@
+"""The client says who it is, and counts as a caller only of the services it uses."""
+
+import asyncio
+
+import pytest
+
+from registry.client import AsyncRegistry, ServiceRegistryClient
+from registry.client.asking import caller
+from registry.client.calling import calls
+from registry.client.calling.names import url_name
+from tests.support.fakes.scripted_registry import instance, reset, scripted_registry
+from tests.support.services.calling import lists
+from tests.support.until import until
+
+ONE = {"service_id": "one", "host": "10.0.0.1", "port": 1}
+
+
+@pytest.fixture(autouse=True)
+def _no_clients_of_other_tests(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(caller, "_open", {})
+
+
+@pytest.mark.parametrize(
+    ("given", "setting", "registers", "said"),
+    [
+        ("-", "cron", ["shop"], "-"),
+        ("", "Büro 7", ["shop"], "Büro 7"),
+        ("", "", ["shop", "shop"], "shop"),
+        ("", "", ["shop", "mail", "shop"], ""),
+    ],
+)
+async def test_reads_and_reports_have_the_name(
+    given: str,
+    setting: str,
+    registers: list[str],
+    said: str,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setenv("SERVICE_REGISTRY_CALLER", setting)
+    async with scripted_registry() as replica:
+        lists(replica, {"web": [ONE]})
+        async with AsyncRegistry(replica.url, caller=given) as client:
+            for name in registers:
+                await client.register(name, "10.0.0.1", 80)
+            async with client.call("web"):
+                await replica.stream()
+
+    assert replica.asked[-1] == "POST /report"
+    assert set(replica.callers[len(registers) :]) == {said}
+
+
+def test_name_that_fits_no_header_is_refused() -> None:
+    with pytest.raises(ValueError, match="caller must be a printable text"):
+        AsyncRegistry(caller="a\nb")
+
+
+async def test_watch_gets_the_name_that_another_client_registers_later() -> None:
+    async with scripted_registry() as replica, AsyncRegistry(replica.url) as client:
+        await client.watch("web")
+        await replica.stream()
+        assert replica.callers == ["-", ""]
+        other = ServiceRegistryClient(replica.url)
+        await asyncio.to_thread(other.register, "shop", "10.0.0.1", 80)
+
+        assert (await replica.stream()).caller == "shop"
+        await asyncio.to_thread(other._registry.close)
+
+
+async def test_looking_for_rivals_and_spellings_makes_no_caller() -> None:
+    async with (
+        scripted_registry() as replica,
+        AsyncRegistry(replica.url) as client,
+        client.registered("shop", host="a", port=80, service_id="x", drain_s=0) as me,
+    ):
+        lists(replica, {"web": [ONE]})
+        me.report("healthy")
+        await until(lambda: any("/instances/x" in one for one in replica.asked))
+        await client.calls.find(url_name("Web:80", keeps_case=True))
+        assert (await replica.stream()).names == ["web"]
+
+    noted = {
+        (asked.partition("?")[0], said)
+        for asked, said in zip(replica.asked, replica.callers, strict=True)
+        if said != "-" and asked.startswith(("GET /services/", "GET /instances/"))
+    }
+    assert noted == {("GET /services/web", "shop")}
+
+
+async def test_closed_view_leaves_the_stream() -> None:
+    async with scripted_registry() as replica, AsyncRegistry(replica.url) as client:
+        await client.watch("web")
+        async with await client.watch("mail"):
+            while (await replica.stream()).names != ["mail", "web"]:
+                pass
+
+        assert (await replica.stream()).names == ["web"]
+
+
+async def test_idle_service_is_followed_unnoted_until_its_next_call(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(calls, "IDLE_S", 0.01)
+    async with (
+        scripted_registry() as replica,
+        AsyncRegistry(replica.url, caller="shop") as client,
+    ):
+        lists(replica, {"web": [ONE]})
+        await client.calls.view("web")
+        while (stream := await replica.stream()).caller != "-":
+            pass
+        monkeypatch.setattr(calls, "IDLE_S", 300.0)
+        await stream.send(reset(), instance("web", 2), at=8)
+        stream.end()
+        assert (await replica.stream()).last_id, "the change has arrived"
+        replica.answers["GET /services/web"] = (503, {})
+
+        async with client.call("web") as picked:
+            assert picked.port == 2
+        assert (await replica.stream()).caller == "shop"

@@ -1,0 +1,53 @@
+"""Each reported call counts once for rate, errors and latency."""
+
+from registry.catalog.commands import Deregister
+from registry.catalog.policy import BreakerSettings
+from registry.model import BreakerState, ServiceId
+from registry.routing.outcomes.reports import Report
+from tests.unit.registry.routing.outcomes.outcomes_world import ANN, World
+
+SUMS = Report(service="web", instance="id-80", ok=7, timeout=3, sample_ms=(4, 9))
+
+
+def traffic(world: World, *reports: Report) -> list[tuple[object, ...]]:
+    added: list[tuple[object, ...]] = []
+    world.reports.report(reports, reporter=ANN, add_traffic=lambda *a: added.append(a))
+    return added
+
+
+def test_calls_count_without_breakers_and_for_cut_off_or_vanished_instances() -> None:
+    world = World(instances=1, is_enabled=False)
+    added = traffic(world, SUMS)
+    world.move(BreakerState.FORCED_OPEN)
+    added += traffic(world, SUMS)
+    world.apply(Deregister(service_id=ServiceId("id-80"), at_ms=2))
+    added += traffic(world, SUMS)
+
+    assert added == [("web", 10, 3, (4, 9))] * 3
+
+
+def test_own_foreign_and_expired_picks_count_once() -> None:
+    world = World()
+    for pick in (world.pick().pick, "b.1:web.7", "a.1:web.99"):
+        report = Report(pick=pick, outcome="timeout", latency_ms=5)
+        assert traffic(world, report, report) == [("web", 1, 1, (5,))]
+
+
+def test_policy_decides_what_is_an_error() -> None:
+    world = World()
+    world.set_policy(BreakerSettings(error_statuses=("404",), ignore_statuses=("503",)))
+    for outcome, status, errors in (("success", 404, 1), ("error", 503, 0)):
+        report = Report(service="web", instance="id-80", outcome=outcome, status=status)
+        assert traffic(world, report) == [("web", 1, errors, ())]
+
+
+def test_long_window_counts_with_its_last_minute() -> None:
+    report = Report(service="web", instance="id-80", ok=90, error=10, window_ms=600_000)
+    assert traffic(World(), report) == [("web", 10, 1, ())]
+
+
+def test_unknown_service_and_invalid_pick_do_not_count() -> None:
+    unknown = Report(service="wbe", instance="id-80", ok=1)
+    # The right to report was checked for the pick, not for the service beside it.
+    invalid = Report(pick="x", service="web", outcome="error")
+    assert traffic(World(), unknown, invalid) == []
