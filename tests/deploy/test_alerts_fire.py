@@ -48,6 +48,7 @@ WELL: Series = {
     "registry_raft_slow_syncs_total": _for_ever("0"),
     'registry_sync_age_seconds{sync="vm"}': _for_ever("5"),
     'registry_sync_problems{sync="vm"}': _for_ever("0"),
+    'registry_service_down{service_name="shop"}': _for_ever("_"),
     "registry_raft_disk_free_bytes": _for_ever("2e9"),
     "registry_raft_disk_free_inodes": _for_ever("1e6"),
     'registry_degraded{code="disk_low"}': _for_ever("_"),
@@ -129,6 +130,14 @@ TROUBLES: dict[str, tuple[Series, set[str]]] = {
     "writes end without an answer": (
         {'registry_proposals_total{result="outcome_unknown"}': _for_ever("0+1")},
         {"RegistryOutcomesUnknown"},
+    ),
+    "a service is down": (
+        {'registry_service_down{service_name="shop"}': _for_ever("1")},
+        {"RegistryServiceDown"},
+    ),
+    "only a follower still shows an outage": (
+        {'registry_service_down{service_name="shop"}@c': _for_ever("1")},
+        set(),
     ),
     "a sync that is gone": (
         {'registry_sync_age_seconds{sync="vm"}': _for_ever("0+60")},

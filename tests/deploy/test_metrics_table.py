@@ -16,7 +16,7 @@ from tests.support.pages import TOP
 BOUNDED = {
     "cause", "code", "from", "issuer", "kind", "method", "outcome", "peer", "policy",
     "purpose", "python", "rcode", "reason", "result", "route", "schema", "service",
-    "state", "status", "sync", "task", "to", "type", "version",
+    "service_name", "state", "status", "sync", "task", "to", "type", "version",
 }  # fmt: skip
 
 

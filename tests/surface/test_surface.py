@@ -41,6 +41,7 @@ MAY_BE_EMPTY = {
     "registry_reported_calls_total",
     "registry_route_no_instance_total",
     "registry_route_picks_total",
+    "registry_service_down",
     "registry_sync_age_seconds",
     "registry_sync_copies",
     "registry_sync_problems",

@@ -184,6 +184,18 @@ groups:
           summary: Many services went silent at once, or cannot reach the registry
           try: Check the network between the services and the registry; they stay listed for one more TTL.
           runbook: docs/operations.md#many-services-went-silent-at-once
+      - alert: RegistryServiceDown
+        # A replica that is cut off keeps an old series. So followers count only while no leader is scraped, as in an election.
+        expr: >-
+          max by (job, service_name) (registry_service_down{job="service-registry"} unless on (job, instance)
+          (registry_raft_is_leader{job="service-registry"} == 0 and on (job) registry_raft_is_leader{job="service-registry"} == 1))
+        for: 30s
+        labels:
+          severity: page
+        annotations:
+          summary: "The service {{ $labels.service_name }} is down: callers get no instance"
+          try: "`registry why {{ $labels.service_name }}` says since when, why, and who calls it."
+          runbook: docs/operations.md#a-service-is-down
       - alert: RegistrySyncOutdated
         # Only the leader's number counts: a replica that is cut off hears no reports.
         expr: >-
