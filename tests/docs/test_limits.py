@@ -38,7 +38,7 @@ from registry.protocols.dns import listings, questions, responder, tcp, udp
 from registry.protocols.eureka.reading import answers, mirror, paths
 from registry.protocols.eureka.writing import bodies, instances
 from registry.protocols.frontend import Context
-from registry.protocols.native.endpoints import prometheus, report, snapshot
+from registry.protocols.native.endpoints import outages, prometheus, report, snapshot
 from registry.protocols.native.endpoints.route import MAX_ROTAS_BYTES
 from registry.protocols.native.messages import options, report_rules, route_options
 from registry.protocols.native.openapi.problems import leaves
@@ -56,6 +56,8 @@ from registry.routing.outcomes import pending
 from registry.routing.picks import leases
 from registry.routing.policies import rules
 from registry.services import client_troubles, refusals, registration_queue
+from registry.services.callers import dependencies, lookups
+from registry.services.callers.reporter import MAX_BYTES as CALLERS_BYTES
 from registry.services.syncs import MAX_WITH_METRICS
 from registry.services.watch import MAX_REMEMBERED
 from registry.telemetry import log_writer
@@ -146,6 +148,13 @@ BOUNDS = {
     "registrations that one": f"{limits.MAX_CLEARED}, among the "
     f"{limits.MAX_LOOKED_AT_TO_CLEAR:,} oldest there",
     "kept body": f"{limits.MAX_BODY_LENGTH} characters; {limits.MAX_BODIES:,}",
+    "outages;": f"{limits.MAX_OUTAGES:,}",
+    "outages with": f"{dependencies.MAX_WITH_METRICS}",
+    "known callers": f"{limits.MAX_DEPENDENCIES:,}; {limits.MAX_CALLERS};"
+    f" {limits.MAX_UNKNOWN_DEPENDENCIES:,}",
+    "different look-ups": f"{lookups.MAX_PENDING:,}",
+    "new callers": f"{CALLERS_BYTES // 1024} KiB",
+    "rows of `/outages`": f"{outages.SHOWN_OUTAGES}; {outages.SHOWN_DEPENDENCIES}",
     "syncs": f"{limits.MAX_SYNCS:,}",
     "syncs with metrics": f"{MAX_WITH_METRICS}",
     "problems that the": f"{limits.MAX_SYNC_PROBLEMS}; {limits.MAX_ORIGIN_LENGTH}",

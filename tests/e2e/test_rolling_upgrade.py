@@ -104,8 +104,10 @@ def test_upgrade_from_a_released_version_loses_nothing(
                 report = {"kind": "files", "holder": "vm/1", "ttl_seconds": 0}
                 sync = partial(ask, urls[0], "/syncs/vms", method="PUT", body=report)
                 assert sync()["code"] == "upgrade_pending"
+                assert ask(urls[0], "/outages")["code"] == "upgrade_pending"
                 finalize(cluster)
                 assert sync()["term"] > 0
+                assert ask(urls[0], "/outages").status == 200
                 assert stored_check_of_another_port(urls[0])["lenient"]
                 assert agreed_schema(cluster) == SCHEMA
                 others.register(urls[0])
