@@ -5,6 +5,7 @@ from click.core import ParameterSource
 
 from registry.commands.known_names import instance_names, service_names
 from registry.commands.options import for_option, reason_option
+from registry.commands.outages import callers_of
 from registry.commands.output import (
     address_of,
     plain,
@@ -13,7 +14,6 @@ from registry.commands.output import (
     print_result,
     say,
 )
-from registry.commands.registrations import NOTHING_REGISTERED, is_known
 from registry.commands.replicas import (
     ask,
     ask_pages,
@@ -21,6 +21,7 @@ from registry.commands.replicas import (
     path_of,
     target_options,
 )
+from registry.commands.services import NOTHING_REGISTERED, is_known
 
 COLUMNS = (
     "service", "service_id", "address", "state", "since", "until", "ejections", "limit",
@@ -48,7 +49,8 @@ def breakers(service: str | None, state: str | None, url: str, output: str) -> N
     elif listed:
         print_objects(COLUMNS, [one | {"limit": time_limit(one)} for one in listed])
     elif service and not is_known(urls, service):
-        say(f"{service}: unknown; {NOTHING_REGISTERED}")
+        down = callers_of(urls, service).outage_lines()
+        say(*down or [f"{service}: unknown; {NOTHING_REGISTERED}"])
     else:
         what = f"no breaker of {service}" if service else "no breaker"
         say(f"{what} is {'in that state' if state else 'open'}")

@@ -18,6 +18,7 @@ from rich.text import Text
 from registry.commands.dev_cluster import (
     HOST,
     NODE_IDS,
+    POLL_TIMEOUT_S,
     PORT_STEP,
     DevCluster,
     DevDirectory,
@@ -29,6 +30,7 @@ from registry.commands.dev_cluster import (
 )
 from registry.commands.failures import CommandFailed
 from registry.commands.live_view import Frame, fitted_table, show
+from registry.commands.outages import down_headline
 from registry.commands.output import plain, say
 from registry.config.rules import state_directory
 
@@ -145,7 +147,9 @@ def _views(
     before: tuple[MemberState, ...] = ()
     while not stop.is_set():
         now = cluster.states()
-        yield DevView(now, before, directory.path, directory.log_tail)
+        leaders = [state.member.url for state in now if state.phase == "leader"]
+        down = down_headline(leaders, POLL_TIMEOUT_S) if leaders else None
+        yield DevView(now, before, directory.path, directory.log_tail, down or "")
         if len(_ended(now)) == len(now):
             return
         before = now
@@ -160,6 +164,8 @@ class DevView:
     before: Sequence[MemberState]
     data_dir: Path
     log_tail: LogTail
+    # The line that names the services that are down.
+    down: str = ""
 
     def screen(self, width: int, height: int) -> RenderableType:
         """Draw the cluster, and commands to copy.
@@ -174,6 +180,8 @@ class DevView:
             Text(""),
             headline(self.now),
         ]
+        if self.down:
+            above.append(Text(self.down, "red", no_wrap=True, overflow="ellipsis"))
         if _ended(self.now):
             above.append(Text(RESTART, style="yellow", overflow="fold"))
         # A copied command must go to a replica that can answer.

@@ -6,7 +6,7 @@ that `GET /cluster` shares it. If replicas report the problem themselves, by a c
 ``degraded``, add a row to COMPLAINTS in `registry.services.advice` instead. All advice
 is in that module, too.
 
-Services are judged apart from the cluster, in `registry.commands.findings.services`.
+Services are judged separately, in `findings.outages` and `findings.services`.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -24,6 +24,7 @@ from registry.commands.findings import (
     security,
     syncs,
 )
+from registry.commands.findings.outages import OutageReport, outage_report
 from registry.commands.findings.services import ServiceNote, Services, services_of
 from registry.commands.output import plain, print_json, say
 from registry.commands.replicas import parse_urls, target_options
@@ -73,9 +74,10 @@ def doctor(context: click.Context, url: str, output: str) -> None:
     """Say what is wrong with the cluster, and what to do.
 
     It asks every replica for its own state and for how it sees the others. It also
-    names services without a healthy instance; `registry why` says more about them. And
-    it names Consul clients that keep doing something wrong, and syncs that are stale or
-    gone. It does not look at your backups (`registry snapshot inspect`).
+    names services that are down or have no healthy instance; `registry why` says more
+    about them. And it names unknown names that callers ask for, a host or zone with
+    most of the failures, Consul clients that keep doing something wrong, and syncs that
+    are stale or gone. It does not look at your backups (`registry snapshot inspect`).
 
     Exit codes: 0 if the cluster is well, 1 if something is wrong or could not be
     checked, 3 if no replica answers. Services and syncs do not change the exit code.
@@ -90,7 +92,7 @@ def doctor(context: click.Context, url: str, output: str) -> None:
     findings = [*findings_of(state), *security.exposed_secrets(state, urls)]
     findings += clients.client_troubles(state, urls)
     findings += syncs.sync_troubles(state, urls)
-    services = services_of(state, urls)
+    report = outage_report(state, urls)
     is_well = _verdict(state, findings) == WELL
     if output == "json":
         print_json(
@@ -100,17 +102,22 @@ def doctor(context: click.Context, url: str, output: str) -> None:
                 "replicas": {r.node_id: r.reason or "ok" for r in state.replicas},
                 "unchecked": unchecked(state),
                 "findings": [_fields(finding) for finding in findings],
-                "services": services.fields(),
+                "services": services_of(state, urls).fields(),
+                **report.fields(),
             }
         )
     else:
-        say(*_lines(state, findings, services))
+        down = set(report.outages.names if report.outages else ())
+        say(*_lines(state, findings, services_of(state, urls, down), report))
     if not is_well:
         context.exit(FOUND)
 
 
 def _lines(
-    state: ClusterState, findings: Sequence[Finding], services: Services
+    state: ClusterState,
+    findings: Sequence[Finding],
+    services: Services,
+    report: OutageReport,
 ) -> list[str]:
     answered, total = len(state.statuses), len(state.replicas)
     is_unknown = reachability.may_have_leader(state)
@@ -118,10 +125,18 @@ def _lines(
     leader = f"{state.leader} leads" if state.leader else no_leader
     verdict = plain(_verdict(state, findings))
     beyond = (*CODES, *syncs.CODES)
-    if verdict == WELL and (services.notes or any(f.code in beyond for f in findings)):
+    first, last = list(report.notes()), list(services.notes)
+    # Without a count, a note says already that the services' state is unknown.
+    if report.unknown and services.count is not None:
+        last.append(ServiceNote("outages_unknown", report.unknown))
+    if verdict == WELL and (first or last or any(f.code in beyond for f in findings)):
         verdict = CLUSTER_WELL
+    if report.outages and report.outages.down:
+        count = report.outages.count_text
+        is_well = verdict == CLUSTER_WELL
+        verdict = f"{verdict}, but {count}" if is_well else f"{verdict}, and {count}"
     lines = [f"{verdict}: {answered} of {total} replicas answer, {leader}"]
-    for finding in (*findings, *services.notes):
+    for finding in (*first, *findings, *last):
         lines.append(f"- {plain(finding.text)}")
         if isinstance(finding, ServiceNote):
             lines += [f"    {line}" for line in finding.services]

@@ -65,14 +65,14 @@ class CommandFailed(click.ClickException):
         """``more`` adds fields, such as a ``code``, to the problem document."""
         super().__init__(redact(message))
         fields = {**(problem or {"detail": message}), **more}
-        self._problem = {name: redact_all(value) for name, value in fields.items()}
+        self.problem = {name: redact_all(value) for name, value in fields.items()}
         # Read now: when the error is shown, click has left the command.
         context = click.get_current_context(silent=True)
         self._as_json = context is not None and context.params.get("output") == "json"
 
     def with_hint(self, hint: str) -> Self:
         """Return the same error with a line that says what else to try."""
-        return type(self)(f"{self.message}\n  {hint}", self._problem, hint=hint)
+        return type(self)(f"{self.message}\n  {hint}", self.problem, hint=hint)
 
     def format_message(self) -> str:
         """Return the lines for the terminal."""
@@ -81,7 +81,7 @@ class CommandFailed(click.ClickException):
     def show(self, file: IO[str] | None = None) -> None:
         """Write the error to stderr, as text or as JSON."""
         if self._as_json:
-            click.echo(json_text(self._problem), file=file, err=True)
+            click.echo(json_text(self.problem), file=file, err=True)
         elif file is None:
             say(*f"Error: {self.message}".split("\n"), err=True)
         else:

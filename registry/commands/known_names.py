@@ -7,6 +7,7 @@ errors: after an error, `completion` suggests nothing.
 import os
 from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor, as_completed
+from http import HTTPStatus
 from typing import TypeVar
 from urllib.parse import urlencode
 
@@ -14,6 +15,8 @@ import click
 import msgspec
 
 from registry.client.asking.addresses import DEFAULT_URL, URL_SETTING
+from registry.client.asking.plain_http import FAILURES
+from registry.commands.outages import MAX_OUTAGES, Outages
 from registry.commands.replicas import authorization_for, parse_urls, path_of, request
 
 # More than anybody reads.
@@ -63,7 +66,37 @@ class _Cluster(msgspec.Struct):
 def service_names(
     context: click.Context, parameter: click.Parameter, incomplete: str
 ) -> list[str]:
-    """Suggest services."""
+    """Suggest services, also those that are down and have no instance left."""
+    found = _registered(context, incomplete)
+    return sorted({*found, *_some(_outages(context).names, incomplete)})
+
+
+def down_names(
+    context: click.Context, parameter: click.Parameter, incomplete: str
+) -> list[str]:
+    """Suggest services that are down, and unknown names that callers ask for."""
+    found = _outages(context)
+    unknown = (one.service_name for one in found.unknown_names)
+    return _some((*found.names, *unknown), incomplete)
+
+
+def called_names(
+    context: click.Context, parameter: click.Parameter, incomplete: str
+) -> list[str]:
+    """Suggest all names that may have callers."""
+    found = _registered(context, incomplete)
+    return sorted({*found, *down_names(context, parameter, incomplete)})
+
+
+def _outages(context: click.Context) -> Outages:
+    """Older replicas know no outages, which must not cost the other suggestions."""
+    try:
+        return _ask(context, path_of("outages", limit=MAX_OUTAGES), Outages)
+    except (*FAILURES, msgspec.MsgspecError):
+        return Outages()
+
+
+def _registered(context: click.Context, incomplete: str) -> list[str]:
     found = _names_after(context, _just_before(incomplete), incomplete, limit=MAX_SHOWN)
     if len(found) < MAX_SHOWN:
         return found
@@ -95,7 +128,7 @@ def anything_known(
     context: click.Context, parameter: click.Parameter, incomplete: str
 ) -> list[str]:
     """Suggest services and instances."""
-    services = service_names(context, parameter, incomplete)
+    services = called_names(context, parameter, incomplete)
     return services + instance_names(context, parameter, incomplete)
 
 
@@ -157,10 +190,16 @@ def _ask(context: click.Context, path: str, wanted: type[T]) -> T:
     given = context.params.get("url") or os.environ.get(URL_SETTING) or DEFAULT_URL
     urls = parse_urls(str(given))
     token = authorization_for(urls)
+    # Made here, as msgspec crashes if several threads use a new type at the same time.
+    decoder = msgspec.json.Decoder(wanted)
 
     def ask_one(url: str) -> T:
-        _, content = request(url, "GET", path, token=token, timeout_s=ANSWER_TIMEOUT_S)
-        return msgspec.json.decode(content, type=wanted)
+        status, content = request(
+            url, "GET", path, token=token, timeout_s=ANSWER_TIMEOUT_S
+        )
+        if status != HTTPStatus.OK:
+            raise ConnectionError(f"answered {status}")
+        return decoder.decode(content)
 
     pool = ThreadPoolExecutor(len(urls))
     questions = [pool.submit(ask_one, url) for url in urls]

@@ -29,16 +29,29 @@ output_option = click.option(
     show_default=True,
     help="A table for people, or JSON for programs.",
 )
+wide_option = click.option(
+    "--wide",
+    is_flag=True,
+    help="Show all columns, exact times and whole texts, even if rows take more lines.",
+)
 
 
-def say(*lines: str, err: bool = False, wrap: bool = True) -> None:
+def is_terminal() -> bool:
+    """True if a person reads stdout."""
+    return sys.stdout is not None and sys.stdout.isatty()
+
+
+def say(*lines: str, err: bool = False, wrap: bool = True, colour: str = "") -> None:
     """Write lines of text. A line break inside one of them is written as an escape.
 
     In a terminal, long lines are broken between words, unless ``wrap`` is false.
     """
     width = _terminal_width(sys.stderr if err else sys.stdout) if wrap else 0
     for line in map(visible, lines):
-        click.echo("\n".join(wrapped(line, width)) if width else line, err=err)
+        text = "\n".join(wrapped(line, width)) if width else line
+        if colour and not os.environ.get("NO_COLOR"):
+            text = click.style(text, fg=colour)
+        click.echo(text, err=err)
 
 
 def wrapped(line: str, width: int) -> list[str]:
@@ -124,6 +137,24 @@ def print_table(
     from registry.commands import tables
 
     tables.write(columns, map(texts_of, rows), keep_empty=keep_empty)
+
+
+def print_rows(
+    rows: Sequence[Mapping[str, object]], *, optional: Sequence[str], wide: bool
+) -> None:
+    """Write rows, whose keys are the columns, for a command that has ``--wide``.
+
+    Unless ``wide``, each takes one line of a terminal: see `tables.compact_lines`.
+    """
+    from registry.commands import tables
+
+    if not rows:
+        return
+    columns, texts = list(rows[0]), [texts_of(list(row.values())) for row in rows]
+    if wide or not is_terminal():
+        tables.write(columns, texts, keep_empty=False)
+    else:
+        tables.write_compact(columns, texts, optional)
 
 
 def print_objects(

@@ -1,4 +1,4 @@
-"""Commands on the catalog: list services, add, drain and end registrations."""
+"""Commands that add, drain and end registrations."""
 
 import shlex
 from functools import partial
@@ -10,109 +10,19 @@ from click.core import ParameterSource
 from registry.addresses import split_host_port
 from registry.commands import options, targets
 from registry.commands.answer import JsonAnswer
-from registry.commands.failures import CommandFailed, WrongSetting
+from registry.commands.failures import WrongSetting
 from registry.commands.known_names import drained_names, instance_names, service_names
-from registry.commands.output import plain, print_json, print_objects, print_result, say
+from registry.commands.output import print_result, say
 from registry.commands.replicas import (
     ask,
-    ask_pages,
     parse_urls,
     path_of,
     target_options,
 )
 from registry.commands.service_state import Left, left_of, left_on_host
 from registry.commands.targets import Target, act, every_option
-from registry.labels import (
-    PLAIN_NAMES,
-)
 
-SERVICE_COLUMNS = ("service", "instances", "healthy")
-INSTANCE_COLUMNS = (
-    "service_id", "address", "status", "zone", "weight", *PLAIN_NAMES, "tags",
-    "last heartbeat",
-)  # fmt: skip
-HISTORY_COLUMNS = ("at", "service_id", "address", "from", "to", "cause")
-NOTHING_REGISTERED = "nothing is registered under this name"
 HOST_HELP = "Act on every instance on this host, instead of on one SERVICE_ID."
-
-
-@click.command()
-@click.argument("name", required=False, shell_complete=service_names)
-@click.option(
-    "--all", "every", is_flag=True, help="Include instances that get no calls."
-)
-@target_options
-def services(name: str | None, every: bool, url: str, output: str) -> None:
-    """List the services, or the instances of one."""
-    urls = parse_urls(url)
-    if name is None:
-        listed = ask_pages(urls, "services")
-        if output == "json":
-            print_json({"services": listed})
-        else:
-            print_objects(SERVICE_COLUMNS, listed, service="service_name")
-            if not listed:
-                say("nothing is registered", err=True)
-        return
-    path = path_of("services", name, status="all" if every else None)
-    answer = ask(urls, "GET", path, has="instances")
-    if output == "json":
-        print_json(answer.body)
-        return
-    if instances := answer.items("instances"):
-        print_objects(INSTANCE_COLUMNS, instances)
-    if any(one.get("separate") for one in instances):
-        _explain_shared(urls, name)
-    if not instances or not every:
-        _explain_missing(urls, name, listed=len(instances), every=every)
-
-
-def _explain_shared(urls: list[str], name: str) -> None:
-    """Say if the table, which has each address once, leaves out registrations."""
-    path = path_of("services", name, "registrations", shared="true", limit=1)
-    if total := ask(urls, "GET", path).field("total"):
-        say(
-            f"{plain(total)} registrations share addresses, and each address is shown"
-            f" once. `registry why {plain(name)}` shows them."
-        )
-
-
-def _explain_missing(urls: list[str], name: str, *, listed: int, every: bool) -> None:
-    """Say if the service is unknown, or has instances that get no calls.
-
-    Such instances are unhealthy, drained, or cut off by their breakers.
-    """
-    path = path_of("services", name, status="all")
-    found = [] if every else ask(urls, "GET", path).items("instances")
-    shown = plain(name)
-    if not found and not listed:
-        meant = _similar(urls, name)
-        nothing = f"{NOTHING_REGISTERED}; `registry services` lists all"
-        hint = f"did you mean {meant}?" if meant else nothing
-        say(f"{shown}: unknown; {hint}")
-    elif len(found) > listed:
-        say(
-            f"{shown}: {listed} of {len(found)} get calls. --all shows the others, and"
-            f" `registry why {shown}` gives the reason."
-        )
-
-
-def is_known(urls: list[str], service: str) -> bool:
-    """True if the service has instances, or if we may not ask for them."""
-    path = path_of("services", service, status="all")
-    try:
-        return bool(ask(urls, "GET", path, has="instances").items("instances"))
-    except CommandFailed:
-        return True
-
-
-def _similar(urls: list[str], name: str) -> str:
-    """Return known names like this one; empty if there are none that we may know of."""
-    try:
-        answer = ask(urls, "GET", path_of("why", q=name, stale=1))
-    except CommandFailed:
-        return ""
-    return ", ".join(map(plain, answer.texts("nearest")))
 
 
 def _refuse_option(
@@ -166,7 +76,7 @@ def deregister(service_id: str, url: str, output: str, *, every: bool) -> None:
         return answer
 
     done = act(service_id, end, partial(targets.registrations_at, urls), every=every)
-    left = left_of(urls, (target for target, _ in done))
+    left = left_of(urls, (target for target, _ in done)).with_callers(urls)
     _show_done(done, "deregistered", left, as_list=every, output=output)
     advice = _register_again(left.lost[0]) if left.lost else ""
     # The registry warns only of a copy, which must not be registered by hand.
@@ -253,9 +163,10 @@ def _order(
             raise WrongSetting("--host already means every instance on the host")
         answer = ask(urls, "POST", path_of("hosts", host, verb), body, has=f"{verb}ed")
         left, count = left_on_host(host, answer), answer.field(f"{verb}ed")
+        left = left.with_callers(urls) if verb == "drain" else left
         say_warnings(answer)
         text = f"{host}: {count} instance{'s' * (count != 1)} {verb}ed"
-        print_result(output, answer.fields() | {"none_healthy": left.names}, text)
+        print_result(output, answer.fields() | left.fields(), text)
         return left
 
     def order(service_id: str) -> JsonAnswer:
@@ -269,6 +180,7 @@ def _order(
         instance or "", order, find, every=every, hint="; for a host, use --host"
     )
     left = left_of(urls, (target for target, _ in done))
+    left = left.with_callers(urls) if verb == "drain" else left
     _show_done(done, f"{verb}ed", left, as_list=every, output=output)
     return left
 
@@ -282,25 +194,10 @@ def _show_done(
     bodies = [answer.fields() for _, answer in done]
     fields = {"registrations": bodies} if as_list else bodies[0]
     lines = (f"{target} {what}" for target, _ in done)
-    print_result(output, fields | {"none_healthy": left.names}, *lines)
+    print_result(output, fields | left.fields(), *lines)
 
 
 def say_warnings(answer: JsonAnswer) -> None:
     """Write the warnings of an answer to stderr."""
     for text in answer.texts("warnings"):
         say(f"registry: {text}", err=True)
-
-
-@click.command()
-@click.argument("name", shell_complete=service_names)
-@target_options
-def history(name: str, url: str, output: str) -> None:
-    """Show the last 50 changes of a service's instances."""
-    path = path_of("services", name, "history")
-    answer = ask(parse_urls(url), "GET", path, has="history")
-    if output == "json":
-        print_json(answer.body)
-    elif changes := answer.items("history"):
-        print_objects(HISTORY_COLUMNS, changes)
-    else:
-        say(f"{name!r} has no history; see `registry why`")

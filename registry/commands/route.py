@@ -3,10 +3,20 @@
 import click
 
 from registry.commands.answer import objects_in
-from registry.commands.failures import WrongSetting
+from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.known_names import service_names
 from registry.commands.options import key_and_value
-from registry.commands.output import plain, print_json, print_objects, say
+from registry.commands.outages import callers_of, say_trouble
+from registry.commands.output import (
+    address_of,
+    is_terminal,
+    plain,
+    print_json,
+    print_objects,
+    print_rows,
+    say,
+    wide_option,
+)
 from registry.commands.replicas import ask, parse_urls, path_of, target_options
 from registry.labels import (
     PLAIN_NAMES,
@@ -16,6 +26,17 @@ PICK_COLUMNS = (
     "service_id", "address", "zone", *PLAIN_NAMES, "weight", "breaker", "policy",
 )  # fmt: skip
 CANDIDATE_COLUMNS = ("service_id", "address", "kept", "weight", "why not")
+OPTIONAL_COLUMNS = ("zone", *PLAIN_NAMES, "weight", "policy", "breaker", "service_id")
+# The other reasons are statuses, which explain themselves.
+REASONS = {
+    "subset": "not in the route's subset",
+    "filter": "lacks a tag",
+    "zone": "in another zone",
+    "weight": "its weight is 0",
+    "open": "cut off by its breaker",
+    "half_open": "on trial after failed calls",
+    "forced_open": "cut off by an operator",
+}
 
 
 @click.command()
@@ -39,10 +60,11 @@ CANDIDATE_COLUMNS = ("service_id", "address", "kept", "weight", "why not")
 @click.option(
     "--explain", is_flag=True, help="Also show why the other instances are left out."
 )
+@wide_option
 @target_options
 def route(
     name: str, key: str, zone: str, policy: str, attributes: tuple[str, ...],
-    tags: tuple[str, ...], explain: bool, url: str, output: str,
+    tags: tuple[str, ...], explain: bool, wide: bool, url: str, output: str,
 ) -> None:  # fmt: skip
     """Show which instance a call would go to now."""
     # Always ask for the explanation: such a request uses up no trial call of a breaker.
@@ -50,7 +72,13 @@ def route(
     query = {option: value for option, value in wanted.items() if value}
     query |= parse_attributes(attributes)
     path = path_of("route", name, tag=tags, **query)
-    picked = ask(parse_urls(url), "GET", path, has="instance").fields()
+    urls = parse_urls(url)
+    try:
+        picked = ask(urls, "GET", path, has="instance").fields()
+    except CommandFailed as error:
+        if output != "json" and error.problem.get("code") == "unknown_service":
+            say_trouble(callers_of(urls, name).outage_lines())
+        raise
     if output == "json":
         if not explain:
             picked.pop("candidates", None)
@@ -59,14 +87,28 @@ def route(
     chosen = [
         i | {"policy": picked.get("policy")} for i in objects_in([picked["instance"]])
     ]
-    print_objects(PICK_COLUMNS, chosen, weight="effective_weight")
+    _print(PICK_COLUMNS, chosen, wide=wide)
     say(*notes(picked))
     if explain:
         say("")
-        others = objects_in(picked.get("candidates"))
-        print_objects(
-            CANDIDATE_COLUMNS, others, weight="effective_weight", why_not="reason"
-        )
+        _print(CANDIDATE_COLUMNS, objects_in(picked.get("candidates")), wide=wide)
+
+
+def _print(
+    columns: tuple[str, ...], instances: list[dict[str, object]], *, wide: bool
+) -> None:
+    """A terminal leads with the address. A pipe keeps the order that scripts know."""
+    if not is_terminal():
+        print_objects(columns, instances, weight="effective_weight", why_not="reason")
+        return
+    rows = [
+        {"address": address_of(one)}
+        | {name: one.get(name) for name in columns[2:] if name != "why not"}
+        | {"weight": one.get("effective_weight"), "service_id": one.get("service_id")}
+        | {"why not": REASONS.get(str(one.get("reason")), one.get("reason"))}
+        for one in instances
+    ]
+    print_rows(rows, optional=OPTIONAL_COLUMNS, wide=wide)
 
 
 def parse_attributes(pairs: tuple[str, ...]) -> dict[str, str]:

@@ -5,19 +5,23 @@ after they have taken effect. If that question gets no answer, the command has s
 succeeded, so the user is only told that the state is unknown.
 """
 
-from collections.abc import Iterable
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
 
 from registry.commands.answer import JsonAnswer
 from registry.commands.failures import CommandFailed
+from registry.commands.outages import (
+    READ_TIMEOUT_S,
+    ServiceCallers,
+    caller_names,
+    callers_of,
+)
 from registry.commands.output import plain, say
 from registry.commands.replicas import ask, path_of
 from registry.commands.targets import Target, look_up_id
 from registry.model import CUT_OFF, BreakerState
 from registry.texts.enumerations import in_words
 
-# These reads only add to what a command says, so they must not hold it up for long.
-READ_TIMEOUT_S = 3.0
 MAX_NAMED = 5
 
 
@@ -76,11 +80,30 @@ class Left:
     count: int = 0
     # What is not known, and why.
     unknown: str = ""
+    # The services that can still be called.
+    kept: tuple[str, ...] = ()
+    # By service; only services with known callers.
+    callers: Mapping[str, ServiceCallers] = field(default_factory=dict)
 
-    @property
-    def names(self) -> list[str] | None:
-        """The services that cannot be called, for programs; None if it is unknown."""
-        return None if self.unknown else [target.service for target in self.lost]
+    def with_callers(self, urls: list[str]) -> "Left":
+        """Add the callers of the first few services; stop when a request fails."""
+        callers = {}
+        for name in [*(target.service for target in self.lost), *self.kept][:MAX_NAMED]:
+            found = callers_of(urls, name)
+            if not found.state:
+                break
+            if found.count:
+                callers[name] = found
+        return replace(self, callers=callers)
+
+    def fields(self) -> dict[str, object]:
+        """Return the fields for the JSON output."""
+        lost = None if self.unknown else [target.service for target in self.lost]
+        callers = {
+            name: [one.name for one in found.callers]
+            for name, found in self.callers.items()
+        }
+        return {"none_healthy": lost, **({"callers": callers} if callers else {})}
 
     def warn(self, remedy: str) -> None:
         """Tell the user on stderr; ``remedy`` says what to do about a lost service."""
@@ -92,6 +115,10 @@ class Left:
             have, them = ("has", "it") if count == 1 else ("have", "them")
             text = f"{have} no healthy instance now: calls to {them} fail"
             say(f"registry: {in_words(names)} {text}. {remedy}", err=True)
+        for name, found in self.callers.items():
+            fate = "use its other instances" if name in self.kept else "get no instance"
+            who = caller_names(found.callers, found.count)
+            say(f"registry: callers of {name} now {fate}: {who}", err=True)
         if self.unknown:
             say(f"registry: {self.unknown}", err=True)
 
@@ -114,7 +141,8 @@ def left_of(urls: list[str], targets: Iterable[Target]) -> Left:
             reason = error.message.partition("\n")[0]
             text = f"it is unknown if {service} has a healthy instance now: {reason}"
             return Left(tuple(lost), unknown=text)
-    return Left(tuple(lost))
+    kept = seen - {target.service for target in lost}
+    return Left(tuple(lost), kept=tuple(sorted(kept)))
 
 
 def left_on_host(host: str, answer: JsonAnswer) -> Left:

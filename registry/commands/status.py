@@ -18,14 +18,17 @@ from registry.commands.all_replicas import (
 from registry.commands.answer import LEADER_SILENT, NOT_A_REGISTRY, objects_in
 from registry.commands.doctor import NOTES, findings_of
 from registry.commands.failures import CommandFailed, Unavailable
+from registry.commands.findings.services import current_urls
 from registry.commands.live_view import Frame, show, whole_table
-from registry.commands.output import plain, print_json, print_table, say
+from registry.commands.outages import down_headline
+from registry.commands.output import is_terminal, plain, print_json, print_table, say
 from registry.commands.replicas import (
     ask,
     authorization_for,
     parse_urls,
     target_options,
 )
+from registry.commands.wording import age
 
 COLUMNS = ("member", "role", "http", "connected", "index", "lag", "contact")
 WATCH_COLUMNS = (
@@ -35,9 +38,6 @@ REQUESTS = "registry_requests_total"
 WRITES = "registry_raft_commands_total"
 REFRESH_S = 1.0
 GIB = 2**30
-AGE_UNITS = ((86_400, "d"), (3_600, "h"), (60, "min"))
-# A unit is used from this many of it on: "90 s" says more than "1 min".
-AGE_UNITS_FROM = 2
 
 
 @click.command()
@@ -69,6 +69,8 @@ def status(url: str, output: str, *, watch: bool) -> None:
         raise CommandFailed(detail, code=LEADER_SILENT)
     if answer.field("caught_up") is False:
         raise CommandFailed("this replica has not caught up yet", code="not_caught_up")
+    if output != "json" and (down := down_headline(parse_urls(url), REFRESH_S)):
+        say(f"{down}; see `registry services`", err=True, colour="red")
 
 
 # -- once
@@ -112,19 +114,6 @@ def _member_row(
     return node_id, role, member.get("http"), connected, member.get("index"), lag, heard
 
 
-def age(age_ms: object) -> str | None:
-    """Return an age as people say it; None if it is not a number."""
-    if isinstance(age_ms, bool) or not isinstance(age_ms, int | float):
-        return None
-    seconds = int(age_ms / 1000)
-    if seconds < 1:
-        return "< 1 s ago"
-    for length_s, unit in AGE_UNITS:
-        if seconds >= AGE_UNITS_FROM * length_s:
-            return f"{seconds // length_s} {unit} ago"
-    return f"{seconds} s ago"
-
-
 # -- live
 
 
@@ -138,6 +127,8 @@ class Moment:
     metrics: Mapping[str, Mapping[str, float]] = field(default_factory=dict)
     before: "Moment | None" = None
     as_json: bool = False
+    # The line that names the services that are down.
+    down: str = ""
 
     def screen(self, width: int, height: int) -> RenderableType:
         """Draw the table, and below it what the doctor finds."""
@@ -148,6 +139,7 @@ class Moment:
         style = "green" if self.state.leader and not problems else "yellow"
         return Group(
             Text(self.headline(), style=style),
+            *([Text(self.down, style="red")] if self.down else []),
             whole_table(WATCH_COLUMNS, rows, width),
             *(Text(f"- {plain(one.text)}", style="yellow") for one in problems),
             Text("ctrl-C ends this", style="dim"),
@@ -225,8 +217,13 @@ def _moments(urls: list[str], *, as_json: bool) -> Iterator[Frame]:
     now = _moment(urls)
     # From now on ask all members, as the replica that --url names may stop.
     urls = [replica.url for replica in now.state.replicas if replica.url]
+    # None: not shown, or refused. A refusal each second would fill the replica's log.
+    down = "" if is_terminal() and not as_json else None
     while True:
-        yield replace(now, as_json=as_json)
+        if down is not None:
+            current = current_urls(now.state, urls)[:1]
+            down = down_headline(current, REFRESH_S) if current else ""
+        yield replace(now, as_json=as_json, down=down or "")
         time.sleep(max(0.0, now.at_s + REFRESH_S - time.monotonic()))
         before = replace(now, before=None)  # Else all moments would stay in memory.
         try:

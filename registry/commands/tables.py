@@ -10,10 +10,14 @@ In a terminal that is too narrow for a table, each row takes several lines:
 Only sentences, which stand in the last column, are broken between words. A value that
 is wider than the terminal has no line break in it either: the terminal wraps it, and
 copies it as one line.
+
+A compact table has one line for each row instead, and leaves out what does not fit.
 """
 
 import textwrap
+from bisect import insort
 from collections.abc import Iterable, Sequence
+from statistics import median_low
 
 from rich.cells import cell_len
 from rich.console import Console
@@ -34,6 +38,9 @@ STATUS_STYLES = {
     "starting": "yellow",
     "draining": "yellow",
     "unhealthy": "red",
+    "cut off": "red",
+    "up": "green",
+    "down": "red",
     "leader": "bold green",
     "candidate": "yellow",
     "yes": "green",
@@ -58,6 +65,67 @@ def write(
         console.print(line, soft_wrap=True)
 
 
+def write_compact(
+    columns: Sequence[str], rows: Iterable[Sequence[str]], optional: Sequence[str]
+) -> None:
+    """Write a compact table to the terminal, and say what it leaves out."""
+    console = Console(highlight=False)
+    lines, missing = compact_lines(columns, rows, console.width, optional)
+    for line in lines:
+        console.print(line, soft_wrap=True)
+    if missing:
+        console.print(Text(f"--wide adds: {', '.join(missing)}", style="dim"))
+
+
+def compact_lines(
+    columns: Sequence[str],
+    rows: Iterable[Sequence[str]],
+    width: int,
+    optional: Sequence[str],
+) -> tuple[list[Text], list[str]]:
+    """Return one line for each row, and the names of what is missing in them.
+
+    The ``optional`` columns, most important first, are shown whole or not at all. A
+    line that is still too long loses its end, but no part of its first cell: people
+    copy that into other commands.
+    """
+    table = _without_empty_columns(_table(columns, rows))
+    names = [cell.plain for cell in table[0]]
+    lengths = _lengths(table)
+    widths = [max(column) for column in lengths]
+    kept = [number for number, name in enumerate(names) if name not in optional]
+    if _total([widths[i] for i in kept]) > width:
+        # A few long addresses must not take the room of all other rows.
+        header, *firsts = lengths[0]
+        usual = 2 * median_low(firsts or [0])
+        widths[0] = max([header, *(length for length in firsts if length <= usual)])
+    else:
+        for number in (names.index(name) for name in optional if name in names):
+            if _total([widths[i] for i in (*kept, number)]) <= width:
+                insort(kept, number)
+    missing = [name for number, name in enumerate(names) if number not in kept]
+    lines = [_joined([(row[i], widths[i]) for i in kept]) for row in table]
+    if any(line.cell_len > width for line in lines):
+        missing.append("whole texts")
+    for line, length in zip(lines, lengths[0], strict=True):
+        has_room = length + GAP < width
+        line.truncate(
+            width if has_room else length, overflow="ellipsis" if has_room else "crop"
+        )
+    return lines, missing
+
+
+def _joined(cells: Iterable[tuple[Text, int]]) -> Text:
+    """Put each cell at the start of its column, or behind a cell that is too wide."""
+    line, start = Text(), 0
+    for cell, width in cells:
+        if start:
+            line.pad_right(max(GAP, start - line.cell_len))
+        line.append_text(cell)
+        start += width + GAP
+    return line
+
+
 def styled(text: str) -> Text:
     """Render a text without markup; a status gets its colour."""
     return Text(text, style=STATUS_STYLES.get(text, ""))
@@ -74,8 +142,7 @@ def table_lines(
 
     If it is too wide, columns without any value are left out, unless ``keep_empty``.
     """
-    table: list[_Row] = [[Text(name, style="bold") for name in columns]]
-    table += ([styled(text) for text in row] for row in rows)
+    table = _table(columns, rows)
     widths = [max(column) for column in _lengths(table)]
     if width is None or _total(widths) <= width:
         for row in table:
@@ -86,6 +153,11 @@ def table_lines(
         table = _without_empty_columns(table)
     places = _places(_narrowed(table, width), width)
     return [line for row in table for line in _row_lines(row, places, width)]
+
+
+def _table(columns: Sequence[str], rows: Iterable[Sequence[str]]) -> list[_Row]:
+    header = [Text(name, style="bold") for name in columns]
+    return [header, *([styled(text) for text in row] for row in rows)]
 
 
 def _lengths(table: Sequence[_Row]) -> list[list[int]]:

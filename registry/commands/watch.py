@@ -3,7 +3,7 @@
 import subprocess
 import sys
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -14,9 +14,18 @@ from rich.text import Text
 
 from registry.commands import failures, own_replica
 from registry.commands.known_names import service_names
-from registry.commands.live_view import Frame, show, whole_table
-from registry.commands.output import json_text, plain, print_table, say, show_warnings
+from registry.commands.live_view import Frame, show
+from registry.commands.outages import callers_of
+from registry.commands.output import (
+    json_text,
+    plain,
+    print_table,
+    say,
+    show_warnings,
+    texts_of,
+)
 from registry.commands.replicas import authorization_for, parse_urls, target_options
+from registry.commands.tables import compact_lines
 from registry.labels import (
     PLAIN_NAMES,
 )
@@ -25,9 +34,13 @@ if TYPE_CHECKING:
     from registry.client import BlockingView, Change, Instance
 
 COLUMNS = ("service_id", "address", "zone", "weight", *PLAIN_NAMES, "tags", "since")
+# A screen leads with the address, and shows as many of these as fit.
+OPTIONAL_COLUMNS = (*COLUMNS[2:], "service_id")
 # From this age on, the screen says how old the list is.
 OLD_S = 1.0
 REFRESH_S = 0.25
+# How often the screen asks why a service has no instance.
+OUTAGE_REFRESH_S = 1.0
 
 
 @click.command()
@@ -58,7 +71,10 @@ def watch(name: str, command: str, url: str, output: str) -> None:
     if not own.tls.cert_file:  # The library reads the setting, and can give advice.
         tls = None
     try:
-        with Registry(urls, tls=tls) as registry, registry.watch(name) as view:
+        with (
+            Registry(urls, tls=tls, caller="-") as registry,
+            registry.watch(name) as view,
+        ):
             if command:
                 for change in view:
                     _run(command, name, change)
@@ -67,7 +83,7 @@ def watch(name: str, command: str, url: str, output: str) -> None:
                     sys.stdout.buffer.write(_document(name, change))
                     sys.stdout.buffer.flush()
             elif sys.stdout.isatty():
-                show(_frames(view))
+                show(_frames(view, urls, name))
             else:
                 for change in view:
                     print_table(COLUMNS, map(_row, change.instances))
@@ -103,26 +119,39 @@ class ServiceView:
 
     instances: "tuple[Instance, ...]"
     age_s: float
+    # The lines that describe its outage.
+    outage: Sequence[str] = ()
 
     def screen(self, width: int, height: int) -> RenderableType:
         """Draw the list, with its age if the registry cannot be reached."""
-        rows = [_row(instance) for instance in self.instances]
+        rows = [texts_of((*rest, id_)) for id_, *rest in map(_row, self.instances)]
+        columns = ("address", *OPTIONAL_COLUMNS)
+        table, _ = compact_lines(columns, rows, width, OPTIONAL_COLUMNS)
         count = f"instances: {len(rows)}"
-        summary = Text(count)
+        summary = Text(count, style="" if rows else "red")
         if self.age_s >= OLD_S:
             warning = f"{count}, as of {self.age_s:.0f} s ago: no changes arrive"
             summary = Text(warning, style="yellow")
-        return Group(whole_table(COLUMNS, rows, width), summary)
+        outage = [Text(plain(line), style="red") for line in self.outage]
+        return Group(*(outage or table), summary)
 
     def lines(self) -> Iterable[str]:
         """Return a line per instance."""
         return [" ".join(map(plain, _row(instance))) for instance in self.instances]
 
 
-def _frames(view: "BlockingView") -> Iterator[Frame]:
+def _frames(view: "BlockingView", urls: list[str], name: str) -> Iterator[Frame]:
     """Return the list again and again: its age grows even if it does not change."""
+    outage: list[str] = []
+    ask_at_s = 0.0
     while True:
-        yield ServiceView(view.instances, view.age_s)
+        instances = view.instances
+        if instances:
+            outage = []
+        elif view.age_s < OLD_S and time.monotonic() >= ask_at_s:
+            outage = callers_of(urls, name, OUTAGE_REFRESH_S).outage_lines()
+            ask_at_s = time.monotonic() + OUTAGE_REFRESH_S
+        yield ServiceView(instances, view.age_s, outage)
         time.sleep(REFRESH_S)
 
 

@@ -18,6 +18,8 @@ MAX_LINES = 60
 MAX_QUERY_CHARS = 512
 
 _PLAN = ("interval_seconds", "timeout_seconds", "failures", "successes")
+# These findings stand above all other lines.
+_FIRST = ("down", "asked_for")
 _CHECKS_MATTER = ("unhealthy", "starting")
 
 
@@ -77,6 +79,7 @@ def answer_lines(answer: dict[str, object]) -> list[str]:
     instances = objects_in(answer.get("instances"))
     machines = objects_in(answer.get("machines"))
     well = [i for i in instances if i.get("status") == "healthy"]
+    first: list[str] = []
     lines = []
     if answer.get("matched") != "nothing" and isinstance(counts, dict):
         healthy, total = plain(counts.get("healthy")), plain(counts.get("instances"))
@@ -108,7 +111,11 @@ def answer_lines(answer: dict[str, object]) -> list[str]:
         # One string, so that merging keeps the advice with its finding.
         advice = finding.get("advice")
         suffix = f"\n    try: {plain(advice)}" if advice else ""
-        lines.append(f"- {plain(finding.get('text'))}{suffix}")
+        text = f"{plain(finding.get('text'))}{suffix}"
+        if finding.get("code") in _FIRST:
+            first.append(text)
+        else:
+            lines.append(f"- {text}")
     is_asked_for = answer.get("matched") == "registration"
     for one in instances:
         where = _where(one, with_service=with_service)
@@ -118,7 +125,7 @@ def answer_lines(answer: dict[str, object]) -> list[str]:
             if "body" in check:
                 name = f"{plain(check.get('id'))} of {plain(machine.get('name'))}"
                 lines.append("\n".join((f"- check {name}:", *probe_lines(check))))
-    return lines
+    return first + lines
 
 
 def machine_line(machine: dict[str, object]) -> str:

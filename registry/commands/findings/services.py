@@ -1,12 +1,11 @@
 """What can be said about the services: which of them have no instance to call.
 
-These notes do not count for the cluster's verdict: a
-service may be down, or drained on
+These notes do not count for the cluster's verdict: a service may be down, or drained on
 purpose, while the registry is well.
 """
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -15,13 +14,10 @@ from msgspec.structs import asdict
 from registry.commands.all_replicas import ClusterState
 from registry.commands.answer import JsonAnswer
 from registry.commands.failures import CommandFailed
+from registry.commands.outages import READ_TIMEOUT_S
 from registry.commands.output import address_of, plain
 from registry.commands.replicas import ask, ask_pages
-from registry.commands.service_state import (
-    READ_TIMEOUT_S,
-    ServiceState,
-    service_state,
-)
+from registry.commands.service_state import ServiceState, service_state
 from registry.commands.why import machine_line
 from registry.model import CUT_OFF, Status
 from registry.services.advice import ADVICE, Finding
@@ -78,8 +74,13 @@ def current_urls(state: ClusterState, named: Sequence[str]) -> list[str]:
     return sorted(current, key=lambda url: url not in named)
 
 
-def services_of(state: ClusterState, named: Sequence[str]) -> Services:
-    """Ask a replica whose list is up to date; ``named`` are the user's addresses."""
+def services_of(
+    state: ClusterState, named: Sequence[str], reported: Container[str] = ()
+) -> Services:
+    """Ask a replica whose list is up to date; ``named`` are the user's addresses.
+
+    The notes leave out the services that are ``reported`` as down already.
+    """
     urls = current_urls(state, named)
     if not urls:
         return _unknown(OLD_LISTS)
@@ -91,9 +92,11 @@ def services_of(state: ClusterState, named: Sequence[str]) -> Services:
         return _unknown(error.message.partition("\n")[0])
     healthy = {str(one.get("service_name")): one.get("healthy") for one in found}
     none_healthy = tuple(name for name, count in healthy.items() if count == 0)
+    others = {name: count for name, count in healthy.items() if name not in reported}
+    total = f"{len(others)}{' other' * (len(others) < len(healthy))}"
     notes = (
-        *_without_healthy(urls, none_healthy, len(healthy)),
-        *_all_cut_off(urls, healthy, breakers),
+        *_without_healthy(urls, [n for n in none_healthy if n in others], total),
+        *_all_cut_off(urls, others, breakers),
         *_machines(urls),
     )
     return Services(len(healthy), none_healthy, notes)
@@ -105,7 +108,7 @@ def _unknown(reason: str) -> Services:
 
 
 def _without_healthy(
-    urls: list[str], names: tuple[str, ...], total: int
+    urls: list[str], names: Sequence[str], total: str
 ) -> Iterator[ServiceNote]:
     if not names:
         return

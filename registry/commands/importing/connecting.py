@@ -8,6 +8,7 @@ from typing import Any
 
 from registry.client import RegistryError
 from registry.client.asking.asker import now_s
+from registry.client.asking.caller import CALLER_HEADER, NO_CALLER
 from registry.client.credentials import Authorization
 from registry.commands.failures import WrongSetting
 from registry.commands.importing.earlier import Earlier
@@ -35,7 +36,8 @@ from registry.commands.importing.source import (
 )
 from registry.commands.importing.target_warnings import TargetWarnings
 
-AGENT = {"User-Agent": "registry-import"}
+# An import reads all services, but calls none of them.
+AGENT = {"User-Agent": "registry-import", CALLER_HEADER: NO_CALLER}
 _ANY_REFUSAL = range(300, 500)
 
 

@@ -10,6 +10,7 @@ from registry.catalog import limits
 from registry.catalog.syncs import TAKE_OVER_S
 from registry.client import Refused, Unavailable
 from registry.client.asking.asker import Asker
+from registry.client.asking.caller import CALLER_HEADER, NO_CALLER
 from registry.client.asking.transport import HttpTransport
 from registry.client.credentials import FILE_SETTING, Authorization
 from registry.commands.answer import NOT_A_REGISTRY
@@ -78,7 +79,9 @@ class Target:
         self, urls: list[str], token: Authorization, tls: ssl.SSLContext | None
     ) -> None:
         self.transport = HttpTransport(
-            {"User-Agent": "registry-sync"}, authorization=token, tls=tls
+            {"User-Agent": "registry-sync", CALLER_HEADER: NO_CALLER},
+            authorization=token,
+            tls=tls,
         )
         self.asker = Asker(urls, self.transport, timeout_s=TIMEOUT_S)
         self._step = 0

@@ -110,7 +110,9 @@ def test_an_unknown_service_comes_with_similar_names() -> None:
     assert result.output == "Web: unknown; did you mean web, web-2?\n"
 
 
-@pytest.mark.parametrize("command", ["services", "deregister", "drain", "why"])
+@pytest.mark.parametrize(
+    "command", ["services", "deregister", "drain", "why", "dismiss"]
+)
 def test_an_empty_argument_is_no_name(command: str) -> None:
     result = run(unused_url(), command, "")
 
@@ -288,7 +290,7 @@ def test_after_a_lost_answer_deregister_looks_if_it_was_done() -> None:
 
 def test_an_old_list_is_not_shown_as_fresh() -> None:
     def listing(name: str) -> tuple[int, str]:
-        return 200, json.dumps({"services": [{"service_name": name}]})
+        return 200, json.dumps({"services": [{"service_name": name}], "down": []})
 
     old = {"X-Registry-Age-Ms": "61000"}
     with (
@@ -446,7 +448,8 @@ def test_history_shows_each_change_with_its_cause() -> None:
     assert "has no history" in nothing.output
 
 
-def test_a_terminal_of_80_columns_breaks_no_id_and_no_address() -> None:
+@pytest.mark.slow
+def test_a_terminal_leads_with_the_address_and_a_pipe_with_the_id() -> None:
     web = WEB["instances"][0] | {
         "service_id": "0b8f1b52-6c0d-4f6e-9d5c-0c5b0f1f2a11",
         "host": "order-service-backend-7.prod.eu-central-1.internal.example.net",
@@ -459,9 +462,17 @@ def test_a_terminal_of_80_columns_breaks_no_id_and_no_address() -> None:
         environ = environment({"SERVICE_REGISTRY_URL": server.url, "TERM": "xterm"})
         with in_terminal(command, environ=environ, columns=80) as terminal:
             shown = terminal.read_until()
+        with in_terminal((*command, "--wide"), environ=environ, columns=80) as terminal:
+            wide = terminal.read_until()
+        piped = run(server.url, *command[3:])
 
-    assert f"\n{web['service_id']}\n" in shown
-    assert f"\n  {web['host']}:80  healthy\n" in shown
+    assert shown.splitlines()[1:] == [
+        f"{web['host']}:80  healthy",
+        "--wide adds: heartbeat, service_id",
+    ]
+    assert wide.startswith("address")
+    assert web["service_id"] in wide.split()
+    assert piped.stdout.splitlines()[1].startswith(web["service_id"])
 
 
 @pytest.mark.parametrize("verb", ["drain", "deregister"])

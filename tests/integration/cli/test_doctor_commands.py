@@ -205,11 +205,15 @@ def test_well_cluster_is_told_from_services_without_instances() -> None:
     with canned_server({"GET /breakers?limit=1000": (200, '{"breakers": []}')}) as only:
         only.answers["GET /cluster"] = well(only.url)
         only.answers["GET /services?limit=1000"] = listed(1)
+        too_old = run(only.url, "doctor")
+        only.answers["GET /outages?limit=1000"] = (200, '{"down": []}')
         all_well = run(only.url, "doctor")
         only.answers["GET /services?limit=1000"] = listed(0)
         service_down = run(only.url, "doctor")
         as_json = run(only.url, "doctor", "--output", "json")
 
+    assert too_old.output.startswith("the cluster is well:")
+    assert "it is unknown if a service is down" in too_old.output
     assert all_well.output == "all is well: 1 of 1 replicas answer, registry leads\n"
     assert service_down.output.splitlines()[:3] == [
         "the cluster is well: 1 of 1 replicas answer, registry leads",
@@ -219,4 +223,4 @@ def test_well_cluster_is_told_from_services_without_instances() -> None:
     said = json.loads(as_json.stdout)
     assert (said["well"], said["findings"]) == (True, [])
     assert said["services"]["none_healthy"] == ["shop"]
-    assert {one.exit_code for one in (all_well, service_down, as_json)} == {0}
+    assert {one.exit_code for one in (too_old, all_well, service_down, as_json)} == {0}

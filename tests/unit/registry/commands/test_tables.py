@@ -4,7 +4,7 @@ import pytest
 from rich.cells import cell_len
 
 from registry.commands.output import texts_of
-from registry.commands.tables import table_lines
+from registry.commands.tables import compact_lines, table_lines
 
 ID = "0b8f1b52-6c0d-4f6e-9d5c-0c5b0f1f2a11"
 HOST = "order-service-backend-7.prod.eu-central-1.internal.company.net:9000"
@@ -84,3 +84,21 @@ def test_a_table_that_is_too_wide_loses_its_empty_columns() -> None:
     assert "zone" in lines(columns, rows, 64)[0]
     assert "zone" in lines(columns, rows, 60, keep_empty=True)[0]
     assert lines(columns, [], 5) == ["id", "  zone", "  at"]
+
+
+@pytest.mark.parametrize("width", [30, 68, 80, 160])
+@pytest.mark.parametrize("address", ["10.0.0.7:9000", HOST, IPV6])
+def test_a_compact_row_is_one_line_with_its_whole_address(
+    width: int, address: str
+) -> None:
+    rows = [(address, ID, CAUSE), ("h:1", ID, "店" * 30)]
+
+    made, missing = compact_lines(("address", "id", "cause"), rows, width, ["id"])
+
+    _, first, second = (line.plain for line in made)
+    assert first.split()[0] == address
+    assert first == address or cell_len(first) <= width
+    assert cell_len(second) <= width
+    assert "店" * 9 in second
+    assert (ID in first) == (ID[:4] in first) == ("id" not in missing)
+    assert CAUSE in first or "whole texts" in missing

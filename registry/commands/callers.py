@@ -1,0 +1,176 @@
+"""`registry callers` and `dismiss`: who depends on a service, and ending an outage."""
+
+from collections.abc import Iterator
+
+import click
+
+from registry.client.asking.plain_http import ANSWER_TIMEOUT_S
+from registry.commands.failures import CommandFailed, Unavailable
+from registry.commands.known_names import called_names, down_names
+from registry.commands.outages import (
+    Called,
+    Caller,
+    ServiceCallers,
+    Traffic,
+    ask_upgraded,
+    caller_names,
+    callers_of,
+    parsed,
+    say_trouble,
+    some_of,
+)
+from registry.commands.output import (
+    is_terminal,
+    print_json,
+    print_result,
+    print_rows,
+    say,
+    wide_option,
+)
+from registry.commands.replicas import parse_urls, path_of, target_options
+from registry.commands.wording import ago
+
+STATES = {
+    "up": "is up",
+    "idle": "has no listed instance, and no caller misses it",
+    "unknown": "is unknown: no service had this name",
+}
+OPTIONAL_COLUMNS = ("errors", "calls/s", "p95 ms", "asks by", "address")
+
+
+@click.command()
+@click.argument("name", shell_complete=called_names)
+@wide_option
+@target_options
+def callers(name: str, url: str, output: str, *, wide: bool) -> None:
+    """Show who calls a service, and what it calls.
+
+    A caller is a program that has read, watched or picked the service in the last day,
+    at any replica. It is named by itself, by its token, by the only service at its
+    address, or else by the address. Rates are of the calls that clients have reported
+    in the last minute.
+    """
+    urls, path = parse_urls(url), path_of("services", name, "callers")
+    answer = ask_upgraded(urls, "GET", path, has="callers", timeout_s=ANSWER_TIMEOUT_S)
+    if output == "json":
+        print_json(answer.body)
+        return
+    found = parsed(answer, ServiceCallers)
+    if found.outage:  # The table names the callers.
+        say_trouble(found.outage_lines()[:-1], err=False)
+    else:
+        say(f"{name} {STATES.get(found.state, f'is {found.state}')}{_meant(found)}")
+    if found.traffic:
+        say(f"  last minute: {_traffic_text(found.traffic)}")
+    if not found.count:
+        say("  no caller was seen in the last day")
+    exact = wide or not is_terminal()
+    incoming = [
+        {"caller": one.name, "named by": one.named_by, "address": one.address}
+        | _use(one, exact=exact)
+        for one in found.callers
+    ]
+    outgoing = [
+        {"it calls": one.service_name, "state": one.state} | _use(one, exact=exact)
+        for one in found.calls
+    ]
+    for rows in filter(None, (incoming, outgoing)):
+        say("")
+        print_rows(rows, optional=OPTIONAL_COLUMNS, wide=wide)
+    if notes := [f"- {note}" for note in _notes(found)]:
+        say("", *notes)
+
+
+def _meant(found: ServiceCallers) -> str:
+    return f"; did you mean {found.nearest}?" if found.nearest else ""
+
+
+def _use(one: Caller | Called, *, exact: bool) -> dict[str, object]:
+    traffic = one.traffic
+    return {
+        "asks by": list(one.ways),
+        "last seen": one.last_seen if exact else ago(one.last_seen),
+        "calls/s": traffic and _number(traffic.calls_per_second),
+        "errors": traffic and f"{_number(traffic.error_ratio * 100)}%",
+        "p95 ms": traffic and _number(traffic.p95_ms),
+    }
+
+
+def _number(value: float | None) -> str:
+    """Round a number, but never to 0: a few errors are not none."""
+    if value is None:
+        return ""
+    return f"{value:.0f}" if value >= 10 else f"{value:.2g}"
+
+
+def _traffic_text(traffic: Traffic) -> str:
+    times = {"p50": traffic.p50_ms, "p95": traffic.p95_ms, "p99": traffic.p99_ms}
+    parts = (
+        f"{_number(traffic.calls_per_second)} calls/s",
+        f"{_number(traffic.error_ratio * 100)}% errors",
+        *(f"{name} {_number(ms)} ms" for name, ms in times.items() if ms is not None),
+    )
+    return ", ".join(parts)
+
+
+def _notes(found: ServiceCallers) -> Iterator[str]:
+    """Say what the tables leave out, and what cannot be known."""
+    for one in found.callers:
+        if there := one.services_at_address:
+            yield f"Services at {one.name}: {some_of(there, len(there))}."
+    if found.hidden_callers:
+        yield f"Callers that your token may not discover: {found.hidden_callers}."
+    if found.has_more:
+        yield "A limit was reached, so there may be more callers."
+    if others := found.fetch_everything:
+        names = caller_names(others, len(others))
+        yield f"These fetch all services, and may call it, too: {names}."
+    yield from found.notes
+
+
+@click.command()
+@click.argument(
+    "names", metavar="NAME...", nargs=-1, required=True, shell_complete=down_names
+)
+@target_options
+def dismiss(names: tuple[str, ...], url: str, output: str) -> None:
+    """Stop reporting a service as down.
+
+    Use it for a service that is gone on purpose, or for an unknown name that callers
+    ask for. It holds until an instance is listed again.
+
+    If one NAME is refused, the others are still dismissed, and the exit code is 1.
+    """
+    urls = parse_urls(url)
+    done: list[str] = []
+    refused: dict[str, CommandFailed] = {}
+    try:
+        for name in dict.fromkeys(names):
+            if error := _dismiss(urls, name):
+                refused[name] = error
+            else:
+                done.append(name)
+    finally:
+        lines = (f"{name} dismissed, until an instance is listed" for name in done)
+        print_result(output, {"dismissed": done}, *lines)
+    if refused:
+        text = "\n  ".join(dict.fromkeys(one.message for one in refused.values()))
+        first = next(iter(refused.values()))
+        raise CommandFailed(text, first.problem, refused=list(refused))
+
+
+def _dismiss(urls: list[str], name: str) -> CommandFailed | None:
+    """Return the refusal, if there is one. Raises Unavailable."""
+    path = path_of("services", name, "dismiss")
+    try:
+        ask_upgraded(urls, "POST", path, has="state", timeout_s=ANSWER_TIMEOUT_S)
+    except Unavailable:
+        raise
+    except CommandFailed as error:
+        if error.problem.get("code") != "not_down":
+            return error
+        found = callers_of(urls, name)
+        # An earlier, unanswered try may have dismissed it.
+        if found.state != "dismissed":
+            return CommandFailed(error.message + _meant(found), error.problem)
+    return None

@@ -1,0 +1,58 @@
+"""Times, causes and changes as people read them. JSON keeps the registry's codes."""
+
+import re
+import time
+from datetime import datetime
+
+AGE_UNITS = ((86_400, "d"), (3_600, "h"), (60, "min"))
+# A unit is used from this many of it on: "90 s" says more than "1 min".
+AGE_UNITS_FROM = 2
+BEFORE = "; before: "
+# Beginnings of stored causes, in the words of the console's `words.js`.
+_CAUSES = {
+    "lease_expired": "lease expired",
+    "check_failed": "check failed",
+    "check_passed": "check passed",
+    "revived by heartbeat": "came back with a heartbeat",
+    "undrained": "the drain was ended",
+    "drained: time limit reached": "the drain reached its time limit",
+    "drained: maintenance": "in maintenance",
+    "no trial call was made; dealt anew": "no caller has tried this instance yet;"
+    " waiting for a trial call",
+}
+_BEGINNING = re.compile(rf"(?:^|(?<={BEFORE}))(?:{'|'.join(_CAUSES)})\b")
+_STATES = {
+    "breaker:disabled": "breaker forced closed",
+    "breaker:monitor": "breaker would open",
+}
+
+
+def age(age_ms: object) -> str | None:
+    """Return an age as people say it; None if it is not a number."""
+    if isinstance(age_ms, bool) or not isinstance(age_ms, int | float):
+        return None
+    seconds = int(age_ms / 1000)
+    if seconds < 1:
+        return "< 1 s ago"
+    for length_s, unit in AGE_UNITS:
+        if seconds >= AGE_UNITS_FROM * length_s:
+            return f"{seconds // length_s} {unit} ago"
+    return f"{seconds} s ago"
+
+
+def ago(at: object) -> str | None:
+    """Return the age of a time in RFC 3339; None if it is no such time."""
+    try:
+        return age((time.time() - datetime.fromisoformat(str(at)).timestamp()) * 1000)
+    except ValueError:
+        return None
+
+
+def cause_text(cause: object) -> str:
+    """Reword the beginning of a cause; the rest may be a service's own text."""
+    return _BEGINNING.sub(lambda found: _CAUSES[found[0]], str(cause or ""))
+
+
+def state_text(state: object) -> str:
+    """Write a state such as ``breaker:half_open`` as words."""
+    return _STATES.get(str(state)) or re.sub("[:_]", " ", str(state or ""))
