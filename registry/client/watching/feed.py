@@ -90,11 +90,11 @@ class Feed:
         transport: HttpTransport,
         *,
         on_new_cluster: Callable[[], None],
-        is_unnoted: bool = False,
+        is_unnoted: Callable[[], bool] = lambda: False,
     ) -> None:
         """``on_new_cluster`` is called if the cluster lost its data and began again.
 
-        ``is_unnoted``: the stream does not make the client a caller of its services.
+        ``is_unnoted`` tells if the next stream must not make the client a caller.
         """
         self._is_unnoted = is_unnoted
         self._asker = asker
@@ -185,8 +185,7 @@ class Feed:
         self._min_index = max(self._min_index, self._mirror.index)
         self._mirror.restart()
         if self._task is None:
-            with unnoted(self._is_unnoted):
-                self._task = asyncio.create_task(self._run(), name="registry events")
+            self._task = asyncio.create_task(self._run(), name="registry events")
         else:
             self._end_stream()
 
@@ -210,12 +209,8 @@ class Feed:
             self._freshness.connecting()
             try:
                 async with span:
-                    if is_polled:
-                        read_s = now_s() - self._freshness.age_s
-                        self._read_s = dict.fromkeys(self._views, read_s)
-                        await self._polling.follow(tuple(self._views))
-                    else:
-                        await self._follow(url)
+                    with unnoted(self._is_unnoted()):
+                        await (self._poll() if is_polled else self._follow(url))
             except ClientClosed:
                 return
             except NoEvents as error:
@@ -233,6 +228,10 @@ class Feed:
                 if self._span is span:  # Otherwise another task has replaced this one.
                     self._span = None
                     self._mirror.discard_block()
+
+    async def _poll(self) -> None:
+        self._read_s = dict.fromkeys(self._views, now_s() - self._freshness.age_s)
+        await self._polling.follow(tuple(self._views))
 
     async def _follow(self, url: str) -> None:
         """Handle the events of one replica until it ends the stream, or we leave it."""

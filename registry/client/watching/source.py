@@ -1,5 +1,6 @@
 """Reads lists from the registry, and makes views of them."""
 
+import asyncio
 from collections.abc import Callable
 from contextlib import AsyncExitStack
 from functools import partial
@@ -15,6 +16,10 @@ from registry.client.instance import Instance, ServiceSummary
 from registry.client.watching.feed import Feed
 from registry.client.watching.polling import InstanceList
 from registry.client.watching.view import View
+
+# Many services watch others first, and then register. So the stream of a client without
+# a name is not noted for this time, or it would be shown as two callers for a day.
+NAME_WAIT_S = 10.0
 
 
 class ServicePage(msgspec.Struct):
@@ -37,14 +42,26 @@ class ViewSource:
     ) -> None:
         self._asker = asker
         feed = partial(Feed, asker, transport, on_new_cluster=on_new_cluster)
-        self._used, self._idle = feed(), feed(is_unnoted=True)
+        self._caller = caller
+        self._awaits_name = True
+        self._name_timer: asyncio.TimerHandle | None = None
+        self._used = feed(is_unnoted=lambda: self._awaits_name and not caller.name)
+        self._idle = feed(is_unnoted=lambda: True)
         caller.on_change = self._used.renamed
 
     async def watch(self, name: str) -> View:
         """Read a service, and follow it."""
         answer = await self._asker.read(service_path(name))
         listed = decoded(answer, InstanceList)
+        if self._name_timer is None:
+            loop = asyncio.get_running_loop()
+            self._name_timer = loop.call_later(NAME_WAIT_S, self._stop_awaiting_name)
         return self._used.add(name, listed.instances, answer.index)
+
+    def _stop_awaiting_name(self) -> None:
+        self._awaits_name = False
+        if not self._caller.name:
+            self._used.renamed()
 
     def set_aside(self, view: View) -> View:
         """Replace a view by one that does not make the client a caller."""
@@ -68,6 +85,8 @@ class ViewSource:
 
     async def close(self) -> None:
         """Close all views and streams."""
+        if self._name_timer is not None:
+            self._name_timer.cancel()
         async with AsyncExitStack() as steps:
             steps.push_async_callback(self._idle.close)
             await self._used.close()

@@ -8,6 +8,7 @@ from registry.client import AsyncRegistry, ServiceRegistryClient
 from registry.client.asking import caller
 from registry.client.calling import calls
 from registry.client.calling.names import url_name
+from registry.client.watching import source
 from tests.support.fakes.scripted_registry import instance, reset, scripted_registry
 from tests.support.services.calling import lists
 from tests.support.until import until
@@ -29,13 +30,14 @@ def _no_clients_of_other_tests(monkeypatch: pytest.MonkeyPatch) -> None:
         ("", "", ["shop", "mail", "shop"], ""),
     ],
 )
-async def test_reads_and_reports_have_the_name(
+async def test_reads_streams_and_reports_have_the_name(
     given: str,
     setting: str,
     registers: list[str],
     said: str,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    monkeypatch.setattr(source, "NAME_WAIT_S", 0.01)
     monkeypatch.setenv("SERVICE_REGISTRY_CALLER", setting)
     async with scripted_registry() as replica:
         lists(replica, {"web": [ONE]})
@@ -43,10 +45,11 @@ async def test_reads_and_reports_have_the_name(
             for name in registers:
                 await client.register(name, "10.0.0.1", 80)
             async with client.call("web"):
-                await replica.stream()
+                while (await replica.stream()).caller != said:
+                    pass
 
     assert replica.asked[-1] == "POST /report"
-    assert set(replica.callers[len(registers) :]) == {said}
+    assert replica.callers[len(registers)] == replica.callers[-1] == said
 
 
 def test_name_that_fits_no_header_is_refused() -> None:
@@ -58,7 +61,7 @@ async def test_watch_gets_the_name_that_another_client_registers_later() -> None
     async with scripted_registry() as replica, AsyncRegistry(replica.url) as client:
         await client.watch("web")
         await replica.stream()
-        assert replica.callers == ["-", ""]
+        assert replica.callers == ["-", "-"]
         other = ServiceRegistryClient(replica.url)
         await asyncio.to_thread(other.register, "shop", "10.0.0.1", 80)
 
