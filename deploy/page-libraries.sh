@@ -1,37 +1,42 @@
 #!/usr/bin/env bash
 # Renews the JavaScript libraries of the console from npm. They are files of the package, so that
-# nobody who runs the registry needs npm. Usage: deploy/page-libraries.sh [VERSION of preact] [of htm]
+# nobody who runs the registry needs npm. Usage: deploy/page-libraries.sh [VERSION of preact] [of htm] [of dagre]
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../registry/console/assets/libraries"
 
 folder=$(mktemp -d)
 trap 'rm -r "$folder"' EXIT
 
-# Unpacks one library and names the file that browsers load.
+# Unpacks one library into a folder of its name.
 take() {
-  npm pack --silent --pack-destination "$folder" "$1@$2" > /dev/null
-  mkdir "$folder/$1"
-  tar --extract --file "$folder/$1"-*.tgz --directory "$folder/$1" --strip-components 1
+  archive=$(npm pack --silent --pack-destination "$folder" "$1@$2")
+  mkdir -p "$folder/$1"
+  tar --extract --file "$folder/$archive" --directory "$folder/$1" --strip-components 1
 }
 
 # Writes a module: its source map stays behind, and imports lead to the file beside it.
 write() {
   echo "// $1"
-  sed -e 's#^//\# sourceMappingURL=.*##' -e 's#from"preact"#from"./preact.js"#g' "$folder/$2"
+  sed -e '/^\/\*! For license information/d' -e 's#^//\# sourceMappingURL=.*##' -e 's#from"preact"#from"./preact.js"#g' "$folder/$2"
 }
 
 version() { sed -n 's/^ *"version": "\(.*\)",$/\1/p' "$folder/$1/package.json"; }
 
 take preact "${1:-latest}"
 take htm "${2:-latest}"
+take @dagrejs/dagre "${3:-latest}"
 preact="Preact $(version preact), https://preactjs.com, MIT licence: see LICENSES.txt"
 htm="htm $(version htm), https://github.com/developit/htm, Apache-2.0 licence: see LICENSES.txt"
+dagre="dagre $(version @dagrejs/dagre), https://github.com/dagrejs/dagre, MIT licence: see LICENSES.txt"
 write "$preact" preact/dist/preact.mjs > preact.js
 write "$preact" preact/hooks/dist/hooks.mjs > preact-hooks.js
 write "$htm" htm/dist/htm.mjs > htm.js
+write "$dagre" @dagrejs/dagre/dist/dagre.esm.js > dagre.js
 {
   printf 'Preact, https://preactjs.com\n\n'
   cat "$folder/preact/LICENSE"
   printf '\n\nhtm, https://github.com/developit/htm\n'
   cat "$folder/htm/LICENSE"
+  printf '\n\ndagre, with its graphlib, https://github.com/dagrejs/dagre\n\n'
+  cat "$folder/@dagrejs/dagre/LICENSE"
 } > LICENSES.txt

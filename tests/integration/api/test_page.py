@@ -6,7 +6,9 @@ from urllib.parse import urljoin
 
 from tests.support.api.harness import running
 
-IMPORTED = re.compile(rb"""(?:\bfrom|^import)\s*["']([^"']+)["']""", re.MULTILINE)
+IMPORTED = re.compile(
+    rb"""(?:\bfrom|^import|\bimport\()\s*["']([^"']+)["']""", re.MULTILINE
+)
 
 
 async def test_the_page_loads_its_own_files_and_nothing_else() -> None:

@@ -1,12 +1,15 @@
-// What a person can do to instances: drain, deregister, and set breakers. Each dialog says what will happen, given the current state.
+// What a person can do to instances: drain, deregister, set breakers, and dismiss an outage.
+// Each dialog says what will happen, given the current state.
 
 import { address } from "../stream.js";
 import { useAnswer } from "./answer.js";
 import { ask, path } from "./api.js";
+import { AffectedCallers } from "./callers.js";
 import { catalog, useCatalog } from "./catalog.js";
 import { withoutInstances } from "./consequences.js";
 import { openDialog } from "./dialog.js";
 import { html } from "./dom.js";
+import { outages } from "./outages.js";
 import { may, pageRefusal, session } from "./session.js";
 import { Since, plural, some } from "./words.js";
 
@@ -74,10 +77,13 @@ function Facts({ shown, name, id }) {
   const { body: policy } = useAnswer(name && path("services", name, "policy"));
   const { body: registration } = useAnswer(id && path("instances", id), "", LOOK_EACH_MS);
   const facts = shown.facts(policy, registration);
+  const worstFirst = [...facts.filter((one) => one.isBad), ...facts];
+  const affected = new Set(worstFirst.flatMap((one) => one.affects ?? []));
   return html`
     <ul class="facts" id="dialog-facts" role="status">
       ${shown.hasChanged && html`<li class="changed"><b>Changed since you opened this:</b></li>`}
       ${facts.map((one) => html`<li key=${one.key} data-level=${one.isBad ? "bad" : "calm"}>${one.text}</li>`)}
+      <${AffectedCallers} names=${[...affected]} />
     </ul>`;
 }
 
@@ -153,11 +159,11 @@ export function undrain(one) {
   });
 }
 
-// told: the answer of GET /instances/{id}.
-export function deregister(told) {
-  const { service_name: name, service_id: id } = told, at = address(told);
+// registration: the answer of GET /instances/{id}.
+export function deregister(registration) {
+  const { service_name: name, service_id: id } = registration, at = address(registration);
   const look = (policy, now) => {
-    const { status, registrations, instances_at_address: instances } = now ?? told;
+    const { status, registrations, instances_at_address: instances } = now ?? registration;
     if (status === "gone") return [{ key: "gone", isBad: true, text: `${id} is no longer registered.` }];
     if (instances > 1) return [{ key: "stays", isBad: false, text: `${at} stays registered with ${plural(instances - 1, "other instance")}. It is listed while one of its instances is healthy.` }];
     return registrations > 1
@@ -169,12 +175,12 @@ export function deregister(told) {
     id,
     title: `Deregister ${id}?`,
     look,
-    more: told.sync
-      ? html`<p>This is a copy of ${told.origin}. The sync ${told.sync} will list it again whenever it runs. Remove it at the source, or drain it instead.</p>`
-      : told.lease.expired
+    more: registration.sync
+      ? html`<p>This is a copy of ${registration.origin}. The sync ${registration.sync} will list it again whenever it runs. Remove it at the source, or drain it instead.</p>`
+      : registration.lease.expired
       ? html`<p>Its lease has expired. Once it is deregistered, neither a passing check nor a heartbeat brings it back.</p>`
-      : html`<p>Deregistering does not stop the process, which was last seen <${Since} time=${told.last_heartbeat} /> ago. If the process
-          still sends heartbeats, it will register again. Stop it first${told.drain ? "" : ", or drain it instead"}.</p>`,
+      : html`<p>Deregistering does not stop the process, which was last seen <${Since} time=${registration.last_heartbeat} /> ago. If the process
+          still sends heartbeats, it will register again. Stop it first${registration.drain ? "" : ", or drain it instead"}.</p>`,
     label: "Deregister",
     isGrave: true,
     run: async () => {
@@ -264,12 +270,13 @@ export function drainHost(host) {
     const count = found.reduce((sum, [, instances]) => sum + instances.length, 0);
     const failing = found.filter(([name, instances]) =>
       withoutInstances(name, new Set(instances.map(address)), null).some((fact) => fact.key === "last")).map(([name]) => name);
-    const told = [{ key: "count", isBad: false, text: `${plural(count, "instance")} of ${some(found.map(([name]) => name))} will get no new calls.` }];
+    const affects = found.filter(([, instances]) => instances.some((one) => one.listed)).map(([name]) => name);
+    const facts = [{ key: "count", isBad: false, affects, text: `${plural(count, "instance")} of ${some(found.map(([name]) => name))} will get no new calls.` }];
     if (failing.length) {
-      told.push({ key: `last ${failing}`, isBad: true, text: `${some(failing)} will have no healthy instance: calls to ${failing.length === 1 ? "it" : "them"} will fail.` });
-    } else told.push({ key: "others", isBad: false, text: "No service loses its last healthy instance." });
-    if (catalog.query) told.push({ key: "some", isBad: true, text: "This page shows only some services. Instances of other services on this host will be drained, too." });
-    return told;
+      facts.push({ key: `last ${failing}`, isBad: true, affects: failing, text: `${some(failing)} will have no healthy instance: calls to ${failing.length === 1 ? "it" : "them"} will fail.` });
+    } else facts.push({ key: "others", isBad: false, text: "No service loses its last healthy instance." });
+    if (catalog.query) facts.push({ key: "some", isBad: true, text: "This page shows only some services. Instances of other services on this host will be drained, too." });
+    return facts;
   };
   askFirst({
     title: `Drain all instances on ${host}?`,
@@ -317,6 +324,7 @@ export function DismissButton({ name }) {
     label: "Dismiss",
     run: async () => {
       await ask(path("services", name, "dismiss"), { method: "POST" });
+      outages.refresh();
       return `${name} is dismissed.`;
     },
   });

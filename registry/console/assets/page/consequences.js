@@ -19,6 +19,7 @@ function left(instances, removed) {
 const they = (count, one, many) => count === 1 ? one : `${count.toLocaleString("en")} ${many}`;
 
 // removed: addresses. Returns facts for people: { key, text, isBad }. The key changes when the fact does, but not when only a number in it does.
+// A fact with `affects` names the services whose callers will notice the change.
 // policy: the service's policy, or null if it is not known yet.
 export function withoutInstances(name, removed, policy) {
   const instances = catalog.picture.services.get(name) ?? new Map();
@@ -34,21 +35,21 @@ export function withoutInstances(name, removed, policy) {
     const failover = policy?.failover?.length
       ? ` Only callers that use GET /route fail over, to ${policy.failover.join(" or ")}.` : "";
     const last = going.length === 1 ? `This is the last healthy instance of ${name}` : `These are the last healthy instances of ${name}`;
-    return [{ key: "last", isBad: true, text: `${last}: calls to it will fail.${why}${failover}` }];
+    return [{ key: "last", isBad: true, affects: [name], text: `${last}: calls to it will fail.${why}${failover}` }];
   }
   if (rest.isPanic) {
-    return [{ key: "panic", isBad: true,
+    return [{ key: "panic", isBad: true, affects: [name],
       text: `All other instances are cut off because calls to them fail. Callers of ${name} will be sent to ${they(rest.listed.length, "one of them", "of them")} anyway.` }];
   }
-  const told = [{ key: rest.listed.length === 1 ? "one" : "others", isBad: false, text: rest.listed.length === 1
+  const facts = [{ key: rest.listed.length === 1 ? "one" : "others", isBad: false, affects: [name], text: rest.listed.length === 1
     ? `Only one healthy instance of ${name} will be left: ${address(rest.listed[0])} will take all calls.`
     : `The other ${plural(rest.listed.length, "healthy instance")} of ${name} will take ${going.length === 1 ? "its" : "their"} calls.` }];
   const zones = new Set(rest.listed.map((one) => one.zone));
   const lost = [...new Set(listed.map((one) => one.zone))].filter((zone) => zone && !zones.has(zone));
   if (lost.length) {
     const isRequired = policy?.balancing?.zone === "require";
-    told.push({ key: "zone", isBad: isRequired, text: `No instance will be left in zone ${lost.join(", ")}: ${isRequired
+    facts.push({ key: "zone", isBad: isRequired, text: `No instance will be left in zone ${lost.join(", ")}: ${isRequired
       ? "GET /route will fail for callers there, because the policy requires the caller's own zone." : "callers there will use instances in other zones."}` });
   }
-  return told;
+  return facts;
 }

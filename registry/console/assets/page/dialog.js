@@ -32,9 +32,9 @@ function Open({ title, body, label, run, isGrave, close }) {
     event.preventDefault();
     set({ isBusy: true, trouble: null });
     try {
-      const told = await run(Object.fromEntries(new FormData(event.target)));
+      const message = await run(Object.fromEntries(new FormData(event.target)));
       close();
-      if (told) say(told);
+      if (message) say(message);
     } catch (error) {
       set({ isBusy: false, trouble: error });
     }

@@ -1,9 +1,10 @@
-// One service: its instances, what is wrong with them, its history and its policy.
+// One service: its instances, what is wrong with them, its callers, its history and its policy.
 
-import { OBSTACLES } from "./actions.js";
+import { DismissButton, OBSTACLES } from "./actions.js";
 import { useAnswer } from "./answer.js";
 import { path } from "./api.js";
 import { useBreakers } from "./breakers.js";
+import { CallerNames, Callers, Calls, ReportedCalls, isServiceName, useCallers } from "./callers.js";
 import { useCatalog } from "./catalog.js";
 import { Copyable } from "./copy.js";
 import { html, useMemo } from "./dom.js";
@@ -17,9 +18,8 @@ import { may, session } from "./session.js";
 import { Sharing } from "./sharing.js";
 import { byLevel, hasBreakerCause, judge, reason } from "./verdicts.js";
 import { LongList, useNarrow } from "./virtual.js";
-import { LABELS, Mark, Since, address, capitalized, duration, plural } from "./words.js";
+import { LABELS, Mark, Since, address, capitalized, causeText, duration, plural } from "./words.js";
 
-const NAME = /^[A-Za-z0-9_][A-Za-z0-9._:~-]{0,254}$/;
 const NONE = new Map();
 // Heartbeats cause no events, so we poll their times.
 const HEARTBEATS_MS = 10_000;
@@ -122,10 +122,44 @@ function Register({ name, isMain }) {
       onClick=${() => go(["register"], { name })}>Register an instance</button>`;
 }
 
-function Empty({ name }) {
+const REASONS = {
+  ended: "Its last instance crashed or stopped sending heartbeats.",
+  failing: "Its instances are registered, but none is healthy.",
+  missed: "Callers ask for it and get no instance.",
+};
+
+// usage, here and below: the answer of GET /services/NAME/callers.
+function Outage({ usage }) {
+  const { service_name: name, outage } = usage, isDown = usage.state === "down";
   return html`
-    <p>No instance of ${name} is registered now, so calls to it fail.</p>
-    <${Explanation} query=${name} state="empty" without=${["none_left"]} />
+    <section class="card service-notice" data-level=${isDown ? "bad" : "calm"} aria-label="Outage">
+      <h2>${isDown ? html`${name} has been down for <${Since} time=${outage.since} />` : `The outage of ${name} was dismissed`}</h2>
+      ${isDown && html`<${DismissButton} name=${name} />`}
+      <p>${REASONS[outage.reason]}</p>
+      <dl class="known">
+        <dt>Since</dt><dd>${new Date(outage.since).toLocaleString()}</dd>
+        ${outage.cause && html`<dt>Cause</dt><dd>${causeText(outage.cause)}${outage.address && html` <span class="dim">(${outage.address})</span>`}</dd>`}
+        <dt>Callers</dt><dd><${CallerNames} usage=${usage} hasLinks /></dd>
+      </dl>
+    </section>`;
+}
+
+function UnknownName({ usage }) {
+  const { service_name: name, nearest } = usage;
+  return html`
+    <section class="card service-notice" data-level="warn" aria-label="Unknown name">
+      <h2>Callers ask for ${name}, but no service has this name</h2>
+      <${DismissButton} name=${name} />
+      <p>The name is mistyped in the caller, or the service has not registered yet.</p>
+      <dl class="known">
+        ${nearest && html`<dt>Nearest name</dt><dd><a href=${link(["services", nearest])}>${nearest}</a></dd>`}
+        <dt>Callers</dt><dd><${CallerNames} usage=${usage} hasLinks /></dd>
+      </dl>
+    </section>`;
+}
+
+function HowToRegister({ name }) {
+  return html`
     <section class="card">
       <h2>Register an instance</h2>
       <p>Services normally register themselves when they start, with the client library or one HTTP request. To register one by hand:</p>
@@ -136,7 +170,7 @@ function Empty({ name }) {
 
 // Why this page cannot show a service; null if it can.
 export function forbidden(catalog, name) {
-  if (!NAME.test(name)) return html`<p>This is not a valid service name: only letters, digits and ._:~- are allowed.</p>`;
+  if (!isServiceName(name)) return html`<p>This is not a valid service name: only letters, digits and ._:~- are allowed.</p>`;
   if (!may("discover", name)) return html`
     <p>Your token may not see this service. Its entry in the token file needs <code>discover = ["${name}"]</code>; it has ${session.access.discover.join(", ") || "none"}.</p>`;
   if (!isFollowed(catalog, name)) return html`
@@ -149,22 +183,34 @@ const Up = () => html`<nav class="up" aria-label="Up"><a href=${link(["services"
 export function Service({ name, query }) {
   const catalog = useCatalog();
   const instances = catalog.picture.services.get(name) ?? NONE;
-  const hindrance = forbidden(catalog, name) ?? (catalog.picture.isKnown ? null : html`<p role="status">Loading …</p>`);
+  const state = stateOf(instances), refusal = forbidden(catalog, name);
+  const { body: usage, refused } = useCallers(!refusal && name, `${state} ${catalog.verdict(name)?.outage?.since}`);
+  const hindrance = refusal ?? (catalog.picture.isKnown ? null : html`<p role="status">Loading …</p>`);
   if (hindrance) return html`<${Up} /><h1 tabindex="-1">${name}</h1>${hindrance}`;
-  const verdict = catalog.verdict(name);
-  const state = stateOf(instances);
+  const verdict = instances.size > 0 && catalog.verdict(name);
+  // The stream of instances is newer than the polled answer.
+  const hasOutage = Boolean(usage?.outage) && !verdict.listed;
+  const isUnknown = !verdict && usage?.state === "unknown" && usage.callers.length + usage.hidden_callers > 0;
+  const shownElsewhere = ["down", "asked_for", ...(hasOutage ? ["dismissed"] : []), "none_left", ...(verdict ? ["gone", "expired", "draining"] : [])];
   const kept = new URLSearchParams(FIELDS.filter((field) => query.get(field)).map((field) => [field, query.get(field)]));
   return html`
     <${Up} />
     <div class="title">
       <h1 tabindex="-1">${name}</h1>
+      ${hasOutage && usage.state === "down" && html`<${Mark} level="bad">down<//>`}
       ${verdict && html`<${Mark} level=${verdict.level}>${verdict.listed} of ${verdict.total} listed<//>`}
+      ${usage?.callers.length + usage?.calls.length > 0 && html`<a class="to-map" href=${link(["map", name])}>Show on the map</a>`}
       ${verdict && html`<${Register} name=${name} />`}
     </div>
-    ${verdict
-      ? html`<${Explanation} query=${name} state=${state} without=${["gone", "expired", "draining"]} /><${Instances} name=${name} instances=${instances} query=${kept} />`
-      : html`<${Empty} name=${name} />`}
+    ${hasOutage && html`<${Outage} usage=${usage} />`}
+    ${!verdict && !hasOutage && !isUnknown && html`<p>No instance of ${name} is registered now, so calls to it fail.</p>`}
+    ${isUnknown ? html`<${UnknownName} usage=${usage} />` : html`<${Explanation} query=${name} state=${state} without=${shownElsewhere} />`}
+    ${usage?.traffic && html`<${ReportedCalls} traffic=${usage.traffic} />`}
+    ${verdict && html`<${Instances} name=${name} instances=${instances} query=${kept} />`}
     ${verdict && html`<${Sharing} key=${name} name=${name} state=${state} />`}
+    <${Callers} usage=${usage} refused=${refused} />
+    ${usage?.calls.length > 0 && html`<${Calls} usage=${usage} />`}
+    ${!verdict && html`<${HowToRegister} name=${name} />`}
     <${History} name=${name} state=${state} />
     <${Policy} name=${name} />`;
 }

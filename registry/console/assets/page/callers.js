@@ -1,0 +1,164 @@
+// Who calls a service, what it calls, and how the reported calls went. `usage` is the answer of GET /services/NAME/callers.
+
+import { useAnswer } from "./answer.js";
+import { path } from "./api.js";
+import { catalog } from "./catalog.js";
+import { html, useState } from "./dom.js";
+import { link } from "./router.js";
+import { Mark, Since, plural, some } from "./words.js";
+
+export const ASK_EACH_MS = 5_000;
+const FIRST_ROWS = 10;
+const MAX_NAMES = 8; // in a sentence
+const MAX_SERVICES = 6; // in a dialog; each costs a request
+const MANY_ERRORS = 0.05;
+
+export const isServiceName = (name) => /^[A-Za-z0-9_][A-Za-z0-9._:~-]{0,254}$/.test(name);
+
+export const useCallers = (name, state) => useAnswer(name && path("services", name, "callers"), state, ASK_EACH_MS);
+
+// Why a question about callers has no answer.
+export function whyUnknown(refused) {
+  if (refused.code === "upgrade_pending") return "the registry notes callers only after its upgrade is finalized";
+  return refused.status === 404 ? "this replica runs an older version" : refused.message;
+}
+
+// [level, words] for a name. state: as the API gives it; undefined for a caller, which need not be a service.
+export function healthOf(name, state) {
+  const verdict = catalog.verdict(name);
+  if (verdict?.listed) return [verdict.level, verdict.level === "bad" ? "calls fail" : `${verdict.listed} of ${verdict.total} listed`];
+  if (state === "dismissed") return ["calm", "dismissed"];
+  if (state === "down" || verdict?.outage) return ["bad", "down"];
+  if (verdict) return [verdict.level, `0 of ${verdict.total} listed`];
+  return { up: ["ok", "up"], idle: ["calm", "no instance"], unknown: ["warn", "unknown name"] }[state] ?? ["calm", "caller"];
+}
+
+// -- reported calls
+
+const short = (value) => value.toLocaleString("en", { maximumSignificantDigits: value < 100 ? 2 : 3 });
+const rate = (traffic) => `${short(traffic.calls_per_second)}/s`;
+const errors = (traffic) => `${(traffic.error_ratio * 100).toLocaleString("en", { maximumFractionDigits: 1 })}%`;
+const latency = (ms) => ms === null ? "–" : ms < 1_000 ? `${short(ms)} ms` : `${short(ms / 1_000)} s`;
+
+export const hasManyErrors = (traffic) => traffic?.error_ratio >= MANY_ERRORS;
+export const trafficText = (traffic) =>
+  `${rate(traffic)} · ${errors(traffic)} errors${traffic.p95_ms === null ? "" : ` · p95 ${latency(traffic.p95_ms)}`}`;
+
+const Errors = ({ traffic }) => hasManyErrors(traffic) ? html`<b class="refused">${errors(traffic)}</b>` : errors(traffic);
+
+export const ReportedCalls = ({ traffic }) => html`
+  <section class="card reported" aria-label="Reported calls">
+    <h2>Calls reported in the last minute</h2>
+    <dl>
+      <div><dt>Rate</dt><dd>${rate(traffic)}</dd></div>
+      <div><dt>Errors</dt><dd><${Errors} traffic=${traffic} /></dd></div>
+      <div><dt>Median latency</dt><dd>${latency(traffic.p50_ms)}</dd></div>
+      <div><dt>p95 latency</dt><dd>${latency(traffic.p95_ms)}</dd></div>
+      <div><dt>p99 latency</dt><dd>${latency(traffic.p99_ms)}</dd></div>
+    </dl>
+  </section>`;
+
+// -- callers
+
+export const isUnnamed = (caller) => caller.named_by === "address";
+export const alphabetically = new Intl.Collator("en", { numeric: true }).compare;
+
+// The API sorts by time, which would shuffle the rows at each refresh.
+const sorted = (callers) => [...callers].sort((a, b) => isUnnamed(a) - isUnnamed(b) || alphabetically(a.name, b.name));
+
+const ServiceLink = ({ name }) => html`<a href=${link(["services", name])}>${name}</a>`;
+const CallerName = ({ caller, hasLink }) =>
+  hasLink && !isUnnamed(caller) && catalog.verdict(caller.name) ? html`<${ServiceLink} name=${caller.name} />` : html`<span>${caller.name}</span>`;
+
+// "cart, web and 3 more"
+export function CallerNames({ usage, hasLinks }) {
+  const shown = sorted(usage.callers).slice(0, MAX_NAMES), hidden = usage.hidden_callers;
+  const more = usage.callers.length - shown.length + hidden;
+  if (!shown.length) return hidden ? `${plural(hidden, "caller")} that your token may not see` : "none seen in the last day";
+  return html`
+    ${shown.map((one, place) => html`${place ? ", " : ""}<${CallerName} caller=${one} hasLink=${hasLinks} />`)}
+    ${more > 0 && ` and ${usage.has_more ? "at least " : ""}${more.toLocaleString("en")} more`}`;
+}
+
+const NAMED_BY = { itself: "itself", token: "its token", service: "the service" };
+
+function namedBy(caller) {
+  if (!isUnnamed(caller)) return `${NAMED_BY[caller.named_by]}${caller.address && ` at ${caller.address}`}`;
+  return caller.services_at_address?.length ? `its address, which runs ${some(caller.services_at_address)}` : "its address only";
+}
+
+// rows: callers or calls. titles and cells(row): the first two columns.
+function Table({ titles, rows, cells }) {
+  const [isWhole, setWhole] = useState(false);
+  const hasTraffic = rows.some((row) => row.traffic);
+  const figures = (traffic) => traffic ? [rate(traffic), html`<${Errors} traffic=${traffic} />`, latency(traffic.p95_ms)] : ["–", "–", "–"];
+  const columns = [...titles, "Looks up by", "Last seen", ...(hasTraffic ? ["Rate", "Errors", "p95"] : [])];
+  return html`
+    <div class="usage"><table>
+      <thead><tr>${columns.map((title) => html`<th scope="col">${title}</th>`)}</tr></thead>
+      <tbody>${rows.slice(0, isWhole ? undefined : FIRST_ROWS).map((row) => html`
+        <tr>
+          ${cells(row).map((cell) => html`<td>${cell}</td>`)}
+          <td class="dim">${row.ways.join(", ").replace("dns", "DNS")}</td>
+          <td class="dim"><${Since} time=${row.last_seen} /> ago</td>
+          ${hasTraffic && figures(row.traffic).map((cell) => html`<td>${cell}</td>`)}
+        </tr>`)}</tbody>
+    </table></div>
+    ${rows.length > FIRST_ROWS && html`
+      <button type="button" onClick=${() => setWhole(!isWhole)}>${isWhole ? "Show less" : `Show ${rows.length - FIRST_ROWS} more`}</button>`}`;
+}
+
+const fetchers = (usage) => some(sorted(usage.fetch_everything).map((one) => one.name));
+
+// What the list of callers leaves out.
+export function Notes({ usage }) {
+  const notes = [
+    usage.hidden_callers > 0 && `Not shown: ${plural(usage.hidden_callers, "caller")} that your token may not see.`,
+    usage.has_more && "There are more callers than the registry lists.",
+    usage.fetch_everything.length > 0 && `These clients fetch all services, so they may call this one: ${fetchers(usage)}.`,
+    ...usage.notes,
+  ].filter(Boolean);
+  return notes.length > 0 && html`<ul class="usage-notes">${notes.map((text) => html`<li>${text}</li>`)}</ul>`;
+}
+
+export function Callers({ usage, refused }) {
+  const cells = (one) => [html`<${CallerName} caller=${one} hasLink />`, html`<span class="dim">${namedBy(one)}</span>`];
+  return html`
+    <section class="card" aria-label="Callers">
+      <h2>Callers</h2>
+      ${refused && html`<p>${usage ? "This list may be out of date" : "The callers are not known"}: ${whyUnknown(refused)}.</p>`}
+      ${!usage && !refused && html`<p class="dim">Loading …</p>`}
+      ${usage && html`
+        ${usage.callers.length
+          ? html`<${Table} titles=${["Caller", "Named by"]} rows=${sorted(usage.callers)} cells=${cells} />`
+          : !usage.hidden_callers && html`<p>No caller has looked up ${usage.service_name} in the last day.</p>`}
+        <${Notes} usage=${usage} />`}
+    </section>`;
+}
+
+export function Calls({ usage }) {
+  const isBad = (one) => healthOf(one.service_name, one.state)[0] === "bad";
+  const rows = [...usage.calls].sort((a, b) => isBad(b) - isBad(a) || alphabetically(a.service_name, b.service_name));
+  const cells = (one) => {
+    const [level, words] = healthOf(one.service_name, one.state);
+    return [html`<${ServiceLink} name=${one.service_name} />`, html`<${Mark} level=${level}>${words}<//>`];
+  };
+  return html`
+    <section class="card" aria-label="What it calls">
+      <h2>What it calls</h2>
+      <${Table} titles=${["Service", "State"]} rows=${rows} cells=${cells} />
+    </section>`;
+}
+
+function Affected({ name }) {
+  const { body: usage, refused } = useCallers(name);
+  const names = usage ? html`<b><${CallerNames} usage=${usage} /></b>.` : refused ? `not known, because ${whyUnknown(refused)}.` : "loading …";
+  return html`
+    <li class="affected">Affected callers of ${name}: ${names}
+      ${usage?.fetch_everything.length > 0 && ` Clients that fetch all services may call it, too: ${fetchers(usage)}.`}</li>`;
+}
+
+// Items for the list of facts in a dialog. names: of services, the worst affected first.
+export const AffectedCallers = ({ names }) => html`
+  ${names.slice(0, MAX_SERVICES).map((name) => html`<${Affected} key=${name} name=${name} />`)}
+  ${names.length > MAX_SERVICES && html`<li class="affected">The callers of ${some(names.slice(MAX_SERVICES))} are affected, too.</li>`}`;

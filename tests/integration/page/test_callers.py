@@ -1,0 +1,119 @@
+"""Who calls whom, in a browser: the map, the page of a service, and the dialogs."""
+
+import pytest
+
+from registry.catalog.commands import OUTAGES
+from tests.support.api.harness import Harness, running
+from tests.support.api.noted_callers import note_callers, note_traffic
+from tests.support.machine.browser import browsing
+
+pytestmark = pytest.mark.browser
+
+PLACES = "[...document.querySelectorAll('.map-node')].map(e => e.style.cssText)"
+HAS_LIBRARY = "performance.getEntries().some(e => e.name.endsWith('dagre.js'))"
+
+
+def _has(selector: str, *texts: str) -> str:
+    has_all = f"{list(texts)}.every(text => e.textContent.includes(text))"
+    return f"[...document.querySelectorAll({selector!r})].some(e => {has_all})"
+
+
+async def _register(harness: Harness, *names: str, schema: int = OUTAGES) -> None:
+    harness.cases.machine.agreed(schema)
+    for port, name in enumerate(names, 80):
+        body = {"name": name, "host": "10.0.0.1", "port": port, "service_id": name}
+        assert (await harness.register(body)).status == 200
+
+
+async def _crash(harness: Harness, name: str) -> None:
+    path = f"/deregister/{name}?crashed=exit+code+3"
+    assert (await harness.request("DELETE", path)).status == 200
+
+
+async def test_the_map_marks_problems_in_place_and_follows_the_keyboard() -> None:
+    async with running() as harness, browsing() as page:
+        await _register(harness, "shop", "db")
+        await page.open(f"{harness.url}/#/map")
+        await page.until(_has("main", "No callers seen", "X-Registry-Caller"))
+        await page.click("nav a", "Services")
+        assert not await page.tell(HAS_LIBRARY)
+
+        callers = ("<b>web", "10.0.9.1", "10.0.9.2", "shop", "db")
+        await note_callers(harness, [(caller, "shop") for caller in callers])
+        await note_callers(harness, [("shop", "db"), ("<b>web", "shpo")])
+        await page.click("nav a", "Map")
+        await page.until(_has(".map-node", "Unnamed", "2 addresses"))
+        assert await page.tell(_has(".map-node", "shpo", "unknown name"))
+        assert await page.tell(_has(".map-node", "<b>web", "calls shop, shpo"))
+
+        await page.tell("document.querySelector('.map-node[title=db]').focus()")
+        traced = "document.querySelectorAll('.map-node:not(.faded)')"
+        await page.until(f"[...{traced}].map(e => e.title).sort() == 'db,shop'")
+        places = await page.tell(PLACES)
+        await _crash(harness, "db")
+        await page.until(_has(".map-node[data-level=bad]", "db", "down"))
+        assert await page.tell(PLACES) == places
+        await page.press("Enter")
+        await page.until(_has(".map-node[aria-current]", "db", "down"))
+        assert page.complaints == []
+
+
+async def test_a_large_map_shows_the_neighbours_of_a_failing_service() -> None:
+    async with running() as harness, browsing() as page:
+        await _register(harness, "db", "shop")
+        await note_callers(harness, [(f"job-{n}", "db") for n in range(100)])
+        await note_callers(harness, [("shop", "db"), ("web", "shop")])
+        await _crash(harness, "shop")
+        await page.open(f"{harness.url}/#/map")
+        await page.until(_has(".map-node[aria-current]", "shop", "down"))
+
+        await page.click(".map-node[title=db]")
+        await page.until(_has(".map-frame", "101 callers", "shop", "93 more"))
+        await page.write("SHO", into=".map-chooser input")
+        await page.press("Enter")
+        await page.until(_has(".map-node[aria-current]", "shop"))
+        assert page.complaints == []
+
+
+async def test_a_service_and_its_dialogs_name_the_callers() -> None:
+    async with running() as harness, browsing() as page:
+        await _register(harness, "shop", "db")
+        pairs = [("<b>web", "shop"), ("shop", "db"), ("mail", "shopp")]
+        await note_callers(harness, pairs)
+        await note_traffic(
+            harness, "<b>web", "shop", per_second=20, error_ratio=0.1, median_ms=1
+        )
+        await page.open(f"{harness.url}/#/services/shop/shop")
+        for button, text in (
+            ("Drain …", "shop: <b>web."),
+            ("Deregister …", "shop: <b>web."),
+            ("Drain the host", "db: shop."),
+        ):
+            await page.click("button", button)
+            await page.until(_has("dialog", f"Affected callers of {text}"))
+            await page.click("dialog button", "Cancel")
+
+        await _crash(harness, "shop")
+        await page.open(f"{harness.url}/#/services/shopp")
+        await page.until(_has("[aria-label='Unknown name']", "mail"))
+        await page.click("[aria-label='Unknown name'] a", "shop")
+        await page.until(_has("[aria-label=Outage]", "down", "exit code 3", "<b>web"))
+        assert await page.tell(_has("tr", "<b>web", "itself", "20/s", "10%", "3 ms"))
+        assert await page.tell(_has("[aria-label='What it calls']", "db", "1 of 1"))
+        await page.click("button", "Dismiss …")
+        await page.click("dialog button.main")
+        await page.until(_has("[aria-label=Outage]", "was dismissed"))
+        assert page.complaints == []
+
+
+async def test_during_an_upgrade_callers_are_unknown_and_a_drain_works() -> None:
+    async with running() as harness, browsing() as page:
+        await _register(harness, "shop", schema=OUTAGES - 1)
+        for address in ("map", "services/shop"):
+            await page.open(f"{harness.url}/#/{address}")
+            await page.until(_has("main p", "not known", "upgrade is finalized"))
+        await page.click(".row.instance")
+        await page.click("button", "Drain …")
+        await page.until(_has("dialog", "callers of shop: not known"))
+        await page.click("dialog button.main")
+        await page.until(_has("#said", "is drained"))
