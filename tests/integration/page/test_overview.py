@@ -5,7 +5,8 @@ import json
 import pytest
 
 from registry.telemetry.activity import Sample
-from tests.support.api.harness import Harness, running
+from tests.integration.page.current import running
+from tests.support.api.harness import Harness
 from tests.support.machine.browser import Page, browsing
 
 pytestmark = pytest.mark.browser
@@ -68,10 +69,10 @@ async def test_cluster_and_services_are_judged_apart() -> None:
         await _fail(harness, "shop-2")
         for number in range(9):
             await _fail(harness, f"job-{number}-1")
-        await page.until(_has("10 of 12 services have problems", SERVICES))
-        named = await page.tell(TROUBLED)
-        assert named == [f"job-{number}" for number in range(8)]
-        await page.until(_has("Show all 10"))
+        await page.until(_has("9 services are down", SERVICES))
+        assert await page.tell(_has("1 other service has problems", SERVICES))
+        assert await page.tell(TROUBLED) == ["shop"]
+        await page.until(_has("Show 4 more"))
         await page.click("#summary a", "1 degraded")
         await page.until("document.querySelectorAll('.row').length == 1")
         assert await page.tell("document.querySelector('.row b').textContent") == "shop"

@@ -2,6 +2,7 @@
 
 import pytest
 
+from registry.catalog.snapshot import SCHEMA
 from tests.integration.api.crowds import DB, SLOW, fail, separate, serving
 from tests.support.machine.browser import browsing
 
@@ -15,7 +16,7 @@ def _shows(text: str) -> str:
 
 
 async def test_an_instance_behind_another_shows_its_own_state_and_body() -> None:
-    async with serving() as harness, browsing() as page:
+    async with serving(SCHEMA) as harness, browsing() as page:
         await separate(harness, "pg-master", checks=(DB, SLOW), tags=("master",))
         await separate(
             harness, "pg-replica", annotations=(("consul.id", "pg replica"),)
@@ -27,7 +28,7 @@ async def test_an_instance_behind_another_shows_its_own_state_and_body() -> None
         await page.click(".sharing a", "pg-master")
 
         await page.until(_shows(MARKUP))
-        await page.until(_shows("get its address only for another instance there"))
+        await page.until(_shows("because another instance there is healthy"))
         await page.until(_shows("Every 0.5 s, time-out 30 s. Unhealthy after 10"))
         await page.until(_shows("healthy again after 4 passes"))
         await page.until(_shows("pg-replica 10.0.0.5:5432 healthy"))
@@ -37,7 +38,7 @@ async def test_an_instance_behind_another_shows_its_own_state_and_body() -> None
 
 
 async def test_many_come_in_pages_and_the_search_finds_a_clients_id() -> None:
-    async with serving() as harness, browsing() as page:
+    async with serving(SCHEMA) as harness, browsing() as page:
         await separate(harness, "a", annotations=(("consul.id", "my target"),))
         await separate(harness, *(f"t-{number:02}" for number in range(59)))
         await page.open(f"{harness.url}/#/services/pg")
@@ -51,7 +52,7 @@ async def test_many_come_in_pages_and_the_search_finds_a_clients_id() -> None:
 
 
 async def test_the_filter_and_the_history_tell_roles_at_one_address_apart() -> None:
-    async with serving() as harness, browsing() as page:
+    async with serving(SCHEMA) as harness, browsing() as page:
         for role in ("master", "replica"):
             await separate(harness, f"pg-{role}", tags=(role,))
         await separate(harness, "other", name="cache")

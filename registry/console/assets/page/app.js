@@ -4,11 +4,13 @@ import { Access, ChooseService, Who } from "./access.js";
 import { catalog, useCatalog } from "./catalog.js";
 import { cluster, useCluster } from "./cluster.js";
 import { Dialogs } from "./dialog.js";
-import { html, render, useEffect, useRef, visible } from "./dom.js";
+import { html, render, useEffect, useLayoutEffect, useRef, visible } from "./dom.js";
 import { Instance } from "./instance.js";
 import { Login } from "./login.js";
+import { Machine } from "./machine.js";
 import { Machines } from "./machines.js";
 import { MapPage } from "./map.js";
+import { outages } from "./outages.js";
 import { Overview } from "./overview.js";
 import { Register } from "./register.js";
 import { Replica } from "./replica.js";
@@ -20,14 +22,14 @@ import { plural } from "./words.js";
 
 const RETRY_MS = 3_000;
 
-// The first part of the address selects a view; further parts select a service, an instance or a replica.
+// The first part of the address selects a view; further parts select a service, an instance, a machine or a replica.
 const VIEWS = {
   "": () => html`<${Overview} />`,
   services: ([, name, id], query) =>
     id ? html`<${Instance} key=${id} name=${name} id=${id} />`
       : name ? html`<${Service} key=${name} name=${name} query=${query} />` : html`<${Services} query=${query} />`,
-  map: ([, name], query) => html`<${MapPage} name=${name} query=${query} />`,
-  machines: ([, host], query) => html`<${Machines} host=${host} query=${query} />`,
+  map: ([, name]) => html`<${MapPage} name=${name} />`,
+  machines: ([, name], query) => name ? html`<${Machine} key=${name} name=${name} />` : html`<${Machines} query=${query} />`,
   register: (_, query) => html`<${Register} query=${query} />`,
   access: () => html`<${Access} />`,
   replicas: ([, id]) => id ? html`<${Replica} key=${id} id=${id} />` : html`<${Overview} />`,
@@ -36,9 +38,12 @@ const VIEWS = {
 const TITLES = new Map([["services", "Services"], ["map", "Map"], ["machines", "Machines"], ["register", "Register an instance"], ["access", "Your permissions"]]);
 
 // Tells tabs, bookmarks and the entries of the back button apart: "shop-7 · shop · service-registry".
+// Outages come first, so that a tab in the background shows them.
 function titleOf([view, ...names]) {
+  const down = catalog.downCount();
+  const alarm = down > 0 && `🔴 ${down === 1 && !outages.moreDown ? `${catalog.down()[0].service_name} is` : `${plural(down, "service")} are`} down`;
   const own = names.length ? names.reverse() : [TITLES.get(view)];
-  return visible([...own, "service-registry"].filter(Boolean).join(" · "));
+  return visible([alarm, ...own, "service-registry"].filter(Boolean).join(" · "));
 }
 
 // The query of GET /events for the services to follow: those in the page's address, or else all that the token may see.
@@ -77,6 +82,8 @@ function Header() {
   const { parts } = useRoute();
   useCatalog();
   const { isLive } = catalog.picture;
+  const title = titleOf(parts), down = catalog.downCount();
+  useLayoutEffect(() => { document.title = title; }, [title]);
   const tab = (place, text) => html`
     <a href=${link(place ? [place] : [])} aria-current=${(parts[0] ?? "") === place ? "page" : undefined}>${text}</a>`;
   return html`
@@ -86,6 +93,7 @@ function Header() {
       <nav aria-label="Views">${tab("", "Overview")}${tab("services", "Services")}${tab("map", "Map")}${tab("machines", "Machines")}<a href="docs">API</a></nav>
       <${Search} />
       ${catalog.isFollowing && html`<span id="live" data-state=${isLive ? "on" : "off"}>${isLive ? "live" : "not connected"}</span>`}
+      ${down > 0 && html`<a class="mark" data-level="down" href=${link(["services"], { level: "bad" })}>${down.toLocaleString("en")} down</a>`}
       <${Who} />
     </header>`;
 }
@@ -113,7 +121,6 @@ function View() {
   const place = parts.join("/");
   const isFirst = useRef(true);
   useEffect(() => {
-    document.title = titleOf(parts);
     if (!isFirst.current) {
       scrollTo(0, formerScrollY());
       // Focus the heading so that a screen reader announces the new view, unless the user is typing a search.

@@ -4,7 +4,7 @@ import { Picture } from "../stream.js";
 import { useListener } from "./dom.js";
 import { ask } from "./api.js";
 import { outages } from "./outages.js";
-import { session } from "./session.js";
+import { maySeeAny } from "./session.js";
 import { LEVELS, judgeService, outageText } from "./verdicts.js";
 
 const DRAW_EACH_MS = 250;
@@ -29,9 +29,7 @@ class Catalog {
   // query: of GET /events; empty: all services; null: none.
   async follow(query) {
     this.query = query;
-    if (session.access.admin || session.access.discover.length) {
-      outages.follow(new URLSearchParams(location.search).getAll("service"), () => this.drawSoon());
-    }
+    if (maySeeAny()) outages.follow(new URLSearchParams(location.search).getAll("service"), () => this.drawSoon());
     if (query === null) {
       this.drawSoon();
       return;
@@ -58,7 +56,7 @@ class Catalog {
     if (instances) this.verdicts.delete(instances);
     if (!instances || instances.size === 1) this.names = null;
     // A service that has left the list, also by a reset of the whole list, may be down now.
-    if (!instances || outages.down.has(event.service_name)) outages.refresh();
+    if (!instances || outages.down.has(event.service_name)) outages.refresh(this.picture.lastId.split("-").at(-1));
   }
 
   drawSoon() {
@@ -70,7 +68,7 @@ class Catalog {
 
   // -- what follows from it
 
-  // { level, listed, total, words, why }, and `outage` if the service is down; null if it has no instance and is not down.
+  // The result of judgeService(), and `outage` if the service is down; null if it has no instance and is not down.
   verdict(name) {
     const instances = this.picture.services.get(name);
     let found = this.verdicts.get(instances) ?? null;
@@ -78,12 +76,21 @@ class Catalog {
     const outage = outages.down.get(name);
     // An event reports a recovery before GET /outages does.
     if (!outage || (found?.listed && this.picture.isLive)) return found;
-    return { total: 0, words: {}, ...found, listed: 0, level: "bad", why: outageText(outage), outage };
+    return { total: 0, words: {}, versions: [], tags: [], sources: [], ...found, listed: 0, level: "bad", why: outageText(outage), outage };
   }
 
   // The outages, newest first.
   down() {
     return [...outages.down.keys()].flatMap((name) => this.verdict(name).outage ?? []);
+  }
+
+  downCount() {
+    return this.down().length + outages.moreDown;
+  }
+
+  // The names that callers ask for and that no service ever had.
+  unknownNames() {
+    return outages.unknownNames.filter((one) => !this.verdict(one.service_name));
   }
 
   // Names of services: those that are down, then other problems, then the rest.
@@ -99,7 +106,7 @@ class Catalog {
 
   totals() {
     const names = this.sorted();
-    const told = { services: names.length, instances: 0, listed: 0, levels: {}, words: {} };
+    const told = { services: names.length + outages.moreDown, down: this.downCount(), instances: 0, listed: 0, levels: { bad: outages.moreDown }, words: {} };
     for (const name of names) {
       const { total, listed, level, words } = this.verdict(name);
       told.instances += total;

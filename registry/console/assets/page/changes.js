@@ -5,6 +5,7 @@ import { useCatalog } from "./catalog.js";
 import { html, useMemo, useState } from "./dom.js";
 import { changeOf } from "./history.js";
 import { link } from "./router.js";
+import { may } from "./session.js";
 import { Mark, Since, address, plural } from "./words.js";
 
 const FIRST = 10;
@@ -24,10 +25,11 @@ function grouped(lines) {
 
 export function Changes() {
   const { query, picture, tooMany } = useCatalog();
-  const { body, refused } = useAnswer(query === null ? "" : `history?${new URLSearchParams([...new URLSearchParams(query), ["limit", ASKED]])}`, picture.lastId, tooMany ? 5_000 : undefined);
+  const mayAsk = query || may("discover");
+  const { body, refused } = useAnswer(!mayAsk ? "" : `history?${new URLSearchParams([...new URLSearchParams(query), ["limit", ASKED]])}`, picture.lastId, tooMany ? 5_000 : undefined);
   const [isWhole, setWhole] = useState(false);
   const lines = useMemo(() => grouped(body?.history ?? []), [body]);
-  if (query === null) return null;
+  if (!mayAsk) return null;
   return html`
     <section class="card" aria-label="Latest changes">
       <h2>Latest changes</h2>

@@ -13,15 +13,19 @@ function textOf(instance) {
     text = [
       instance.service_name, address(instance), instance.service_id, instance.status, instance.breaker,
       ...LABELS.map((label) => instance[label]), instance.cause, causeText(instance.cause), ...(instance.tags ?? []), judge(instance)[1],
+      instance.sync, instance.origin,
+      ...Object.entries(instance.metadata ?? {}).map(([key, value]) => `${key}=${typeof value === "string" ? value : JSON.stringify(value)}`),
     ].join(" ").toLowerCase();
     texts.set(instance, text);
   }
   return text;
 }
 
+export const wordsOf = (text) => (text ?? "").toLowerCase().split(/\s+/).filter(Boolean);
+
 // query: URLSearchParams of the address. Returns a function for instances, or null if everything matches.
 export function filterOf(query) {
-  const words = (query.get("text") ?? "").toLowerCase().split(/\s+/).filter(Boolean);
+  const words = wordsOf(query.get("text"));
   const [status, zone, tag] = ["status", "zone", "tag"].map((field) => query.get(field));
   if (!words.length && !status && !zone && !tag) return null;
   return (instance) =>

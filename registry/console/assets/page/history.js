@@ -12,11 +12,12 @@ const LEVELS = {
   healthy: "ok", unhealthy: "bad", starting: "calm", draining: "calm", "": "warn",
   "breaker:open": "bad", "breaker:half_open": "warn", "breaker:forced_open": "warn", "breaker:closed": "ok",
 };
+const WORDS = { "": "gone", "breaker:disabled": "breaker forced closed", "breaker:monitor": "breaker would open" };
 
 // [level, new state, cause] of a line of the history. The cause of a policy change ("policy replaced") already names the new state.
 export function changeOf({ to, cause }) {
   if (to.startsWith("policy:")) return ["calm", cause, ""];
-  return [LEVELS[to] ?? "calm", to ? to.replace(/[:_]/g, " ") : "gone", causeText(cause)];
+  return [LEVELS[to] ?? "calm", WORDS[to] ?? to.replace(/[:_]/g, " "), causeText(cause)];
 }
 
 // state: see useAnswer(). of: selects the lines to show; by default all.

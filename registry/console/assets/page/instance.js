@@ -39,7 +39,7 @@ function leaseText({ ttl_seconds: ttl, expired }, hasCheck, checks) {
 }
 
 // Rows of a table: [title, content]; empty ones are left out.
-const Known = ({ rows }) => html`
+export const Known = ({ rows }) => html`
   <dl class="known">${rows.filter(([, content]) => content || content === 0).map(([title, content]) => html`<dt>${title}</dt><dd>${content}</dd>`)}</dl>`;
 
 // "in 58 min", with the exact time on hover.
@@ -52,11 +52,11 @@ function Until({ time }) {
 const endOf = ({ at, limit_seconds: seconds }) => new Date(Date.parse(at) + seconds * 1000).toISOString();
 
 // The service wrote this text, so it is only ever shown as text.
-const Body = ({ probe }) => probe?.body && html`<div class="dim">Its last failing answer began:</div><pre class="answered">${probe.body}</pre>`;
+const Body = ({ probe }) => probe?.body && html`<div class="dim">The start of the last failed response:</div><pre class="answered">${probe.body}</pre>`;
 
 const CHECK_LEVELS = { passing: "ok", warning: "warn", failing: "bad" };
 
-const NamedCheck = ({ one: { name, kind, state, output, since }, probe }) => html`
+export const NamedCheck = ({ one: { name, kind, state, output, since }, probe }) => html`
   <${Mark} level=${CHECK_LEVELS[state]}>${state}<//> ${output}${" "}
   <span class="dim">${name && `${name} · `}${kind === "reported" ? "reported by the service" : kind} · for <${Since} time=${since} /></span>
   ${probe && html`<div class="dim">${capitalized(planText(probe))}</div><${Body} probe=${probe} />`}`;
@@ -72,9 +72,10 @@ function Facts({ told }) {
       <${Known} rows=${[
         ["Id", html`<code>${told.service_id}</code>`],
         ["Client's id", told.client_id && html`<code>${told.client_id}</code>`],
+        ["Machine", html`<a href=${link(["machines", told.host])}>${told.host}</a>`],
         ["Origin", originOf(told)],
         ["Last seen", !told.sync && html`<${Since} time=${told.last_heartbeat} /> ago`],
-        ["Lease", told.sync ? "that of its sync: the instance stays while its source has it" : leaseText(lease, Boolean(check || checks?.some(({ kind }) => kind !== "reported")), checks)],
+        ["Lease", told.sync ? "renewed by its sync: the instance stays while its source has it" : leaseText(lease, Boolean(check || checks?.some(({ kind }) => kind !== "reported")), checks)],
         ["Check", check ? html`${checkText(check)}<${Body} probe=${probeOf("")} />` : !checks && (told.sync ? "none: its source decides whether it is healthy" : "none: heartbeats only")],
         ["Drained", drained && html`<${Since} time=${drained.at} /> ago: ${drained.reason || "no reason given"}`],
         ["Drain ends", drained && (drained.limit_seconds ? html`<${Until} time=${endOf(drained)} />` : "when ended manually")],
@@ -104,7 +105,7 @@ function Breaker({ one, found }) {
       <h2>Circuit breaker</h2>
       <p>${BREAKERS[one.breaker] ?? "Closed: the instance receives calls while it is healthy."}</p>
       ${one.breaker && html`<${Known} rows=${[
-        ["Why", one.breaker_cause],
+        ["Why", causeText(one.breaker_cause)],
         ["Since", found?.since && html`<${Since} time=${found.since} /> ago`],
         ["Ends", found && (found.until ? html`<${Until} time=${found.until} />` : one.breaker !== "half_open" && "when reset manually")],
         ["Cut off", found?.ejections > 1 && `${plural(found.ejections, "time")} in a row`],
@@ -117,11 +118,18 @@ function Breaker({ one, found }) {
     </section>`;
 }
 
+export function HostButtons({ host }) {
+  const all = [...onHost(host).values()].flat(), why = OBSTACLES.admin();
+  return html`<${Buttons} id="host" of=${[
+    all.some((one) => !one.drain) && { label: "Drain the host …", act: () => drainHost(host), why },
+    all.some((one) => one.drain) && { label: "End the host's drains …", act: () => undrainHost(host), why },
+  ].filter(Boolean)} />`;
+}
+
 function Host({ one }) {
   const all = [...onHost(one.host).values()].flat();
   const others = all.filter((other) => other.service_name !== one.service_name || other.port !== one.port);
   if (!others.length) return null;
-  const why = OBSTACLES.admin();
   return html`
     <section class="card" aria-label="Host">
       <h2>Also on ${one.host}</h2>
@@ -130,11 +138,8 @@ function Host({ one }) {
         return html`<li key=${`${other.service_name} ${other.port}`}>
           <a href=${link(["services", other.service_name, other.service_id])}>${other.service_name} :${String(other.port)}</a> <${Mark} level=${level}>${word}<//></li>`;
       })}</ul>
-      ${others.length > MAX_NEIGHBOURS && html`<p><a href=${link(["services"], { text: one.host })}>and ${plural(others.length - MAX_NEIGHBOURS, "more", "more")}</a></p>`}
-      <${Buttons} id="host" of=${[
-        all.some((other) => !other.drain) && { label: "Drain the host …", act: () => drainHost(one.host), why },
-        all.some((other) => other.drain) && { label: "End the host's drains …", act: () => undrainHost(one.host), why },
-      ].filter(Boolean)} />
+      ${others.length > MAX_NEIGHBOURS && html`<p><a href=${link(["machines", one.host])}>and ${plural(others.length - MAX_NEIGHBOURS, "more", "more")}</a></p>`}
+      <${HostButtons} host=${one.host} />
     </section>`;
 }
 
@@ -142,7 +147,7 @@ function Gone({ told, now }) {
   const isExpired = told.cause.startsWith("lease_expired");
   return html`
     <section class="card" aria-label="Registration">
-      <p>${told.sync ? "This was a copy. It comes back if its sync runs, its source has it, and it has not registered itself."
+      <p>${told.sync ? "A sync copied this instance from another source. The sync brings it back if the source still has it, unless the instance has registered itself."
         : isExpired ? "The instance stopped sending heartbeats. A heartbeat within about a day brings it back."
         : told.revivable ? "Another service took its address. If the instance still runs, a heartbeat or a new registration under its id brings it back, and then both stay."
         : "The instance will not come back by itself: it must register again."}</p>
@@ -187,7 +192,7 @@ export function Instance({ name, id }) {
     </div>
     ${hindrance ?? (refused && html`<p class="refused">${refused.status === 404 ? `No instance has the id ${id}. Removed instances are remembered for about a day.` : `This instance cannot be shown now: ${refused.message}.`}</p>`)}
     ${now && !isGone && html`
-      <p>${now.listed ? `This instance is listed: callers of ${name} can use it.` : `This instance is not listed: callers of ${name} ${speaker.listed ? "get its address only for another instance there" : "do not see it"}.`}${" "}
+      <p>${now.listed ? `This instance is listed: callers of ${name} can use it.` : `This instance is not listed: callers of ${name} ${speaker.listed ? "still get its address, because another instance there is healthy" : "do not see it"}.`}${" "}
         <span class="dim">${reason(now)} · <${Since} time=${isCut ? breaker?.since : now.since} /> ago</span></p>
       <${Buttons} id="instance" of=${[
         now.drain ? { label: "End the drain …", act: () => undrain(now), why: OBSTACLES.drain(name) }

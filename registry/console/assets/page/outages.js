@@ -5,11 +5,11 @@ import { Question } from "./answer.js";
 
 const ASK_EACH_MS = 3_000; // callers and dismissals cause no events
 const LEAST_MS = 500;
-const MAX_DOWN = 1_000; // the registry's limit
+const PATH = "outages?limit=1000"; // the registry's limit
 const MS_PER_OUTAGE = 10; // long answers are fetched less often
 
 function troubleOf(refused) {
-  if (refused.code === "upgrade_pending") return "outages are recorded only after `registry upgrade finalize`";
+  if (refused.code === "upgrade_pending") return "outages are recorded only after the upgrade is finalized";
   return refused.status === 404 ? "a replica of an older version has answered" : refused.message;
 }
 
@@ -31,7 +31,7 @@ class Outages {
   // names: only these services; none: all that the token may discover. tell() is called when there is news.
   follow(names, tell) {
     const isShown = (one) => !names.length || names.includes(one.service_name);
-    this.question ??= new Question(`outages?limit=${MAX_DOWN}`, ASK_EACH_MS, ({ body, refused, askedAt }) => {
+    this.question ??= new Question(PATH, ASK_EACH_MS, ({ body, refused, askedAt }) => {
       this.trouble = refused ? troubleOf(refused) : "";
       if (body) {
         this.askedAt = askedAt;
@@ -50,7 +50,9 @@ class Outages {
   }
 
   // Call this when the answer may have changed, such as after a dismissal.
-  refresh() {
+  // index: of that change. Behind a load balancer, the replica that answers may not have applied it yet.
+  refresh(index) {
+    if (index && this.question) this.question.path = `${PATH}&min_index=${index}`;
     this.outdatedAt = performance.now();
     this.question?.soon();
   }

@@ -1,18 +1,21 @@
-// The list of services, problems first, with its filter.
+// The list of services, those that are down first, with its filter.
 
 import { OBSTACLES } from "./actions.js";
 import { useAnswer } from "./answer.js";
 import { useCatalog } from "./catalog.js";
 import { html, useMemo, useState } from "./dom.js";
+import { DownFor, OutagesTrouble, calledBy } from "./down.js";
 import { Explanation } from "./explanation.js";
-import { FIELDS, choices, filterOf } from "./filter.js";
+import { FIELDS, choices, filterOf, wordsOf } from "./filter.js";
+import { outages } from "./outages.js";
 import { go, link, replace } from "./router.js";
-import { LongList, useNarrow } from "./virtual.js";
-import { Mark, plural } from "./words.js";
+import { STATE, Table, listColumn } from "./table.js";
+import { SERVICE_WORDS } from "./verdicts.js";
+import { Mark, capitalized, plural } from "./words.js";
 
 // The health of a whole service; `level` in the address.
 const STATES = {
-  bad: "failing: no instance that can be called",
+  bad: "down or failing: no healthy instance",
   warn: "degraded: some instances are not listed",
   calm: "some instances are starting or draining",
   ok: "healthy: all instances are listed",
@@ -41,15 +44,26 @@ export function Filter({ query, services, changed }) {
     </div>`;
 }
 
-function Row({ name, verdict, found, query }) {
-  const { level, listed, total, why } = verdict;
-  return html`
-    <a class="row" href=${link(["services", name], query)} data-level=${level}>
-      <b>${name}</b>
-      <span class="why">${why}</span>
-      <span class="count">${found > 0 && found < total && html`<small class="dim">${found} match</small> `}<${Mark} level=${level}>${listed} of ${total} listed<//></span>
-    </a>`;
+function Name({ name, why, outage }) {
+  const text = outage ? `${capitalized(why)}. ${calledBy(outage).join("")}` : why;
+  return html`<b title=${name}>${name}</b><span class="why" title=${text}>${text}</span>`;
 }
+
+const COLUMNS = [
+  { id: "name", title: "Service", width: "minmax(0, 1fr)", sortKey: (row) => row.name, draw: Name },
+  { ...STATE, width: "9.5rem", draw: ({ outage, level, word }) => outage
+    ? html`<${DownFor} outage=${outage} />` : html`<${Mark} level=${level}>${word ?? SERVICE_WORDS[level]}<//>` },
+  { id: "instances", title: "Instances", width: "10.5rem", isCount: true, sortKey: (row) => row.total, draw: ({ found, listed, total }) => total > 0 && html`
+    <span>${listed} of ${total} listed${found > 0 && found < total && html`<small class="dim"> ${plural(found, "match", "matches")}</small>`}</span>` },
+  listColumn("version", "Versions", "7.5rem", (row) => row.versions),
+  listColumn("tag", "Tags", "minmax(0, .75fr)", (row) => row.tags),
+  listColumn("source", "Source", "minmax(0, .45fr)", (row) => row.sources, 1),
+];
+
+const unknownRow = (one) => ({
+  name: one.service_name, level: "warn", word: "never registered", total: 0, versions: [], tags: [], sources: [],
+  why: calledBy(one).join("") + (one.nearest ? ` This may be a typo for ${one.nearest}.` : ""),
+});
 
 // Beyond so many matches in the page, the registry's answer would be too long.
 const MAX_ASKED = 1_000;
@@ -71,39 +85,43 @@ function useAllMatching(catalog, query, matches, isWanted) {
 
 export function Services({ query }) {
   const catalog = useCatalog();
-  const isNarrow = useNarrow();
   const { services, isKnown } = catalog.picture;
   const text = query.toString();
   const matches = useMemo(() => filterOf(query), [text]);
-  const { level, ...kept } = Object.fromEntries(query);
-  const all = [];
-  for (const name of catalog.sorted()) {
+  const { level, sort, ...kept } = Object.fromEntries(query);
+  const names = catalog.sorted(), all = [];
+  for (const name of names) {
     if (level && catalog.verdict(name).level !== level) continue;
-    const instances = services.get(name);
+    const instances = services.get(name) ?? new Map();
     let found = instances.size;
     if (matches) {
       found = 0;
       for (const instance of instances.values()) if (matches(instance)) found += 1;
     }
-    all.push({ name, found, verdict: catalog.verdict(name) });
+    all.push({ name, found, ...catalog.verdict(name) });
   }
   const isFew = isKnown && all.reduce((sum, row) => sum + row.found, 0) <= MAX_ASKED;
   const others = useAllMatching(catalog, query, matches, isFew && !query.get("status"));
-  const rows = all.filter((row) => row.found || others.has(row.name));
+  // A row without instances has no status, zone or tag.
+  const hasText = (own) => !kept.status && !kept.zone && !kept.tag && wordsOf(kept.text).every((word) => own.toLowerCase().includes(word));
+  const rows = all.filter((row) => row.found || others.has(row.name) || (row.outage && hasText(`${row.name} down ${row.why}`)));
+  const unknown = level ? [] : catalog.unknownNames().map(unknownRow).filter((row) => hasText(row.name));
+  const shown = [...rows.filter((row) => row.outage), ...unknown, ...rows.filter((row) => !row.outage)];
   const isFiltered = matches || level;
   const why = OBSTACLES.registerAny();
   return html`
     <div class="title">
       <h1 tabindex="-1">Services</h1>
       <span class="dim" role="status">${!catalog.isFollowing ? "This page cannot list the services." : !isKnown ? "Loading …" : isFiltered
-        ? `${rows.length.toLocaleString("en")} of ${plural(services.size, "service")}` : plural(services.size, "service")}</span>
+        ? `${rows.length.toLocaleString("en")} of ${plural(names.length, "service")}` : plural(names.length, "service")}</span>
       <button class="main" type="button" disabled=${Boolean(why)} title=${why || undefined}
         onClick=${() => go(["register"])}>Register an instance</button>
     </div>
-    <${Filter} query=${query} services=${services} changed=${(next) => replace(["services"], next)} />
-    <${LongList} items=${rows} height=${isNarrow ? 64 : 44} keyOf=${(row) => row.name} label="Services"
-      draw=${(row) => html`<${Row} ...${row} query=${kept} />`} />
-    ${isKnown && !rows.length && (isFiltered
+    <${Filter} query=${query} services=${services} changed=${(next) => replace(["services"], { ...next, sort })} />
+    <${OutagesTrouble} trouble=${outages.trouble || (outages.moreDown > 0 && `${outages.moreDown.toLocaleString("en")} older outages are not shown`)} />
+    <${Table} label="Services" columns=${COLUMNS} rows=${shown} linkOf=${(row) => link(["services", row.name], kept)}
+      sort=${sort} sorted=${(next) => replace(["services"], { ...kept, level, sort: next })} />
+    ${isKnown && !shown.length && (isFiltered
       ? html`<p>No service matches this filter.</p>${kept.text && html`<${Explanation} query=${kept.text} withMatches />`}`
       : html`<p>Nothing is registered.</p>`)}`;
 }

@@ -97,5 +97,7 @@ export function may(right, service = "*") {
   return access.admin || (right !== "admin" && covers(access[right] ?? [], service));
 }
 
+export const maySeeAny = () => session.access.admin || session.access.discover.length > 0;
+
 // Why this page cannot change anything; empty if it can.
 export const pageRefusal = () => session.access?.page_writes ?? "";

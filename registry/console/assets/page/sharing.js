@@ -31,7 +31,7 @@ export function Sharing({ name, at, state }) {
   return html`
     <section class="card sharing" aria-label="Shared addresses">
       <h2>${at ? `All registrations at ${at}` : "Registrations that share an address"}</h2>
-      <p class="dim">Lists have each address once, and it is listed while one of its instances is healthy. Drains and breakers hold for the whole address.</p>
+      <p class="dim">Callers get each address once, as long as one of its instances is healthy. Drains and circuit breakers apply to the whole address.</p>
       <ul>${shown.map((one) => html`<${Registered} key=${one.service_id} one=${one} />`)}</ul>
       ${(pages.length > 0 || body.next) && html`
         <div class="actions">

@@ -1,8 +1,10 @@
 // The health of an instance or a service, in words and as one of four levels.
 
-import { address, causeText } from "./words.js";
+import { address, causeText, naturally } from "./words.js";
 
 export const LEVELS = ["bad", "warn", "calm", "ok"];
+// What the levels of a service mean.
+export const SERVICE_WORDS = { bad: "failing", warn: "degraded", calm: "starting or draining", ok: "healthy" };
 const ORDER = Object.fromEntries(LEVELS.map((level, place) => [level, place]));
 
 // A breaker that is disabled or only monitors does not cut the instance off.
@@ -22,24 +24,27 @@ export const hasBreakerCause = (instance) => Boolean(instance.breaker_cause) && 
 
 export function reason(instance) {
   if (!hasBreakerCause(instance)) return causeText(instance.cause);
-  return instance.breaker === "half_open" ? `half open: ${instance.breaker_cause}` : instance.breaker_cause;
+  return (instance.breaker === "half_open" ? "half open: " : "") + causeText(instance.breaker_cause);
 }
 
-// One service: how many instances callers get, its level, and the cause of its worst instance.
+// One service: how many instances callers get, its level, the cause of its worst instance, and its versions, tags and sources.
 export function judgeService(instances) {
-  const words = {};
+  const words = {}, versions = new Set(), tags = new Set(), sources = new Set();
   let listed = 0, level = "ok", worst = null;
   for (const instance of instances.values()) {
     if (instance.listed) listed += 1;
+    if (instance.version) versions.add(instance.version);
+    for (const tag of instance.tags ?? []) tags.add(tag);
+    sources.add(instance.sync ? `sync ${instance.sync}` : "API");
     const [found, word] = judge(instance);
     words[word] = (words[word] ?? 0) + 1;
     if (ORDER[found] < ORDER[level]) [level, worst] = [found, instance];
   }
-  const told = { total: instances.size, listed, words };
+  const told = { total: instances.size, listed, words, versions: [...versions].sort(naturally), tags: [...tags].sort(), sources: [...sources].sort() };
   if (!listed) return { ...told, level: "bad", why: `no instance is listed: ${reason(worst)}` };
   const panics = worst?.listed && level === "bad";
   if (level === "bad" && !panics) level = "warn";
-  return { ...told, level, why: worst ? `${address(worst)} ${reason(worst)}` : "" };
+  return { ...told, level, why: worst ? `${address(worst)} · ${reason(worst)}` : "" };
 }
 
 // Why a service is down, for an outage of GET /outages.

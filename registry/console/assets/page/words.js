@@ -13,6 +13,9 @@ export const plural = (count, word, words = `${word}s`) => `${count.toLocaleStri
 export const some = (names, maxNames = 5) =>
   names.slice(0, maxNames).join(", ") + (names.length > maxNames ? ` and ${(names.length - maxNames).toLocaleString("en")} more` : "");
 
+// Puts 10.0.0.9 before 10.0.0.10.
+export const naturally = new Intl.Collator("en", { numeric: true }).compare;
+
 export function duration(seconds) {
   if (seconds < 100) return `${Math.round(seconds)} s`;
   if (seconds < 6_000) return `${Math.round(seconds / 60)} min`;
@@ -49,12 +52,29 @@ const CAUSES = [
   [/^the same address as (.*)/, "merged with $1, which is the same address written differently"],
   [/^waiting: machine /, "waiting for machine "],
   [/^waiting: /, "waiting for check "],
+  [/^an instance of its own since schema 9/, "split from the other registrations at its address by the upgrade"],
+  [/^revived by heartbeat/, "came back with a heartbeat"],
+  [/^undrained$/, "the drain was ended"],
+  [/^drained: time limit reached$/, "the drain reached its time limit"],
+  [/^drained: (machine \S+): maintenance/, "$1 is in maintenance"],
+  [/^drained: maintenance/, "in maintenance"],
+  // Causes of breakers, as versions up to 0.2 have stored them.
+  [/^no trial call was made; dealt anew/, "no caller has tried this instance yet; waiting for a trial call"],
+  [/^(\d+ of \d+ trial calls passed); dealt anew/, "$1; waiting for more"],
+  [/^(\d+) deals of trial calls in a row were not used/, "no caller has tried this instance in $1 rounds"],
+  [/^failure_rate (\d+ %) >= (\d+ %) (of .*)/, "$1 $3 failed; the limit is $2"],
+  [/^slow (\d+ %) >= (\d+ %) (of .*)/, "$1 $3 were slow; the limit is $2"],
 ];
 
-export function causeText(cause) {
+// An expiry keeps the cause that it replaces behind this text.
+const BEFORE = "; before: ";
+
+function reworded(cause) {
   const rule = CAUSES.find(([pattern]) => pattern.test(cause));
   return rule ? cause.replace(...rule) : cause;
 }
+
+export const causeText = (cause = "") => cause.split(BEFORE).map(reworded).join(BEFORE);
 
 // Advice from the registry. Text between backticks is a command or a setting.
 export const Advice = ({ children }) => html`

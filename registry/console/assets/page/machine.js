@@ -1,0 +1,62 @@
+// One machine: its instances, its checks and its maintenance.
+
+import { useAnswer } from "./answer.js";
+import { path } from "./api.js";
+import { catalog, useCatalog } from "./catalog.js";
+import { html } from "./dom.js";
+import { Explanation } from "./explanation.js";
+import { HostButtons, Known, NamedCheck } from "./instance.js";
+import { RECORD_STATES, useFailures } from "./machines.js";
+import { link } from "./router.js";
+import { judge, reason } from "./verdicts.js";
+import { LongList, useNarrow } from "./virtual.js";
+import { Mark, Since, address, plural, some } from "./words.js";
+
+const ASK_EACH_MS = 10_000;
+
+function row(registered) {
+  // Only events say why a breaker is open, and whether its instance is listed all the same.
+  const { listed, breaker_cause } = catalog.picture.services.get(registered.service_name)?.get(address(registered)) ?? {};
+  const one = { ...registered, listed, breaker_cause };
+  const [level, word] = judge(one);
+  return html`
+    <a class="row" data-level=${level} href=${link(["services", one.service_name, one.service_id])}>
+      <b>${one.service_name}</b>
+      <span class="why" title=${reason(one)}>${address(one)}${level !== "ok" && ` · ${reason(one)}`}</span>
+      <span class="count"><${Mark} level=${level}>${word}<//></span>
+    </a>`;
+}
+
+export function Machine({ name }) {
+  const { picture } = useCatalog();
+  const isNarrow = useNarrow();
+  const { body, refused } = useAnswer(path("machines", name), picture.lastId, ASK_EACH_MS);
+  const isEmpty = refused?.code === "unknown_machine";
+  const machine = isEmpty ? null : body;
+  const { addresses = [], instances = [], maintenance = [], checks = [], metadata = {}, instance_count: count = 0 } = machine ?? {};
+  const distinct = (field) => [...new Set(instances.map((one) => one[field]).filter(Boolean))];
+  const hosts = distinct("host");
+  const lost = (useFailures().body?.hosts ?? []).filter((one) => [name, ...addresses].includes(one.name)).reduce((sum, one) => sum + one.lost, 0);
+  const [level, word] = RECORD_STATES[machine?.status] ?? [];
+  return html`
+    <nav class="up" aria-label="Up"><a href=${link(["machines"])}>Machines</a></nav>
+    <div class="title"><h1 tabindex="-1">${machine?.name ?? name}</h1>${word && html`<${Mark} level=${level}>${word}<//>`}</div>
+    ${refused && !isEmpty && html`<p class="refused">This machine cannot be shown now: ${refused.message}.</p>`}
+    ${!body && !refused && html`<p role="status">Loading …</p>`}
+    ${(machine || isEmpty) && html`
+      <section class="card" aria-label="Machine">
+        <${Known} rows=${[
+          ["Instances", count > instances.length ? `${count.toLocaleString("en")}; the first ${instances.length.toLocaleString("en")} are shown` : count || "none"],
+          ["Lost", lost > 0 && html`<span class="refused">${plural(lost, "instance")} crashed or expired in the last hour</span>`],
+          ["Addresses", addresses.filter((host) => host !== machine.name).join(", ")],
+          ["Zone", some(distinct("zone"))],
+          ...maintenance.map((one) => ["Maintenance", html`
+            for <${Since} time=${one.since} />: ${one.reason || "no reason given"}${!one.services.includes("*") && ` (applies to ${some(one.services)})`}`]),
+        ]} />
+        ${checks.length > 0 && html`<h3>Checks</h3><${Known} rows=${checks.map((one) => [one.id, html`<${NamedCheck} one=${one} probe=${one.interval_seconds && one} />`])} />`}
+        ${Object.keys(metadata).length > 0 && html`<h3>Metadata</h3><${Known} rows=${Object.entries(metadata).map(([key, value]) => [key, String(value)])} />`}
+        ${hosts.length === 1 && html`<${HostButtons} host=${hosts[0]} />`}
+      </section>`}
+    <${LongList} items=${instances} height=${isNarrow ? 64 : 44} keyOf=${(one) => one.service_id} label="Instances" draw=${row} />
+    <${Explanation} query=${name} state=${picture.lastId} without=${["unknown"]} />`;
+}

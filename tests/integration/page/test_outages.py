@@ -1,0 +1,162 @@
+"""Outages on the overview, the sorted lists and the machines, in a browser."""
+
+import json
+
+import pytest
+
+from registry.http.access.gate import Gate
+from registry.http.access.token_file import read
+from tests.integration.page.current import running
+from tests.support.api.harness import Harness
+from tests.support.api.noted_callers import note_callers
+from tests.support.api.tokens import ENTRIES, TOKENS, by
+from tests.support.machine.browser import browsing
+
+pytestmark = pytest.mark.browser
+
+ORDER = "[...document.querySelectorAll('.row b')].map(b => b.textContent)"
+# From now on, `window.outages(send)` answers the page's requests for outages.
+INTERCEPT = """{
+    const send = fetch;
+    window.fetch = (url, options) => url.pathname == '/outages' && window.outages
+        ? window.outages(() => send(url, options)) : send(url, options);
+}"""
+
+
+def _has(text: str, selector: str = "body") -> str:
+    found = f"document.querySelector({json.dumps(selector)})"
+    return f"{found}.textContent.includes({json.dumps(text)})"
+
+
+async def _register(harness: Harness, name: str, host: int = 1, **more: object) -> None:
+    body = {"name": name, "host": f"10.0.0.{host}", "port": 80}
+    body |= {"service_id": f"{name}-{host}", **more}
+    answer = await harness.request("POST", "/register", body=body, headers=by("ops"))
+    assert answer.status == 200
+
+
+async def _crash(harness: Harness, service_id: str) -> None:
+    path = f"/deregister/{service_id}?crashed=exit+code+3"
+    assert (await harness.request("DELETE", path, headers=by("ops"))).status == 200
+
+
+async def test_a_down_service_comes_first_until_it_returns_or_is_dismissed() -> None:
+    async with running() as harness, browsing() as page:
+        for name in ("api", "checkout"):
+            await _register(harness, name)
+        await _crash(harness, "checkout-1")
+        await note_callers(harness, [("<i>shop", "checkout"), ("mail", "chekout")])
+        await page.open(harness.url)
+        await page.until(_has("crashed: exit code 3). Called by <i>shop.", "#down"))
+        await page.until(_has("typo for checkout. Called by mail.", "#unknown-names"))
+        await page.until(_has("1 service is down", "#summary"))
+        await page.until("document.title.includes('checkout is down')")
+
+        await page.click("nav a", "Services")
+        await page.until(f"{ORDER} == 'checkout,chekout,api'")
+        await page.write("checko", into="#search")
+        await page.until(f"{ORDER} == 'checkout' && {_has('down for', '.row')}")
+
+        await page.click("nav a", "Overview")
+        await _register(harness, "checkout", 2)
+        await page.until(_has("All 2 services are healthy"))
+        await _crash(harness, "checkout-2")
+        await page.click("#down button")
+        await page.click("dialog button", "Dismiss")
+        await page.until(_has("The only service is healthy"))
+        await page.until("document.title == 'service-registry'")
+        assert page.complaints == []
+
+
+async def test_the_overview_gives_no_comfort_without_a_current_answer() -> None:
+    async with running() as harness, browsing() as page:
+        await _register(harness, "shop")
+        await page.open(harness.url)
+        await page.until(_has("The only service is healthy"))
+        await page.tell(INTERCEPT)
+        await page.tell("""window.held = []; window.outages = (send) => send().then(
+            (answer) => new Promise((done) => held.push(() => done(answer))))""")
+        await page.until("held.length == 1")
+
+        await _crash(harness, "shop-1")
+        await page.until(_has("Checking whether a service is down"))
+        # An answer from before the crash proves nothing.
+        await page.tell("held[0]()")
+        await page.until("held.length == 2")
+        await _register(harness, "api")
+        await page.until(_has("1 healthy", "#summary"))
+        assert await page.tell(_has("Checking whether a service is down"))
+
+        await harness.request("DELETE", "/deregister/api-1")
+        await page.tell("window.outages = null; held[1]()")
+        await page.until(f"{_has('1 service is down')} && {_has('0 instances')}")
+        assert not await page.tell(_has("Register the first service"))
+
+        await page.tell("window.outages = async () => new Response('', {status: 404})")
+        await _register(harness, "shop", 2)
+        await page.until(_has("It is unknown whether a service is down"))
+        assert await page.tell(_has("an older version"))
+
+
+async def test_a_token_for_a_pattern_sees_its_own_outages_only() -> None:
+    guest = ENTRIES["guest"].replace("cafe", "sho*") % TOKENS["guest"][1]
+    gate = Gate(read(ENTRIES["ops"] % TOKENS["ops"][1] + guest))
+    async with running(gate=gate) as harness, browsing() as page:
+        for name in ("shop", "billing"):
+            await _register(harness, name)
+            await _crash(harness, f"{name}-1")
+        await page.open(harness.url.replace("://", f"://me:{TOKENS['guest'][0]}@"))
+
+        await page.until(f"{_has('1 service is down')} && {_has('shop', '#down')}")
+        assert await page.tell("document.querySelector('#down button').disabled")
+        assert not await page.tell(_has("billing"))
+        assert page.complaints == []
+
+
+async def test_the_list_sorts_by_keyboard_and_finds_metadata() -> None:
+    async with running() as harness, browsing() as page:
+        await _register(harness, "api")
+        await _register(harness, "mail", version="1.10", metadata={"owner": "Post"})
+        await _register(harness, "shop", version="1.9", tags=["blue"])
+        await page.open(f"{harness.url}/#/services?sort=-name")
+        await page.until(f"{ORDER} == 'shop,mail,api'")
+        assert await page.tell(_has("Versions 1.9Tags blueSource API", ".row"))
+
+        await page.tell("document.querySelector('[aria-label$=Versions]').focus()")
+        await page.press("Enter")
+        await page.until("document.activeElement.dataset.order == 'ascending'")
+        assert await page.tell(ORDER) == ["shop", "mail", "api"]
+        await page.press("Enter")
+        await page.until(f"{ORDER} == 'mail,shop,api'")
+
+        await page.write("owner=post", into="#search")
+        await page.until(f"{ORDER} == 'mail'")
+        await page.click("button", "Clear the filter")
+        await page.until("location.hash == '#/services?sort=-version'")
+        assert page.complaints == []
+
+
+async def test_machines_show_failing_and_lost_instances_and_maintenance() -> None:
+    async with running() as harness, browsing() as page:
+        for host in (1, 2, 10, 9):
+            await _register(harness, "shop", host, zone=f"eu-{host}")
+        for number in range(10):
+            await _register(harness, f"job-{number}", 7, port=8000 + number)
+            await _crash(harness, f"job-{number}-7")
+        await harness.request("POST", "/heartbeat/shop-2", body={"status": "unhealthy"})
+        reason = {"reason": "new kernel"}
+        await harness.request("PUT", "/machines/10.0.0.1/maintenance", body=reason)
+        await page.open(harness.url)
+        await page.until(_has("10 of 11", "#failures"))
+        await page.click("#failures a")
+        await page.until(_has("10 instances crashed or expired"))
+
+        await page.click("nav a", "Machines")
+        await page.until(f"{ORDER} == '10.0.0.7,10.0.0.2,10.0.0.1,10.0.0.9,10.0.0.10'")
+        assert await page.tell(_has("Lost 10", ".row"))
+        await page.write("kernel", into="[name=find]")
+        await page.until(f"{ORDER} == '10.0.0.1'")
+        await page.click(".row", "in maintenance")
+        await page.until(_has("new kernel", "[aria-label=Machine]"))
+        await page.click(".row", "shop")
+        await page.until("location.hash == '#/services/shop/shop-1'")
