@@ -132,7 +132,7 @@ def test_failing_instance_is_cut_off_tried_and_listed_again(
     ("mood", "settings", "words"),
     [
         (Mood.HANGING, {"consecutive_errors": 3}, "errors in a row"),
-        (Mood.SLOW, {"slow_ms": 200, "slow_rate_pct": 50, "min_calls": 8}, "slow "),
+        (Mood.SLOW, {"slow_ms": 200, "slow_rate_pct": 50, "min_calls": 8}, "slow;"),
         (Mood.REFUSING, {}, "connect errors in a row"),
     ],
 )
@@ -178,7 +178,7 @@ def test_summed_reports_without_picks_open_and_close_a_breaker(
         assert report(urls[1], **told, ok=10, error=60)["accepted"] == 1
         wait_listed(urls, at.name, at.others)
         cause = transitions(urls[0], at.name, at.bad.address)[0][2]
-        assert cause.startswith("failure_rate ")
+        assert "calls failed; the limit is" in cause
 
         wait_state(urls, at.name, at.bad.address, "closed")
 

@@ -250,11 +250,11 @@ class CircuitBreaker:
         if result is not None:
             return result
         end_s = self._end_s
-        lasted = f"{self.state.value} for {now_s - self._since_s:.1f} s"
+        lasted = f"{now_s - self._since_s:.1f} s"
         if end_s is not None and now_s >= end_s:
             return self._over(lasted)
         if self._check_passed_s is not None and now_s >= self._check_passed_s:
-            return Event.CHECKED, f"a health check passed, {lasted}"
+            return Event.CHECKED, f"a health check passed after {lasted}"
         return None
 
     def _tripped(self, now_s: float) -> tuple[Event, str] | None:
@@ -279,14 +279,15 @@ class CircuitBreaker:
         limit = settings.slow_rate_pct
         if limit and trial.slow * 100 >= limit * trial.ok:
             share = trial.slow * 100 // trial.ok
-            calls = trial.ok
-            return Event.FAILED, f"slow {share} % >= {limit} % of {calls} trial calls"
+            slow = f"{share} % of {trial.ok} trial calls were slow"
+            return Event.FAILED, f"{slow}; the limit is {limit} %"
         return Event.PASSED, f"{trial.ok} of {trial.ok} trial calls passed"
 
     def _over(self, lasted: str) -> tuple[Event, str]:
         if self.state is not HALF_OPEN:
             is_limited = self.state not in (OPEN, MONITOR)
-            return Event.OVER, f"time limit reached, {lasted}" if is_limited else lasted
+            what = "time limit" if is_limited else "waiting time"
+            return Event.OVER, f"the {what} ended after {lasted}"
         trial, needed = self._trial, self._settings.half_open_successes
         if not trial.is_used and self._unused_rounds + 1 >= UNUSED_ROUNDS:
             cause = f"no caller has tried this instance in {UNUSED_ROUNDS} rounds"

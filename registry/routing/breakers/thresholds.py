@@ -32,12 +32,12 @@ def reason_to_open(
     if calls < max(1, settings.min_calls):
         return None
     for what, of_all, of_fair, limit in (
-        ("failure_rate", all_calls.failures, fair.failures, settings.failure_rate_pct),
-        ("slow", all_calls.slow, fair.slow, settings.slow_rate_pct),
+        ("failed", all_calls.failures, fair.failures, settings.failure_rate_pct),
+        ("were slow", all_calls.slow, fair.slow, settings.slow_rate_pct),
     ):
         rate = 100 * min(of_all / all_calls.calls, of_fair / fair.calls) + _ROUNDING
         if 0 < limit <= rate:
-            return f"{what} {int(rate)} % >= {limit} % of {int(calls)} calls"
+            return f"{int(rate)} % of {int(calls)} calls {what}; the limit is {limit} %"
     return None
 
 

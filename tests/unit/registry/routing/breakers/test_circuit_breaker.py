@@ -103,9 +103,9 @@ class Followed:
         ),
         (
             Counts(ok=46, errors=74, trailing=1),
-            "failure_rate 61 % >= 50 % of 120 calls",
+            "61 % of 120 calls failed; the limit is 50 %",
         ),
-        (Counts(ok=20, slow=19), "slow 95 % >= 90 % of 20 calls"),
+        (Counts(ok=20, slow=19), "95 % of 20 calls were slow; the limit is 90 %"),
     ],
 )
 def test_each_threshold_opens_the_breaker(counts: Counts, cause: str) -> None:
@@ -238,7 +238,7 @@ def test_a_forced_state_holds_until_its_time_limit(state: BreakerState) -> None:
 
     step = followed.due_step()
     assert (step.event, step.after) == (Event.OVER, CLOSED)
-    assert step.cause == f"time limit reached, {state.value} for 60.0 s"
+    assert step.cause == "the time limit ended after 60.0 s"
     followed.follow(state)
     assert followed.breaker.due_s() is None
 
@@ -289,7 +289,7 @@ def test_it_stays_open_for_its_full_time() -> None:
     assert followed.look() is None
 
     step = followed.due_step()
-    assert (step.after, step.cause) == (HALF_OPEN, "open for 5.0 s")
+    assert (step.after, step.cause) == (HALF_OPEN, "the waiting time ended after 5.0 s")
     assert step.permits == 3
 
 
@@ -352,7 +352,7 @@ def test_a_passed_check_ends_the_back_off_but_not_open_ms() -> None:
     assert followed.breaker.due_s() == followed.now_s
     step = followed.step()
     assert (step.event, step.after) == (Event.CHECKED, HALF_OPEN)
-    assert step.cause == "a health check passed, open for 5.1 s"
+    assert step.cause == "a health check passed after 5.1 s"
     assert step.ejections == 4
 
 
@@ -393,7 +393,8 @@ def test_slow_trial_calls_open_it_again() -> None:
     followed.hear(Counts(ok=3, slow=3))
 
     step = followed.step()
-    assert (step.after, step.cause) == (OPEN, "slow 100 % >= 90 % of 3 trial calls")
+    assert step.after is OPEN
+    assert step.cause == "100 % of 3 trial calls were slow; the limit is 90 %"
 
 
 def test_calls_of_another_epoch_do_not_count() -> None:
