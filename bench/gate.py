@@ -66,7 +66,7 @@ def main(commit: str = RELEASES[LAST_RELEASE]) -> int:
     with TemporaryDirectory(prefix="bench-") as name:
         folder = Path(name)
         try:
-            trees = _trees(commit, folder)
+            trees = trees_of(commit, folder)
             figures = measure(lambda number: _turn(trees, folder, number))
         except (NoSuchVersion, slices.RequestFailed) as error:
             print(f"cannot compare with release {LAST_RELEASE}: {error}")
@@ -118,7 +118,7 @@ def _figures(turns: Sequence[Turn]) -> list[Figure]:
     ]
 
 
-def _trees(commit: str, folder: Path) -> tuple[Path, Path]:
+def trees_of(commit: str, folder: Path) -> tuple[Path, Path]:
     """Return the work tree's code and the release's, copied and compiled alike."""
     work, release = folder / "current", folder / "release"
     unpack(commit, release)

@@ -63,6 +63,7 @@ def create_app(context: ServerContext, mounts: Mounts, guard: Guard) -> web.Appl
         else:
             app.router.add_route(route.method, route.path, handler)
     context.metrics.register_source(context.queues.counters, context.watchers.counters)
+    context.lookups.add_watches(context.watchers.lookups)
     return app
 
 

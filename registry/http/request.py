@@ -1,6 +1,6 @@
 """What a handler sees of a request: aiohttp's object, or the fast path's own."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from operator import attrgetter
 from types import MappingProxyType
@@ -11,7 +11,27 @@ from aiohttp import web
 from multidict import CIMultiDictProxy, MultiDictProxy
 from yarl import URL
 
+from registry.services.callers.lookups import Seen
+
 NO_QUERY = URL().query
+
+# A service, or a function that returns the services that a request stands for now. The
+# function gets the caller's own name, its token's name and its address.
+Services = str | Callable[[tuple[str, str, str]], Iterable[str]]
+# Like a ``Lookup``.
+Asked = tuple[Services, str, str, str]
+# What the caller of a request asks for, and its address: see ``callers.note``.
+ASKED: "web.RequestKey[tuple[Asked, str]]" = web.RequestKey("asked")
+
+
+def seen_in(asked: Asked, address: str) -> Iterator[Seen]:
+    """Yield a look-up for each service that is asked for."""
+    services, way, said, token = asked
+    names = (
+        [services] if isinstance(services, str) else services((said, token, address))
+    )
+    for name in names:
+        yield (name, way, said, token), address
 
 
 class Head(msgspec.Struct, frozen=True, gc=False):
@@ -27,6 +47,9 @@ class Head(msgspec.Struct, frozen=True, gc=False):
     is_forwarded: bool
     # The values of the headers that a cached answer may depend on.
     variant: str
+    # See ``said_in`` and ``origin_in`` in `callers.py`.
+    said: str | None
+    origin: str | None
 
 
 class Sent(msgspec.Struct, gc=False):

@@ -21,7 +21,8 @@ from registry.http.connections.connection import (
 )
 from registry.http.connections.request_queue import wait_for_turn
 from registry.http.connections.turn_queue import TurnQueue
-from registry.http.request import Request
+from registry.http.request import ASKED, Request, seen_in
+from registry.services.callers.lookups import Seen
 from registry.services.watch import LATE_WAIT_S
 
 # The share of a replica's connections that watchers may hold.
@@ -52,6 +53,8 @@ class Watchers:
         self._queue = queue
         self._loop = asyncio.get_running_loop()
         self._parked: dict[Hashable, _Parked] = {}
+        # The requests of ``admitted``, by their ``id``.
+        self._admitted: dict[int, Request] = {}
         self._is_closed = False
         self.count = 0
         # The server sets it, once it knows how many connections it may have.
@@ -67,11 +70,22 @@ class Watchers:
         """
         connection = cast(ApiProtocol, request.protocol)
         self._admit()
+        self._admitted[id(request)] = request
         try:
             with connection.listened_by(listener, is_watching=True):
                 yield
         finally:
             self.count -= 1
+            del self._admitted[id(request)]
+
+    def lookups(self) -> Iterator[Seen]:
+        """Yield what the waiting callers watch. The consumer may pause in between."""
+        requests = list(self._admitted.values())
+        for parked in self._parked.values():
+            requests += [request for request, _ in parked.requests.values()]
+        for request in requests:
+            if ASKED in request:
+                yield from seen_in(*request[ASKED])
 
     async def hold(self, request: web.Request, waiting: asyncio.Future[T]) -> None:
         """Count a request as a watcher until ``waiting`` is done, then wait for a turn.

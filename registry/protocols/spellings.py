@@ -1,6 +1,21 @@
 """Finds services by a name in any letter case, as other protocols do."""
 
+from collections.abc import Callable, Sequence
+
 from registry.catalog.views import Catalog
+from registry.fields import NAME
+
+
+def absent(
+    catalog: Catalog, name: str, may_see: Callable[[str], bool]
+) -> Sequence[str]:
+    """Return what a caller means by a name, in any case, that no instance has.
+
+    These are the services that have vanished, or else the name itself if it is valid.
+    """
+    if vanished := [*filter(may_see, catalog.outages.spelled(name))]:
+        return vanished
+    return [name] if NAME.fullmatch(name) and may_see(name) else []
 
 
 class Spellings:

@@ -12,6 +12,7 @@ from tests.clients.site import PAGE, Site, answering
 from tests.integration.links.certificates import Authority
 from tests.support.pages import block_with, replaced
 from tests.support.processes.ports import LOOPBACK
+from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.clients
 
@@ -62,6 +63,10 @@ def test_traefik_routes_to_the_listed_instances(site: Site) -> None:
         reported = {"CheckID": "up", "ServiceID": "shop", "Status": status}
         site.ask("PUT", "/v1/catalog/register", node | {"Check": reported})
         site.expect(uses, {shop.port} | ports)
+
+    path = "/services/shop/callers"
+    wait_until(lambda: site.ask("GET", path)["fetch_everything"], "Traefik as a caller")
+    assert "client" not in {each["name"] for each in site.ask("GET", path)["callers"]}
 
     site.kill_leader()
     site.expect_no_change(uses, {shop.port}, 1.0)

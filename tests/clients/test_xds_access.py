@@ -8,6 +8,7 @@ from registry.http.access import token_file
 from registry.http.access.grants import Right
 from tests.clients.xds_callers import FAILED, Envoy
 from tests.clients.xds_site import SERVICES, XdsSite
+from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.clients
 
@@ -35,6 +36,15 @@ def test_callers_get_what_their_token_permits(tmp_path: Path) -> None:
             expected = {"hidden"} if may_see else {"first", "second"}
             assert envoy.call({"Host": "web-secret"}) in expected
         site.expect_no_rejection()
+
+        def callers(service: str, field: str = "callers") -> set[str]:
+            found = site.ask("GET", f"/services/{service}/callers")[field]
+            return {each["name"] for each in found}
+
+        programs = {each.name for each in site.callers if not isinstance(each, Envoy)}
+        wait_until(lambda: callers("shop") == programs, "gRPC's programs as callers")
+        assert callers("web", "fetch_everything") == {"gateway"}
+        assert not callers("web")
 
         strangers = site.start_callers(token_file.mint()[0], "unknown-")
         site.until(

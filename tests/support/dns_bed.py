@@ -18,6 +18,7 @@ from registry.health.probes.causes import NotReached
 from registry.model import ServiceId, ServiceName
 from registry.protocols.dns.server import DnsServer
 from registry.protocols.host_addresses import HostAddresses
+from registry.services.callers.lookups import Lookups
 from tests.support.catalog_driver import T0_MS, CatalogDriver
 from tests.support.fakes.clock import stepping_pacer
 
@@ -67,11 +68,13 @@ class DnsBed:
             catalog, pacer, lambda: self.resolver, refresh_s=0.01
         )
         config = Config(dns=DnsConfig(zone=zone, ttl_seconds=ttl_s))
+        self.lookups = Lookups(catalog)
         context = SimpleNamespace(
             config=config,
             catalog=catalog,
             hosts=self.hosts,
             pacer=pacer,
+            lookups=self.lookups,
             view=lambda: SimpleNamespace(caught_up=self.is_caught_up, members=()),
         )
         self.server = DnsServer(context)

@@ -49,6 +49,7 @@ INNER_ROOMS = {
         ("server",),
         ("fast",),
         ("app",),
+        ("callers",),
         ("guard",),
         ("context", "mounts"),
         ("refusal_log", "watchers"),

@@ -1,5 +1,11 @@
 """The headers which say that the peer of a connection is not the client itself."""
 
+import ipaddress
+import re
+from collections.abc import Mapping
+
+from registry.addresses import canonical_host, split_host_port
+from registry.catalog.limits import MAX_HOST_LENGTH
 from registry.model import PROBE_HEADER
 
 # A proxy or a health check adds these headers. A proxy may run on this machine while
@@ -12,3 +18,31 @@ FORWARDED = (
     "X-Real-IP",
     PROBE_HEADER,
 )
+_FOR = re.compile(r'\bfor="?([^",;]+)', re.IGNORECASE)
+
+
+def named_address(headers: Mapping[str, str]) -> str:
+    """Return the first address that a proxy names, or "". A client can claim any."""
+    forwarded = _FOR.search(headers.get("Forwarded", ""))
+    for named in (
+        headers.get("X-Forwarded-For", "").partition(",")[0],
+        headers.get("X-Real-IP", ""),
+        forwarded[1] if forwarded else "",
+    ):
+        if named and (address := _address(named.strip())):
+            return address
+    return ""
+
+
+def _address(text: str) -> str:
+    """Return an IP address that may have a port; empty if it is something else."""
+    if len(text) > MAX_HOST_LENGTH or "%" in text:
+        return ""
+    without_port, _ = split_host_port(text) or (text, 0)
+    for host in (text, without_port):
+        try:
+            ipaddress.ip_address(host.strip("[]"))
+        except ValueError:
+            continue
+        return canonical_host(host)
+    return ""

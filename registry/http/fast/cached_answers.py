@@ -8,7 +8,7 @@ the same. A replica whose answers need a warning about their age (I10) has no pe
 """
 
 from collections.abc import Hashable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from time import perf_counter, time
 
 import msgspec
@@ -20,7 +20,7 @@ from registry.http.connections.turn_queue import TurnQueue
 from registry.http.context import ServerContext
 from registry.http.fast.encoding import Encoder
 from registry.http.fast.routes import FastRoute
-from registry.http.request import Sent
+from registry.http.request import Asked, Sent, seen_in
 
 # How often to check whether the period has ended. Only these answers are timed.
 CHECK_EVERY_S = 0.005
@@ -32,7 +32,7 @@ CONTACT_STEP_MS = 200
 MAX_READS_BYTES = 32 * 1024 * 1024
 MAX_ANSWERS_BYTES = 64 * 1024 * 1024
 # What an entry costs in addition to its texts, about.
-READ_BYTES, ANSWER_BYTES = 500, 1_500
+READ_BYTES, ANSWER_BYTES = 800, 1_700
 # What each byte of a target costs in a source, about: it may name a thousand tags.
 TARGET_COST = 10
 
@@ -47,15 +47,21 @@ class _Answer:
     headers: Headers = ()
     etag: str | None = None
     data: bytes = b""
+    # The reads that have noted a caller at this version.
+    noted: set["_Read"] = field(default_factory=set)
 
 
-class _Read(msgspec.Struct, gc=False):
+class _Read(msgspec.Struct, gc=False, eq=False):
     answer: _Answer
     route: FastRoute
     rate_limit: RateLimit | None
     expires_s: float | None
     # The latencies leave out blocking queries.
     is_timed: bool
+    # None: the client is no caller.
+    asked: Asked | None
+    # The addresses that were noted lately.
+    noted: set[str]
 
 
 class CachedAnswers:
@@ -86,6 +92,7 @@ class CachedAnswers:
         source: Source,
         grant: Grant | None,
         is_timed: bool,
+        asked: Asked | None = None,
     ) -> None:
         """Answer a read here from now on. The present tokens must have permitted it.
 
@@ -100,17 +107,20 @@ class CachedAnswers:
             self._answers.put(source.key, answer, answer.source_bytes)
         key = (sent.target, sent.head.variant, identity)
         if grant is None:
-            read = _Read(answer, route, None, None, is_timed)
+            read = _Read(answer, route, None, None, is_timed, asked, set())
         else:
-            read = _Read(answer, route, grant.rate_limit, grant.expires_s, is_timed)
+            read = _Read(
+                answer, route, grant.rate_limit, grant.expires_s, is_timed, asked, set()
+            )
         self._reads.put(key, read, sum(map(len, key)))
 
     def answer(
-        self, sent: Sent, identity: str, now_s: float, is_new: bool = True
+        self, sent: Sent, identity: str, address: str, now_s: float, is_new: bool = True
     ) -> bytes | None:
         """Return the whole answer to a GET; None: its handler must answer.
 
-        ``now_s`` is the event loop's time. Only a new request counts for a rate limit.
+        ``now_s`` is the event loop's time. Only a new request counts for a rate limit,
+        and is noted as a look-up from ``address``.
         """
         head = sent.head
         read = self._reads.get((sent.target, head.variant, identity))
@@ -119,7 +129,7 @@ class CachedAnswers:
         if now_s >= self._check_at_s:
             self._check(now_s)
             began_s = perf_counter()
-            data = self.answer(sent, identity, now_s, is_new)
+            data = self.answer(sent, identity, address, now_s, is_new)
             read.route.hit_s = perf_counter() - began_s
             return data
         if read.expires_s is not None and self._gate.wall_s() >= read.expires_s:
@@ -139,6 +149,10 @@ class CachedAnswers:
             if limit is not None:
                 limit.take_back()  # The guard will count it.
             return None
+        if head.origin is not None:
+            address = head.origin
+        if address not in read.noted and is_new:
+            self._note(read, address)
         if head.condition is not None and is_unchanged(head.condition, answer.etag):
             read.route.statuses[304] += 1
             read.route.latencies.observe(read.route.hit_s, read.is_timed)
@@ -148,6 +162,15 @@ class CachedAnswers:
         else:
             read.route.statuses[200] += 1
         return answer.data
+
+    def _note(self, read: _Read, address: str) -> None:
+        lookups = self._context.lookups
+        if not read.noted:
+            lookups.remember(read.answer.noted, read)
+        lookups.remember(read.noted, address)
+        if read.asked is not None:
+            for seen in seen_in(read.asked, address):
+                lookups.note(*seen)
 
     def _renew(self, answer: _Answer, source: Source, version: Hashable) -> bool:
         began_s = self._now_s()
@@ -164,6 +187,9 @@ class CachedAnswers:
             self._answers.resize(source.key, answer.source_bytes + len(data))
         if reply.headers != answer.headers:
             answer.headers, answer.etag = reply.headers, dict(reply.headers).get("ETag")
+        if version != answer.version:
+            while answer.noted:  # The same callers may get nothing now.
+                answer.noted.pop().noted.clear()
         answer.period, answer.version, answer.data = self._period, version, data
         return True
 

@@ -23,6 +23,7 @@ from typing import Protocol
 
 from registry.http.answers import Held, Reply
 from registry.http.app import completed, refused
+from registry.http.callers import NAMING
 from registry.http.connections.request_queue import Priority
 from registry.http.connections.turn_queue import Share, TurnQueue
 from registry.http.context import ServerContext
@@ -34,7 +35,7 @@ from registry.http.fast.routes import FastRoute, Router
 from registry.http.guard import TOKEN_HEADER, Guard, judged_grant
 from registry.http.mounts import Mount, Route
 from registry.http.problems import unexpected
-from registry.http.request import NO_QUERY, Client, PlainRequest, Sent, url_of
+from registry.http.request import ASKED, NO_QUERY, Client, PlainRequest, Sent, url_of
 from registry.http.warnings import NOTED
 
 # Cached answers in a turn: about 10 ms. The following costs are counted in those.
@@ -81,7 +82,7 @@ class FastPath:
         self._encoder = Encoder(context.node_id)
         self.gate = context.gate
         varying = [name for mount in mounts for name in mount.varying]
-        self.parser = Parser(["Authorization", TOKEN_HEADER, *varying])
+        self.parser = Parser(["Authorization", TOKEN_HEADER, *NAMING, *varying])
         self.queue = TurnQueue(SHARE, context.clock, on_refused=lambda: None)
         self.cached = CachedAnswers(context, self._encoder, self.queue)
         for route in self._router.routes:
@@ -146,7 +147,10 @@ class FastPath:
                 fast.latencies.observe(perf_counter() - began_s)
             if answer.source is not None and tokens is self.gate.tokens:
                 grant, identity = judged_grant(request), connection.identity
-                self.cached.learn(sent, identity, fast, answer.source, grant, is_timed)
+                asked = request[ASKED][0] if ASKED in request else None
+                self.cached.learn(
+                    sent, identity, fast, answer.source, grant, is_timed, asked
+                )
             status, body = answer.status, answer.body
             fast.statuses[status] += 1
             if isinstance(body, bytes) and len(body) < SENT_BYTES:
@@ -183,7 +187,7 @@ class FastPath:
                 return  # The client has gone meanwhile.
             connection.is_watching = False
             sent, identity, now_s = request.sent, connection.identity, self._loop.time()
-            if data := self.cached.answer(sent, identity, now_s, is_new=False):
+            if data := self.cached.answer(sent, identity, "", now_s, is_new=False):
                 connection.answer(sent, data)
             else:
                 self.begin(sent, connection, request)

@@ -13,6 +13,7 @@ import httptools
 from multidict import CIMultiDict, CIMultiDictProxy
 
 from registry.http.access.forwarded import FORWARDED
+from registry.http.callers import origin_in, said_in
 from registry.http.problems import MAX_BODY_BYTES
 from registry.http.request import Head, Sent
 
@@ -120,14 +121,17 @@ class Parser:
             and ("upgrade" not in names or headers["Upgrade"] in _OFFERS)
         ):
             return None
+        is_forwarded = not names.isdisjoint(_FORWARDED)
         head = Head(
             headers,
             body_bytes=int(length),
             has_body=int(length) > 0,
             closes="close" in connection,
             condition=headers.get("If-None-Match"),
-            is_forwarded=not names.isdisjoint(_FORWARDED),
+            is_forwarded=is_forwarded,
             variant="\n".join([headers.get(name, "\r") for name in self._varying]),
+            said=said_in(headers),
+            origin=origin_in(headers) if is_forwarded else None,
         )
         if _TRACING("", text) == text:  # Else further ones could be added to it.
             self._count(3 * len(text) + PAIR_BYTES * len(pairs))

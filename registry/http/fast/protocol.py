@@ -111,7 +111,7 @@ class FastProtocol(Connection):
                 return
         if sent.method == "GET" and not sent.body:
             now_s = self._loop.time()
-            if answer := fast.cached.answer(sent, self.identity, now_s):
+            if answer := fast.cached.answer(sent, self.identity, self.remote, now_s):
                 if sent.head.closes:
                     self.answer(sent, answer)
                     return

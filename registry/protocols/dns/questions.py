@@ -28,7 +28,7 @@ MAX_REMEMBERED = 32_768
 
 _MAX_LABEL_BYTES = 63
 # A name with more is not remembered: each label takes memory, and there can be 127.
-_MAX_LABELS_REMEMBERED = 12
+MAX_LABELS_REMEMBERED = 12
 _TYPE_AND_CLASS_BYTES = 4
 # The four counts of a header.
 _PLAIN = b"\0\1\0\0\0\0\0\0"
@@ -75,7 +75,7 @@ def read(packet: bytes) -> Question | None:
     counts = packet[4:HEADER_BYTES]
     # No length of a label is the code of a capital letter.
     name = packet[HEADER_BYTES:at].lower()
-    parse = _remembered if labels <= _MAX_LABELS_REMEMBERED else _parse
+    parse = _remembered if labels <= MAX_LABELS_REMEMBERED else _parse
     if counts == _PLAIN and end == size:
         return parse(packet[2:HEADER_BYTES] + name + packet[at:])
     if counts != _WITH_EDNS or not packet.startswith(_EDNS_BEGINS, end):

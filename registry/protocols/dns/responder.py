@@ -2,15 +2,17 @@
 
 import struct
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 
 import dns.flags
 import dns.rcode
 
 from registry.protocols.dns import questions
+from registry.protocols.dns.listings import TYPES
 from registry.protocols.dns.questions import HEADER_BYTES, Question
 from registry.protocols.dns.records import SRV, RecordSet
 from registry.protocols.dns.zone import Found, Lack, Zone
+from registry.services.callers.lookups import DNS, Lookups
 
 MAX_TCP_BYTES = 65_535
 # A truncated SRV answer of this size always has the same instances. HAProxy keeps them
@@ -20,8 +22,9 @@ STEADY_BYTES = 4_096
 MAX_RECENT = 1_024
 MAX_RECENT_BYTES = 4_096
 
-# The packet, and the address at which it arrived -> the answer; None: none is sent.
-Respond = Callable[[bytes, bytes], bytes | None]
+# The packet, the address at which it arrived, and the client's address -> the answer;
+# None: none is sent.
+Respond = Callable[[bytes, bytes, str], bytes | None]
 
 _AUTHORITATIVE = int(dns.flags.AA)
 _TRUNCATED = int(dns.flags.TC)
@@ -41,7 +44,12 @@ class Responder:
     otherwise something that changes whenever the zone may have changed.
     """
 
-    def __init__(self, zone: Zone, soa: bytes, version: Callable[[], object]) -> None:
+    def __init__(
+        self, zone: Zone, soa: bytes, version: Callable[[], object], lookups: Lookups
+    ) -> None:
+        self._lookups = lookups
+        # The questions that were noted lately, with the client and the kind of answer.
+        self._noted: set[Hashable] = set()
         self._zone = zone
         self._soa = soa
         self._version = version
@@ -54,17 +62,16 @@ class Responder:
     def answers_by_rcode(self) -> dict[str, int]:
         return {name: self._by_rcode[dns.rcode.from_text(name)] for name in _RCODES}
 
-    def over_udp(self, packet: bytes, own_address: bytes) -> bytes | None:
-        """A ``Respond`` whose answers are as large as the client allows."""
-        return self._respond(packet, own_address, 0)
-
-    def over_tcp(self, packet: bytes, own_address: bytes) -> bytes | None:
-        """A ``Respond`` whose answers are as large as a message can be."""
-        return self._respond(packet, own_address, MAX_TCP_BYTES)
-
-    def _respond(
-        self, packet: bytes, own_address: bytes, max_bytes: int
+    def over_tcp(
+        self, packet: bytes, own_address: bytes, client: str = ""
     ) -> bytes | None:
+        """A ``Respond`` whose answers are as large as a message can be."""
+        return self.over_udp(packet, own_address, client, MAX_TCP_BYTES)
+
+    def over_udp(
+        self, packet: bytes, own_address: bytes, client: str = "", max_bytes: int = 0
+    ) -> bytes | None:
+        """A ``Respond`` whose answers fit ``max_bytes``, or else the client's limit."""
         question = questions.read(packet)
         if question is None:
             self.malformed += 1
@@ -81,6 +88,8 @@ class Responder:
                 return self._message(packet, question, _SERVFAIL)
             found = self._zone.find(labels, question.type, own_address)
             self._remember(question, own_address, found)
+        if (key := (question, client, type(found))) not in self._noted:
+            self._note(question, client, key)
         room = (max_bytes or question.udp_bytes) - question.end - len(question.edns)
         if isinstance(found, RecordSet):
             return self._with_records(packet, question, found, room, not max_bytes)
@@ -92,6 +101,15 @@ class Responder:
         return self._message(
             packet, question, rcode, _AUTHORITATIVE, self._soa, authority=1
         )
+
+    def _note(self, question: Question, client: str, key: Hashable) -> None:
+        if len(question.labels) > questions.MAX_LABELS_REMEMBERED:
+            return
+        self._lookups.remember(self._noted, key)
+        if question.type in TYPES:
+            labels = self._zone.relative(question.labels) or ()
+            for name in self._zone.services_in(labels):
+                self._lookups.note((name, DNS, "", ""), client.removeprefix("::ffff:"))
 
     def _remember(self, question: Question, own_address: bytes, found: Found) -> None:
         if isinstance(found, RecordSet) and found.size_bytes <= MAX_RECENT_BYTES:
@@ -119,7 +137,7 @@ class Responder:
             )
             records += more
         return self._message(
-            packet, question, _NOERROR, flags, records, answers, additional=additional
+            packet, question, _NOERROR, flags, records, answers, 0, additional
         )
 
     def _message(

@@ -56,7 +56,7 @@ class DnsServer(Listener):
         self._view = context.view
         # Rises with each restore, and each change of the replicas.
         self._epoch = 0
-        self.responder = Responder(zone, renderer.soa, version)
+        self.responder = Responder(zone, renderer.soa, version, context.lookups)
         self._udp: UdpServer | None = None
         self._tcp: TcpServer | None = None
 

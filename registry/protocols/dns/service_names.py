@@ -1,5 +1,7 @@
 """Finds services by a DNS name, which has no letter case and may consist of labels."""
 
+from collections.abc import Sequence
+
 from registry.catalog.views import Catalog
 from registry.pacer import Pacer
 from registry.protocols.catalog_scan import CatalogScan
@@ -19,6 +21,10 @@ class ServiceNames:
     def spellings(self, name: str) -> tuple[str, ...]:
         """Return the services that have this name in lower case."""
         return self._spellings.of(name)
+
+    def meant_by(self, name: str) -> Sequence[str]:
+        """Like ``spellings``, or else the vanished services of this name."""
+        return self._spellings.of(name) or tuple(self._catalog.outages.spelled(name))
 
     def restored(self) -> None:
         """Begin again with a new catalog."""

@@ -93,20 +93,26 @@ class TcpServer:
         with suppress(OSError):
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             address = packed_address(connection.getsockname()[0]) or b""
-            received = bytearray()
+            client, received = connection.getpeername()[0], bytearray()
             try:
-                while await self._answer_one(connection, received, address):
+                while await self._answer_one(connection, received, address, client):
                     self._open.move_to_end(connection)
             except TimeoutError:
                 self.cut_off += 1
 
     async def _answer_one(
-        self, connection: socket.socket, received: bytearray, address: bytes
+        self,
+        connection: socket.socket,
+        received: bytearray,
+        address: bytes,
+        client: str,
     ) -> bool:
         """Return False if the connection is over."""
         async with asyncio.timeout(self._idle_s):
             packet = await self._next_packet(connection, received)
-            answer = None if packet is None else await self._in_turn(packet, address)
+            if packet is None:
+                return False
+            answer = await self._in_turn(packet, address, client)
             if answer is None:
                 return False
             framed = len(answer).to_bytes(_LENGTH_BYTES) + answer
@@ -131,13 +137,15 @@ class TcpServer:
                 return None
             received += more
 
-    async def _in_turn(self, packet: bytes, address: bytes) -> bytes | None:
+    async def _in_turn(
+        self, packet: bytes, address: bytes, client: str
+    ) -> bytes | None:
         """Answer; all connections wait for the next turn once TURN_S are spent."""
         async with self._turn:
             if self._spent_s >= TURN_S:
                 self._spent_s = 0.0
                 await asyncio.sleep(0)
             began_s = perf_counter()
-            answer = self._respond(packet, address)
+            answer = self._respond(packet, address, client)
             self._spent_s += perf_counter() - began_s
             return answer

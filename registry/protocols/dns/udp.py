@@ -62,7 +62,7 @@ class UdpServer:
     def _answer_one(self) -> None:
         # One byte more, so that a packet that is too long shows.
         packet, client = self._socket.recvfrom(MAX_QUESTION_BYTES + 1)
-        answer = self._respond(packet, self._address)
+        answer = self._respond(packet, self._address, client[0])
         if answer is not None:
             self._socket.sendto(answer, client)
 
@@ -83,6 +83,6 @@ class UdpServer:
                 address = asked.removeprefix(_MAPPED)
                 interface = info[16:] if asked[:2] == _LINK_LOCAL else _ANY_INTERFACE
                 source.append((level, kind, asked + interface))
-        answer = self._respond(packet, address)
+        answer = self._respond(packet, address, client[0])
         if answer is not None:
             self._socket.sendmsg((answer,), source, 0, client)

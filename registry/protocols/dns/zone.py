@@ -12,10 +12,12 @@ A name that only has names below it exists, too (RFC 8020): resolvers ask for
 """
 
 import re
+from collections.abc import Sequence
 from enum import Enum
 from ipaddress import ip_address
 from typing import NamedTuple
 
+from registry.fields import NAME
 from registry.protocols.dns import listings
 from registry.protocols.dns.listings import Listings, Names
 from registry.protocols.dns.node_names import NodeNames, dns_name
@@ -37,6 +39,8 @@ NODES_LABEL = "node"
 
 _BRANCHES = (SERVICES_LABEL, NODES_LABEL, ADDRESSES_LABEL)
 _ANY_TAG = ("_tcp", "_udp")
+# Consul's own servers, and what systems try with each domain of their search path.
+_NO_TYPOS = ("consul", "localhost", "wpad")
 _HEX_ADDRESS = re.compile(r"[0-9a-f]{8}|[0-9a-f]{32}")
 
 
@@ -110,6 +114,28 @@ class Zone:
             case _:
                 return Lack.NO_DATA
         return listing.records or (Lack.UNKNOWN if listing.is_unknown else Lack.NO_DATA)
+
+    def services_in(self, labels: tuple[str, ...]) -> Sequence[str]:
+        """Return the services that a relative name asks for, even if they are gone.
+
+        An unknown name counts only if it is one label. Longer ones come from search
+        paths, such as ``example.com.service.consul``.
+        """
+        if labels[-1:] == (self._datacenter,):
+            labels = labels[:-1]
+        if is_service := labels[-1:] == (SERVICES_LABEL,):
+            labels = labels[:-1]
+        if len(labels) > 1 and labels[0][:1] == labels[-1][:1] == "_":
+            labels = (labels[0][1:], *labels[1:-1])
+        elif not is_service:
+            return ()
+        for cut in range(len(labels)):
+            if names := self._services.meant_by(".".join(labels[cut:])):
+                return names
+        if len(labels) != 1 or labels[0][:1] == "_" or labels[0] in _NO_TYPOS:
+            return ()
+        is_parent = self._services.dotted.is_parent(labels[0])
+        return labels if NAME.fullmatch(labels[0]) and not is_parent else ()
 
     def own_labels(self, host: str) -> tuple[str, ...] | None:
         """Return the relative name of a host that names a service, node or address.

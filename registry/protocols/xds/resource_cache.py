@@ -8,14 +8,16 @@ service. gRPC would otherwise wait 15 s for it, and Envoy would not finish its s
 """
 
 import asyncio
-from collections.abc import Hashable, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from hashlib import sha256
 from itertools import count
 
 from registry.cache import Cache
+from registry.catalog.callers import EVERYTHING
 from registry.http.access.grants import EVERY
 from registry.protocols.frontend import Context
+from registry.protocols.spellings import absent
 from registry.protocols.xds import clusters, routes
 from registry.protocols.xds.changes import Changes, OnChange
 from registry.protocols.xds.endpoints import Endpoints
@@ -91,6 +93,17 @@ class ResourceCache:
         if kind is Kind.LISTENER:
             return self._changes.service_at(name)
         return EVERY if (kind, name) == (Kind.ROUTE, ALL_ROUTES) else service_in(name)
+
+    def called(self, kind: Kind, names: Iterable[str]) -> Iterator[str]:
+        """Yield the services that the subscriber of these resources calls."""
+        for name in names:
+            service = self.service_of(kind, name)
+            if (kind, name) == (Kind.ROUTE, ALL_ROUTES):
+                yield EVERYTHING
+            elif kind is Kind.LISTENER and not self._catalog.counts(service)[0]:
+                yield from absent(self._catalog, service, lambda _: True)
+            elif is_cluster_name(service if kind is Kind.LISTENER else name):
+                yield service
 
     async def names(self, kind: Kind, client: Client) -> Sequence[str]:
         """Return what a wildcard means: the services with an instance or a policy."""

@@ -9,10 +9,12 @@ from functools import partial
 
 from aiohttp import web
 
+from registry.catalog.callers import EVERYTHING
 from registry.errors import NoLeader, NotFound, RegistryError
 from registry.http.access.grants import EVERY, Right
 from registry.http.access.rules import Rule
 from registry.http.answers import AGE_HEADER, pieces_response
+from registry.http.callers import note
 from registry.http.connections.request_queue import Priority
 from registry.http.guard import admit_again, judged_grant, permit
 from registry.http.mounts import Mount, Route
@@ -21,11 +23,13 @@ from registry.http.request import Request
 from registry.http.watchers import WAS_HELD
 from registry.protocols.frontend import Context
 from registry.protocols.xds import rest_requests
+from registry.protocols.xds.clusters import REST_TIMEOUT_MS
 from registry.protocols.xds.rejections import Rejections
 from registry.protocols.xds.resource_cache import ResourceCache
 from registry.protocols.xds.resources import Kind
 from registry.protocols.xds.rest_answers import Answers, Question, RestResponse, wake
 from registry.protocols.xds.rest_requests import DiscoveryRequest
+from registry.services.callers.lookups import READ, WATCH
 from registry.services.watch import LATE_WAIT_S
 
 SENT_UNTIL_REJECTED = 3
@@ -98,6 +102,7 @@ class RestDiscovery:
         asked = rest_requests.read(body, kind, host)
         question = self._question(request, kind, asked)
         await self._reach()
+        self._note(request, kind, asked)
         with self._answers.using(question) as answer:
             await answer.refresh()
             unwanted = asked.version
@@ -124,6 +129,23 @@ class RestDiscovery:
                 )
             self._repeats.sent(request, asked, answer)
             return pieces_response(answer.pieces, headers)
+
+    def _note(self, request: web.Request, kind: Kind, asked: DiscoveryRequest) -> None:
+        # An Envoy that got all clusters asks for the endpoints of each, also at other
+        # replicas. Only the time-out that we wrote into the clusters tells of that.
+        has_our_cluster = (
+            kind is Kind.ENDPOINTS
+            and asked.is_envoy
+            and request.headers.get(TIMEOUT_HEADER) == str(REST_TIMEOUT_MS)
+        )
+        services = {EVERYTHING}
+        if not (asked.is_wildcard or has_our_cluster):
+            services = set(self._cache.called(kind, asked.names))
+        way, name = (
+            WATCH if _held_s(request) else READ,
+            asked.node_cluster or asked.node_id,
+        )
+        note(self._context.lookups, request, way, lambda _: services, name)
 
     async def _let_clusters_go_first(
         self, request: web.Request, answer: RestResponse, until_s: float

@@ -24,6 +24,7 @@ class _Locality(msgspec.Struct):
 
 class _Node(msgspec.Struct):
     id: str | None = None
+    cluster: str | None = None
     locality: _Locality | None = None
     metadata: dict[str, Any] | None = None
     user_agent_name: str | None = None
@@ -61,6 +62,7 @@ class DiscoveryRequest:
     """What matters of a request."""
 
     node_id: str
+    node_cluster: str
     is_envoy: bool
     client: Client
     caller: Caller
@@ -98,6 +100,7 @@ def read(body: bytes, kind: Kind, host: str) -> DiscoveryRequest:
     status = snake.error_detail or camel.error_detail
     return DiscoveryRequest(
         node_id=node.id or "",
+        node_cluster=node.cluster or "",
         is_envoy=agent == "envoy",
         client=Client.of(agent),
         caller=_caller(node, kind, host),

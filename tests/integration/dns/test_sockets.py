@@ -57,7 +57,7 @@ async def connected(
             await writer.wait_closed()
 
 
-def echo(packet: bytes, _: bytes) -> bytes | None:
+def echo(packet: bytes, *_: object) -> bytes | None:
     return packet or None
 
 
@@ -127,7 +127,7 @@ async def test_a_question_that_trickles_meets_the_deadline(port: int) -> None:
 async def test_a_client_that_does_not_read_is_cut_off(port: int) -> None:
     answered = []
 
-    def large(packet: bytes, _: bytes) -> bytes:
+    def large(packet: bytes, *_: object) -> bytes:
         answered.append(packet)
         return bytes(60_000)
 
@@ -165,7 +165,7 @@ async def test_the_connection_that_is_idle_for_longest_makes_room(port: int) -> 
 async def test_a_flood_leaves_the_loop_its_turns(port: int, kind: int) -> None:
     answered: list[bytes] = []
 
-    def slow(packet: bytes, _: bytes) -> bytes:
+    def slow(packet: bytes, *_: object) -> bytes:
         time.sleep(max(udp.TURN_S, tcp.TURN_S) / 2)
         answered.append(packet)
         return packet

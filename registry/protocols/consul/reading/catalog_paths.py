@@ -28,6 +28,7 @@ from registry.http.watchers import HAS_WAITED
 from registry.protocols.consul import nodes
 from registry.protocols.consul.conventions import query_headers
 from registry.protocols.consul.reading import options, queries
+from registry.protocols.consul.reading.callers import Callers
 from registry.protocols.consul.reading.checks import CRITICAL, PASSING, WARNING
 from registry.protocols.consul.reading.documents import node_id
 from registry.protocols.consul.reading.entries import agent_entry
@@ -42,6 +43,7 @@ from registry.protocols.consul.writing.origin import client_of
 from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
 from registry.replication.readiness import SILENT_AFTER_S
+from registry.services.callers.lookups import READ, WATCH
 from registry.services.discovery import Consistency
 
 # A share of the wait, so that clients that came together do not return together.
@@ -83,6 +85,7 @@ class CatalogPaths:
         self._context = context
         self._catalog = context.catalog
         self._cache = cache
+        self._callers = Callers(context, cache.covered)
 
     def routes(self) -> list[Route]:
         """Return the paths of these handlers."""
@@ -102,6 +105,7 @@ class CatalogPaths:
         known = await self._confirmed(blocking.index)
         with self._cache.using(query) as live:
             answer = await self._cache.answer(live)
+            self._callers.note(request, WATCH if blocking.index else READ, live.query)
             if answer.index <= known <= answer.ceiling:
                 if HAS_WAITED not in request:
                     wait_s = blocking.wait_s * (1 + JITTER * self._context.random())

@@ -105,7 +105,7 @@ class QueryCache(Listener):
         self._clock = clock
         self._lane = pacer.lane("Consul queries")
         self._bounds = bounds or Bounds()
-        self._covered = CoveredServices(catalog)
+        self.covered = CoveredServices(catalog)
         self._scopes: dict[_Scope, dict[Query, LiveQuery]] = {}
         # The nodes that have a scope.
         self._nodes: set[str] = set()
@@ -181,7 +181,7 @@ class QueryCache(Listener):
         return watcher
 
     def instances_changed(self, keys: list[InstanceKey]) -> None:
-        self._covered.changed(key[0] for key in keys if key[0])
+        self.covered.changed(key[0] for key in keys if key[0])
         scopes, catalog = self._scopes, self._catalog
         if self._changed_at is not None and not catalog.separates:
             indexes = [catalog.service_index(key[0]) for key in keys]
@@ -233,7 +233,7 @@ class QueryCache(Listener):
 
     def restored(self) -> None:
         """Load all queries again that are in use, and drop the others."""
-        self._covered.forget()
+        self.covered.forget()
         self._changed_at, self._separates = None, self._catalog.separates
         for query in list(self._queries.unused()):
             self._queries.drop(query)
@@ -241,7 +241,7 @@ class QueryCache(Listener):
         for node in list(self._nodes):
             self._follow_node(node)
         for live in self._queries.values():
-            live.reload(self._covered.of(live.query))
+            live.reload(self.covered.of(live.query))
             self._schedule(live)
 
     def counters(self) -> dict[str, float]:
@@ -264,7 +264,7 @@ class QueryCache(Listener):
             await self._lane.pause()
 
     def _tell(self, live: LiveQuery, index: int, changes: list[Change]) -> None:
-        names = self._covered.of(live.query)
+        names = self.covered.of(live.query)
         if names != live.names:
             live.reload(names)
         elif names is None:
@@ -287,7 +287,7 @@ class QueryCache(Listener):
             )
         live = LiveQuery(
             query,
-            self._covered.of(query),
+            self.covered.of(query),
             self._catalog,
             self._clock,
             self._last_change,

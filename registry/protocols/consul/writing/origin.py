@@ -5,21 +5,17 @@ claim any address in these headers, but gains nothing: it only chooses among
 registrations that it may change anyway, or a host that it could send as ``Address``.
 """
 
-import ipaddress
-import re
 from functools import lru_cache
 from urllib.parse import urlsplit
 
-from registry.addresses import canonical_host, is_loopback, is_wildcard, split_host_port
-from registry.catalog.limits import MAX_HOST_LENGTH
+from registry.addresses import canonical_host, is_loopback, is_wildcard
 from registry.config.settings import Address, Config
+from registry.http.access.forwarded import named_address
 from registry.http.guard import is_forwarded
 from registry.http.reading.hosts import is_host
 from registry.http.request import Request
 from registry.protocols.consul.annotations import SOCKET, machine_at
 from registry.protocols.consul.writing.ids import Client
-
-_FOR = re.compile(r'\bfor="?([^",;]+)', re.IGNORECASE)
 
 
 def client_of(request: Request, config: Config) -> Client:
@@ -44,18 +40,8 @@ def origin_of(request: Request, config: Config) -> str:
 
 def _address_of(request: Request) -> str:
     """Return the address of the client: the first that a proxy names, or its own."""
-    if not is_forwarded(request):
-        return _peer_of(request) or SOCKET
-    headers = request.headers
-    forwarded = _FOR.search(headers.get("Forwarded", ""))
-    for named in (
-        headers.get("X-Forwarded-For", "").partition(",")[0],
-        headers.get("X-Real-IP", ""),
-        forwarded[1] if forwarded else "",
-    ):
-        if named and (address := _address(named.strip())):
-            return address
-    return _peer_of(request) or SOCKET
+    named = named_address(request.headers) if is_forwarded(request) else ""
+    return named or _peer_of(request) or SOCKET
 
 
 def default_host(request: Request, config: Config) -> str:
@@ -93,17 +79,3 @@ def _is_for_others(host: str) -> bool:
 def _peer_of(request: Request) -> str:
     """Return the address of the connection; empty for a Unix socket."""
     return canonical_host(request.remote or "")
-
-
-def _address(text: str) -> str:
-    """Return an IP address that may have a port; empty if it is something else."""
-    if len(text) > MAX_HOST_LENGTH or "%" in text:
-        return ""
-    without_port, _ = split_host_port(text) or (text, 0)
-    for host in (text, without_port):
-        try:
-            ipaddress.ip_address(host.strip("[]"))
-        except ValueError:
-            continue
-        return canonical_host(host)
-    return ""

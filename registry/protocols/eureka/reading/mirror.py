@@ -10,6 +10,7 @@ from collections import OrderedDict, deque
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
+from itertools import islice
 from math import inf
 
 from msgspec.structs import replace
@@ -133,6 +134,11 @@ class Mirror(Listener):
     def find(self, term: Term) -> list[Mirrored]:
         """Return the entries with an application, an id or a VIP address."""
         return list(self._found.get(term, {}).values())
+
+    def services(self, term: Term) -> set[str]:
+        """Return the services of the first entries that ``find`` would return."""
+        first = islice(self._found.get(term, {}).values(), 20)
+        return {entry.names.service for entry in first}
 
     def state(self) -> State:
         """Copy the whole mirror, which takes a millisecond for 50,000 entries."""

@@ -2,15 +2,17 @@
 
 import asyncio
 import re
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import replace
 from functools import partial
 
+from registry.catalog.callers import EVERYTHING
 from registry.catalog.records import instance_key
 from registry.errors import NotFound, Overloaded
 from registry.http.access.grants import EVERY, Right
 from registry.http.access.rules import KNOWN
 from registry.http.answers import Headers, Reply, Source, body_of
+from registry.http.callers import note
 from registry.http.connections.request_queue import Priority
 from registry.http.guard import judged_grant, may
 from registry.http.mounts import Route
@@ -21,6 +23,8 @@ from registry.protocols.eureka.reading.answers import Answers, Query
 from registry.protocols.eureka.reading.documents import JSON, XML, Format
 from registry.protocols.eureka.reading.mirror import By, Mirror, term_of
 from registry.protocols.frontend import Context
+from registry.protocols.spellings import absent
+from registry.services.callers.lookups import READ
 from registry.texts.visible import visible
 
 ANSWER_WITHIN_S = 30.0
@@ -97,12 +101,14 @@ class Reads:
             raise Overloaded(detail) from None
 
     async def _all(self, request: Request) -> Reply:
+        note(self._context.lookups, request, READ, EVERYTHING)
         return await self._list(_query(request))
 
     async def _delta(self, request: Request) -> Reply:
         # Java's clients poll one server until it fails, wherever their heartbeats go.
         # A client that asks for a delta has a list, and keeps it if all servers fail.
         refuse_if_cut_off(self._context.discovery, DELTAS_WITHOUT_LEADER_S)
+        note(self._context.lookups, request, READ, EVERYTHING)
         query = _query(request)
         # Only eureka-js-client asks like this. Its delta is right for others, too.
         is_js = query.form is JSON and "User-Agent" not in request.headers
@@ -110,10 +116,19 @@ class Reads:
         return await self._list(replace(query, select=select, is_delta=True))
 
     async def _some(self, by: By, part: str, request: Request) -> Reply:
-        term = term_of(by, request.match_info[part])
-        return await self._list(
-            replace(_query(request), term=term), request.match_info[part]
-        )
+        name, grant = request.match_info[part], judged_grant(request)
+        term = term_of(by, name)
+
+        def may_see(service: str) -> bool:
+            return grant is None or grant.allows(Right.DISCOVER, service)
+
+        def services(_caller: object) -> Iterable[str]:
+            present = [*filter(may_see, self._mirror.services(term))]
+            return present or absent(self._context.catalog, name.lower(), may_see)
+
+        await self._mirror.settle()
+        note(self._context.lookups, request, READ, services)
+        return await self._list(replace(_query(request), term=term), name)
 
     async def _list(self, query: Query, name: str = "") -> Reply:
         answer = await self._answers.get(query)

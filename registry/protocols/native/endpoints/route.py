@@ -25,6 +25,7 @@ from registry.http.answers import (
     age_headers,
     json_response,
 )
+from registry.http.callers import note
 from registry.http.guard import permit
 from registry.http.problems import problem_document, problem_response
 from registry.http.request import Request
@@ -38,6 +39,7 @@ from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options, parameters, route_options
 from registry.routing.picks.pools import ROUND_ROBIN
 from registry.routing.picks.request import Picked, PickRequest, Verdict
+from registry.services.callers.lookups import PICK
 from registry.services.discovery import EVERY, PLAIN, Consistency
 
 PICK_HEADER = "X-Registry-Pick"
@@ -72,7 +74,7 @@ class RouteApi(Endpoints):
     @handles("GET /route/{service_name}")
     async def route(self, request: Request) -> Answer:
         name = parameters.NAME.read(request)
-        query = request.rel_url.query
+        query = request.query
         wanted = route_options.by_query(name, query)
         consistency = _consistency(request)
         provenance = await self._context.reach(consistency)
@@ -80,7 +82,7 @@ class RouteApi(Endpoints):
             wanted = replace(wanted, is_fresh=True)
         age = age_headers(provenance)
         try:
-            picked = self._context.picker.pick(wanted)
+            picked = self._pick(request, wanted)
         except RegistryError as error:
             return problem_response(error, age)
         headers, source = _headers(picked.index) | age, None
@@ -89,7 +91,7 @@ class RouteApi(Endpoints):
         if query:
             known = self._context.discovery.candidates(name, EVERY).instances
             options.doubt_filters(query, known, partial(warn, request))
-        else:
+        elif not picked.failover_from:
             source = Source(
                 (self, name), lambda: None, partial(self._pick_plainly, name)
             )
@@ -107,9 +109,21 @@ class RouteApi(Endpoints):
         is_fresh = consistency is not PLAIN
         # A hundred picks of large services take long.
         paced = self._context.pacer.lane("picks").paced(picks)
-        answers = [self._answer(pick, is_fresh=is_fresh) async for pick in paced]
+        answers = [
+            self._answer(request, pick, is_fresh=is_fresh) async for pick in paced
+        ]
         headers = NO_STORE | age_headers(provenance)
         return json_response(orjson.dumps({"picks": answers}), headers)
+
+    def _pick(self, request: Request, wanted: PickRequest) -> Picked:
+        """After a failover, the caller is noted for the service that it gets."""
+        name = wanted.name
+        try:
+            picked = self._context.picker.pick(wanted)
+            name = picked.service
+        finally:
+            note(self._context.lookups, request, PICK, name)
+        return picked
 
     def _pick_plainly(self, name: str) -> Reply | None:
         """Return the next instance in turn; None if the picker must decide more."""
@@ -136,14 +150,14 @@ class RouteApi(Endpoints):
         return rota.replies[turn]
 
     def _answer(
-        self, wanted: PickRequest | RegistryError, *, is_fresh: bool
+        self, request: Request, wanted: PickRequest | RegistryError, *, is_fresh: bool
     ) -> dict[str, object]:
         if isinstance(wanted, RegistryError):
             return {"problem": problem_document(wanted)}
         if is_fresh:
             wanted = replace(wanted, is_fresh=True)
         try:
-            return self._document(self._context.picker.pick(wanted))
+            return self._document(self._pick(request, wanted))
         except RegistryError as error:
             return {"service": wanted.name, "problem": problem_document(error)}
 

@@ -21,6 +21,7 @@ from registry.http.answers import (
     json_response,
     read_headers,
 )
+from registry.http.callers import note
 from registry.http.guard import (
     judged_grant,
     judged_service,
@@ -44,6 +45,7 @@ from registry.protocols.native.messages.render import written
 from registry.protocols.registrations import registration
 from registry.protocols.registrations.registration import Terms
 from registry.protocols.writes import Rights
+from registry.services.callers.lookups import READ, WATCH
 from registry.services.discovery import EVERY as EVERY_INSTANCE
 from registry.services.discovery import HEALTHY, PLAIN, InstanceFilter
 
@@ -91,6 +93,7 @@ class ServicesApi(Endpoints):
             service_id,
             deadline_s=self._context.deadline_s(),
             name=judged_service(request),
+            crashed=options.CRASHED.read(request.query) or "",
         )
         ended = self._context.catalog.last_holder(service_id)
         if ended is not None and (copy := ended.copy) is not None:
@@ -121,21 +124,24 @@ class ServicesApi(Endpoints):
 
     @handles("GET /services/{service_name}")
     async def service(self, request: Request) -> Answer:
-        name = parameters.NAME.read(request)
-        wanted, consistency = options.service_options(request.rel_url)
-        blocking = options.blocking_options(request.rel_url)
+        name, url = parameters.NAME.read(request), request.rel_url
+        wanted, consistency = options.service_options(url)
+        blocking = options.blocking_options(url)
         if blocking and (held := await self._held(request, name, blocking)):
+            note(self._context.lookups, request, WATCH, name)
             return held
         deadline_s = self._context.deadline_s()
         provenance = await self._context.discovery.reach(
             consistency, deadline_s=deadline_s
         )
+        way = WATCH if blocking and blocking.index else READ
+        note(self._context.lookups, request, way, name)
         index = self._context.discovery.service_index(name)
         headers = self._headers(wanted, index, blocking)
         headers |= age_headers(provenance)
-        if request.rel_url.raw_query_string:
+        if url.raw_query_string:
             known = self._context.discovery.candidates(name, EVERY_INSTANCE).instances
-            options.doubt_filters(request.rel_url.query, known, partial(warn, request))
+            options.doubt_filters(url.query, known, partial(warn, request))
         source = self._source(name, wanted, blocking) if consistency is PLAIN else None
         condition = request.headers.get("If-None-Match")
         if is_unchanged(condition, headers.get("ETag")):

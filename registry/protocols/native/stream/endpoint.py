@@ -11,11 +11,13 @@ from random import uniform
 from aiohttp import web
 from aiohttp.http import HttpVersion11
 
+from registry.catalog.callers import EVERYTHING
 from registry.errors import RegistryError
 from registry.http.access.gate import Gate, demand
 from registry.http.access.grants import Right
 from registry.http.access.token_file import Tokens
 from registry.http.answers import NODE_HEADER
+from registry.http.callers import note
 from registry.http.guard import grant_of, judged_grant
 from registry.http.problems import unexpected
 from registry.http.warnings import header_of, warnings_of
@@ -26,6 +28,7 @@ from registry.protocols.native.rules import watched
 from registry.protocols.native.stream.catch_up import Feed
 from registry.protocols.native.stream.client_stream import FAILED, LOST, Stream
 from registry.protocols.native.stream.event_text import Block, end_event, retry
+from registry.services.callers.lookups import WATCH
 
 LIFETIME_S = 600.0
 # The lifetime varies by this share, so that clients do not all reconnect together.
@@ -123,6 +126,8 @@ class EventsApi(Endpoints):
         wire = HttpWire(request, self._context.gate)
         wire.stream = stream = Stream(wire, names, at)
         with self._context.watchers.admitted(request, wire):
+            services = (EVERYTHING,) if names is None else names
+            note(self._context.lookups, request, WATCH, lambda _: services)
             headers = self._headers() | header_of(warnings_of(request))
             response = web.StreamResponse(headers=headers)
             response.force_close()

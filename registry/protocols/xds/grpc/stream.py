@@ -2,9 +2,10 @@
 
 import asyncio
 from collections import Counter
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
+from itertools import islice
 from math import ceil
 from typing import Any, Protocol
 
@@ -15,6 +16,7 @@ from envoy.service.discovery.v3.discovery_pb2 import (
 )
 from google.protobuf.message import DecodeError
 
+from registry.catalog.callers import EVERYTHING
 from registry.errors import (
     BadRequest,
     BodyTimeout,
@@ -25,7 +27,7 @@ from registry.errors import (
     TooManyWatchers,
 )
 from registry.http.access.audit import Audit
-from registry.http.access.gate import Gate
+from registry.http.access.gate import LOCAL, Gate
 from registry.http.access.grants import EVERY, Grant, Right
 from registry.http.request import Caller
 from registry.protocols.frontend import Context
@@ -40,10 +42,13 @@ from registry.protocols.xds.resource_cache import ResourceCache
 from registry.protocols.xds.resources import ANY_CALLER, Client, Kind, Resource
 from registry.protocols.xds.subsets import is_cluster_name
 from registry.replication.readiness import answer_age_ms
+from registry.services.callers.lookups import WATCH, Seen, said_name
 
 _KINDS = {kind.value: kind for kind in Kind}
 _MAX_UNKNOWN_TYPES = 32
 _SHOWN_CHARS = 200
+# A request notes so many look-ups. The reporter finds the others within seconds.
+_NOTED_AT_ONCE = 100
 CUT_OFF = "this replica has lost its leader; ask another one"
 
 log = structlog.get_logger()
@@ -150,6 +155,10 @@ class Access:
             return True
         return self._gate.tokens is not self._tokens
 
+    @property
+    def token_name(self) -> str:
+        return "" if self._grant is None or self._grant is LOCAL else self._grant.name
+
     def admit(self) -> bool:
         """Return True if the rights have changed. Raises like ``Gate.admit``."""
         self._tokens, former = self._gate.tokens, self._grant
@@ -208,6 +217,7 @@ class Stream:
         self._client = Client.ENVOY
         self._caller = ANY_CALLER
         self._node_id = ""
+        self._said: str | None = None
         # When the unanswered responses were sent, and their versions.
         self._sent_s: dict[Kind, float] = {}
         self._versions: dict[Kind, str] = {}
@@ -234,6 +244,28 @@ class Stream:
         for subscription in self._conversation.subscriptions.values():
             subscription.touch_all()
         self._wake.set()
+
+    def lookups(self) -> Iterator[Seen]:
+        """Yield what the client watches. The consumer may pause in between."""
+        access, said = self._access, self._said
+        if access is None or said is None:
+            return
+        for name in self._called():
+            if name == EVERYTHING or access.allows(name):
+                yield (name, WATCH, said, access.token_name), self._call.caller.address
+
+    def _called(self) -> Iterator[str]:
+        subscriptions = dict(self._conversation.subscriptions)
+        clusters = subscriptions.get(Kind.CLUSTER)
+        if clusters is None and self._conversation.is_returning:
+            return  # Its wildcard may still come.
+        if clusters is not None and clusters.is_wildcard:
+            yield EVERYTHING
+            subscriptions.pop(
+                Kind.ENDPOINTS, None
+            )  # It asks for those of each cluster.
+        for kind, subscription in subscriptions.items():
+            yield from self._shared.cache.called(kind, list(subscription.names))
 
     def check(self, now_s: float) -> None:
         """End the waits that are over. Raise a RegistryError if the stream must end."""
@@ -317,6 +349,9 @@ class Stream:
             self._kept = set(filter(subscription.wants, self._kept))
         others = self._services[kind].items()
         self._services[kind] = {n: its for n, its in others if subscription.wants(n)}
+        if is_first:
+            for seen in islice(self.lookups(), _NOTED_AT_ONCE):
+                self._shared.context.lookups.note(*seen)
 
     def _resume(self, kind: Kind, names: Collection[str]) -> None:
         if kind is Kind.ENDPOINTS:
@@ -360,6 +395,7 @@ class Stream:
         self._client = Client.of(node.user_agent_name)
         self._caller = resources.Caller(zone=node.locality.zone[:_SHOWN_CHARS])
         self._node_id = node.id[:_SHOWN_CHARS]
+        self._said = said_name(node.cluster or node.id)
 
     def _kind_of(self, type_url: str) -> Kind | None:
         only, seen = self._call.kind, self._shared.unknown_types

@@ -1,7 +1,7 @@
 """All open streams: admits them, tells them of changes, and ends them."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 from registry.errors import (
     BodyTimeout,
@@ -11,6 +11,7 @@ from registry.errors import (
     TooManyWatchers,
 )
 from registry.protocols.xds.grpc.stream import Call, Shared, Stream, Wire
+from registry.services.callers.lookups import Seen
 
 # The pause between two rounds through all streams. Changes meanwhile go out together.
 PAUSE_S = 0.02
@@ -28,6 +29,11 @@ class Streams:
         self._has_changes = asyncio.Event()
         self._is_stopping = False
         self.cut_off = 0
+        shared.context.lookups.add_watches(self._lookups)
+
+    def _lookups(self) -> Iterator[Seen]:
+        for stream in list(self._open):
+            yield from stream.lookups()
 
     def __len__(self) -> int:
         return len(self._open)

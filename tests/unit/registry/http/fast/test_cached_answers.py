@@ -44,7 +44,7 @@ class Reader:
 
     def ask(self, target="/a"):
         self.now_s += 1
-        return self.cached.answer(Parser(()).parse(get(target)), "", self.now_s)
+        return self.cached.answer(Parser(()).parse(get(target)), "", "", self.now_s)
 
 
 async def test_one_rendering_answers_all_reads_of_a_version_and_second():

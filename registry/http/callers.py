@@ -1,0 +1,83 @@
+"""Finds out which caller sends a request, and notes the services that it asks for."""
+
+import re
+from collections.abc import Mapping
+
+from registry.addresses import is_loopback
+from registry.http.access.forwarded import named_address
+from registry.http.access.gate import LOCAL
+from registry.http.guard import is_forwarded, judged_grant
+from registry.http.problems import PAGE_HEADER
+from registry.http.request import ASKED, PlainRequest, Request, Services, seen_in
+from registry.services.callers.lookups import Lookups, said_name
+
+CALLER_HEADER = "X-Registry-Caller"
+# The headers that ``said_in`` reads.
+NAMING = (CALLER_HEADER, PAGE_HEADER, "User-Agent")
+# The user agents of programs that look at services, but do not depend on them.
+_OBSERVER = re.compile(
+    r"registry-(?:cli|import|sync)\b|service-registry-health-check|prometheus|vmagent"
+    r"|vm_promscrape|grafana|alloy/|otelcol|telegraf|datadog|zabbix|check_http"
+    r"|blackbox.exporter|uptime-kuma|kube-probe|consul health check",
+    re.IGNORECASE,
+).match
+
+
+def said_in(headers: Mapping[str, str]) -> str | None:
+    """Return the name that a client gives itself, or ""; None if it is no caller."""
+    if said := headers.get(CALLER_HEADER):
+        return said_name(said)
+    is_observer = PAGE_HEADER in headers or _OBSERVER(headers.get("User-Agent", ""))
+    return None if is_observer else ""
+
+
+def origin_in(headers: Mapping[str, str]) -> str | None:
+    """Return the address of a client behind a proxy; None: it has the proxy's address.
+
+    It is empty if the proxy names none. With the proxy's address, the client would get
+    the name of a service on the proxy's machine.
+    """
+    named = named_address(headers)
+    return None if named and is_loopback(named) else named
+
+
+def identity_of(request: Request) -> tuple[str, str] | None:
+    """Return the name that a caller gives itself, and its token's; None: no caller."""
+    said, grant = said_in(request.headers), judged_grant(request)
+    if said is None:
+        return None
+    return said, "" if grant is None or grant is LOCAL else grant.name
+
+
+def address_of(request: Request) -> str:
+    """Return the caller's own address; empty if it is not known."""
+    origin = origin_in(request.headers) if is_forwarded(request) else None
+    return request.remote or "" if origin is None else origin
+
+
+def note(
+    lookups: Lookups, request: Request, way: str, services: Services, name: str = ""
+) -> None:
+    """Note a permitted request. ``CachedAnswers`` and ``Watchers`` repeat the note.
+
+    ``name`` is what the caller calls itself in the body.
+    """
+    if type(request) is PlainRequest:  # Its headers were read when they were parsed.
+        head = request.sent.head
+        said = head.said
+        address = request.protocol.remote if head.origin is None else head.origin
+    else:
+        said, address = said_in(request.headers), address_of(request)
+    if name and said == "":
+        said = said_name(name)
+    if said is None:
+        return
+    grant = judged_grant(request)
+    token = "" if grant is None or grant is LOCAL else grant.name
+    asked = (services, way, said, token)
+    request[ASKED] = asked, address
+    if type(services) is str:
+        lookups.note(asked, address)  # type: ignore[arg-type]
+    else:
+        for seen in seen_in(asked, address):
+            lookups.note(*seen)

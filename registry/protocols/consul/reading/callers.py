@@ -1,0 +1,64 @@
+"""Notes the callers among Consul's clients.
+
+Traefik, Fabio and some templates list all services, and then read each of them. They
+are noted as fetching everything: otherwise they would miss each job that starts or
+ends. The list alone does not reveal them, as each Spring application watches it, too.
+But they are written in Go.
+"""
+
+from collections.abc import Iterable
+from functools import partial
+from math import inf
+
+from registry.cache import Cache
+from registry.catalog.callers import EVERYTHING
+from registry.http.callers import note
+from registry.http.request import Request
+from registry.protocols.consul.reading import queries
+from registry.protocols.consul.reading.queries import Query
+from registry.protocols.consul.reading.query_cache import UNUSED_S, CoveredServices
+from registry.protocols.frontend import Context
+from registry.protocols.spellings import absent
+
+MAX_FOLLOWERS = 10_000
+_GO_AGENTS = ("Go-http-client", "consul-template", "Consul Template")
+# Consul lists its own servers under this name. Tools ask for it to test a connection.
+_SERVERS = "consul"
+
+_Caller = tuple[str, str, str]
+
+
+class Callers:
+    def __init__(self, context: Context, covered: CoveredServices) -> None:
+        self._context = context
+        self._covered = covered
+        # Until when each client counts as one that follows all services.
+        self._followers: Cache[_Caller, float] = Cache(MAX_FOLLOWERS)
+
+    def note(self, request: Request, way: str, query: Query) -> None:
+        """Note a read. Those of nodes, and of a service's checks, lead to no call."""
+        lookups, listing = self._context.lookups, query.listing
+        is_go = request.headers.get("User-Agent", "").startswith(_GO_AGENTS)
+        if query.service and listing is not queries.CHECKS:
+            note(lookups, request, way, partial(self._named, query, is_go))
+        elif (
+            is_go
+            and not query.node
+            and listing in (queries.SERVICES, queries.ALL_CHECKS)
+        ):
+            note(lookups, request, way, self._follow)
+
+    def _follow(self, caller: _Caller) -> Iterable[str]:
+        self._followers.put(caller, self._context.clock.now_s() + UNUSED_S, 1)
+        return (EVERYTHING,)
+
+    def _named(self, query: Query, is_go: bool, caller: _Caller) -> Iterable[str]:
+        if is_go and self._context.clock.now_s() < self._followers.get(caller, -inf):
+            return (EVERYTHING,)
+        catalog, name = self._context.catalog, query.service
+        if catalog.counts(name)[0]:
+            return (name,)
+        present = [n for n in self._covered.of(query) or () if n != name]
+        if present or name == _SERVERS:
+            return present
+        return absent(catalog, name, query.may_see)
