@@ -2,13 +2,14 @@
 
 from msgspec.structs import replace
 
+from registry.addresses import host_port
 from registry.catalog.callers import Pulse
 from registry.catalog.commands import Dismiss, NoteCallers
 from registry.catalog.outages import Outage, ServiceState, idle_since
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.records import POSITION_BITS
 from registry.catalog.state import State
-from registry.model import ServiceName, Transition
+from registry.model import ServiceName
 
 
 def note_callers(state: State, position: int, command: NoteCallers) -> Outcome:
@@ -27,11 +28,7 @@ def note_callers(state: State, position: int, command: NoteCallers) -> Outcome:
     for name, index in command.missed:
         if (outage := missed_outage(state, name, index)) is not None:
             down = replace(
-                outage,
-                state=ServiceState.DOWN,
-                renewed_at=position,
-                renewed_ms=command.at_ms,
-                was_missed=True,
+                outage, state=ServiceState.DOWN, renewed_at=position, was_missed=True
             )
             state.outages.put(name, down)
     return Outcome(Code.OK)
@@ -62,9 +59,10 @@ def outage_of(state: State, name: ServiceName) -> Outage | None:
         return outage
     if service is not None:
         one = next(iter(service.shown.values()))
-        r, at_ms = one.registration, one.since_ms
-        where = (r.service_id, r.host, r.port)
-        return idle_since(Transition(r.generation, at_ms, *where, "", "", one.cause))
+        address = host_port(one.registration.host, one.registration.port)
+        # Before its last change, the service may have listed an instance.
+        position = service.index << POSITION_BITS
+        return Outage(ServiceState.IDLE, position, one.since_ms, one.cause, address)
     ends = (line for line in reversed(state.history.of(name)) if not line.after)
     return next(map(idle_since, ends), None)
 

@@ -5,7 +5,8 @@ and again. So a replica marks such a dependency as *steady*, and from then on wr
 *pulse* for all of them: "I have seen each of my steady dependencies since this time".
 When a caller stops, the replica writes its last time, without the mark.
 
-1. The time that readers get is never later than a replica has seen the caller.
+1. The time that readers get is never later than a reporter has taken a look-up of the
+   caller, by the wall clock of its replica.
 2. ``steady`` and ``pulses`` have the same replicas.
 3. ``entries`` is in the order of ``position``.
 """
@@ -77,7 +78,8 @@ class Callers:
             ways = tuple(sorted({*former.ways, *new.ways}))
             seen_ms = max(new.seen_ms, self.seen_ms(former))
             new = replace(new, ways=ways, seen_ms=seen_ms)
-        if self.has_room(new.key, is_unknown=new.is_unknown):
+        # Without ways, a replica only removes its mark from before a restart.
+        if new.ways and self.has_room(new.key, is_unknown=new.is_unknown):
             self.put(replace(new, position=position))
 
     def put(self, dependency: Dependency) -> None:

@@ -20,7 +20,7 @@ import msgspec
 from msgspec.structs import replace
 
 from registry.addresses import host_port
-from registry.catalog.cause_texts import is_loss
+from registry.catalog.cause_texts import CRASHED, is_loss
 from registry.catalog.records import Service
 from registry.model import ServiceName, Status, Transition
 
@@ -51,15 +51,15 @@ class Outage(
 
     state: ServiceState
     # The position at which it began. Commands about another outage have no effect.
+    # 0: the dismissal of an unknown name, which ends with its first registration.
     position: int
     since_ms: int
     # What happened to the instance at ``address``.
     cause: str
     address: str
     reason: Reason = Reason.MISSED
-    # The position and wall time of the last miss, or else of the failure.
+    # The position of the last miss, or else of the failure.
     renewed_at: int = 0
-    renewed_ms: int = 0
     was_missed: bool = False
 
 
@@ -149,7 +149,7 @@ def _after(line: Transition, former: Outage | None, service: Service) -> Outage 
         reason = Reason.ENDED
     elif line.after == Status.UNHEALTHY != line.before:
         reason = Reason.FAILING
-    if former is None:
+    if former is None or not former.position:
         ill = (i for i in service.shown.values() if i.status is Status.UNHEALTHY)
         if reason is None and (other := next(ill, None)):
             reason, r = Reason.FAILING, other.registration
@@ -164,6 +164,8 @@ def _after(line: Transition, former: Outage | None, service: Service) -> Outage 
         new = replace(former, cause=new.cause, address=new.address)
     elif service.shown:
         return None
+    elif line.cause.startswith(CRASHED):
+        new = replace(former, cause=new.cause, address=new.address)
     elif reason is Reason.ENDED or former.was_missed:
         # The first cause says more than "unhealthy for too long".
         new, reason = former, reason or Reason.MISSED
@@ -172,9 +174,5 @@ def _after(line: Transition, former: Outage | None, service: Service) -> Outage 
     if reason is None:
         return new
     return replace(
-        new,
-        state=ServiceState.DOWN,
-        reason=reason,
-        renewed_at=line.position,
-        renewed_ms=line.at_ms,
+        new, state=ServiceState.DOWN, reason=reason, renewed_at=line.position
     )

@@ -32,6 +32,10 @@ LIMITS = Limits(
     bodies=3,
     history=30,
     history_of_service=12,
+    outages=2,
+    dependencies=6,
+    callers=2,
+    unknown_dependencies=1,
 )
 NAMES = ("web", "web-admin", "db")
 IDS = tuple(f"id-{number}" for number in range(14))
@@ -72,7 +76,9 @@ class RandomCommands:
             self._respell: 0.7,
             self._separate: 1.5,
             self._ask: 0.5,
-            self._tidy: 0.3,
+            self._tidy: 0.6,
+            self._note_callers: 3,
+            self._dismiss: 0.5,
         }
 
     def draw(self, schema: int) -> AnyCommand:
@@ -159,7 +165,8 @@ class RandomCommands:
         )
 
     def _deregister(self) -> AnyCommand:
-        return commands.Deregister(service_id=self._id(), at_ms=0)
+        crashed = self._pick(("", "", "exit code 3"))
+        return commands.Deregister(service_id=self._id(), crashed=crashed, at_ms=0)
 
     def _renew(self) -> AnyCommand:
         ids = tuple(self._id() for _ in range(self._pick((1, 2, 4))))
@@ -254,8 +261,33 @@ class RandomCommands:
         verdict = commands.Verdict(service_id, 1, False, "503", check_id)
         return commands.Opinion(items=(verdict,), replica="b", suspect=1, at_ms=0)
 
+    def _note_callers(self) -> AnyCommand:
+        state, pick, replica = self._machine.state, self._pick, self._pick("ab")
+        pulse = state.callers.pulses.get(replica)
+        keys = [(pick((*NAMES, "wbe")), "itself", pick("xyz")) for _ in range(3)]
+        ways, steady_at = pick(((), ("read",), ("dns", "watch"))), pick(("", replica))
+        return commands.NoteCallers(
+            replica=replica,
+            expected=pulse.position if pulse and self._chance(0.9) else 0,
+            steady_ms=pick((0, self._at_ms)),
+            dependencies=tuple(
+                commands.Dependency(k, "", ways, self._at_ms, steady_at, k[0] == "wbe")
+                for k in keys[1:]
+            ),
+            dropped=(keys[0],),
+            missed=((keys[1][0], state.index - pick((0, 5))),),
+            at_ms=0,
+        )
+
+    def _dismiss(self) -> AnyCommand:
+        name = self._pick((*NAMES, "wbe"))
+        outage = self._machine.state.outages.get(name)
+        expected = outage.position if outage and self._chance(0.9) else 0
+        return commands.Dismiss(name=name, expected=expected, at_ms=0)
+
     def _tidy(self) -> AnyCommand:
         if self._chance(0.5):
-            return commands.Forget(before=self._machine.state.index << 7, at_ms=0)
+            before = self._machine.state.index * self._pick((128, 250))
+            return commands.Forget(before=before, at_ms=0)
         policy = self._pick((None, Policy()))
         return commands.SetPolicy(name=self._pick(NAMES), policy=policy, at_ms=0)

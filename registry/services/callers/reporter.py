@@ -6,13 +6,14 @@
 
 The reporter compares what it has seen with the catalog, and remembers nothing of what
 it has written. So a command that is lost, or a restart, needs no special case.
+Wall clocks may be wrong, so only indexes and monotonic time decide what a miss is.
 """
 
 import asyncio
+from collections import deque
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
-from itertools import islice
 from math import inf
 
 from registry.catalog.callers import EVERYTHING, OTHERS
@@ -35,17 +36,18 @@ ROUND_S = 10.0
 PAUSE_PER_LOOKUP_S = 0.000_5
 WATCHES_EACH_S = 5.0
 # Tools that follow all services need some time to end the watch of a finished job.
-WATCH_GRACE_MS = 10_000
+WATCH_GRACE_S = 10.0
 # A pulse covers a round and is a round old. Beyond that its replica has stopped.
 PULSE_LAG_MS = 23_000
 # How often the log hears that callers still miss a service.
-MISS_EACH_MS = 600_000
+MISS_EACH_S = 600.0
 # At a limit, a caller that has been silent for this time makes room for a new one.
 IDLE_MS = 600_000
-# In one command.
+# In one command. A replica writes at most one command for each second.
 MAX_BYTES = 48 * 1024
 MAX_MISSED = 100
-MAX_LOOKED_AT = 1_000
+# How many idle callers each round selects while the catalog is full.
+MAX_IDLE = 2_000
 
 
 @dataclass(slots=True)
@@ -76,9 +78,15 @@ class CallerReporter:
         self._due: dict[DependencyKey, None] = {}
         # The index of the last look-up that got nothing.
         self._missed: dict[ServiceName, int] = {}
+        self._idle: list[DependencyKey] = []
         self._taken_ms = self._clock.wall_ms()
-        self._round_s = self._clock.now_s()
-        self._watches_s = -inf
+        self._taken_s = self._round_s = self._clock.now_s()
+        self._watches_s = self._renewal_s = -inf
+        # The indexes at the last looks at the watches. The first is a grace period old.
+        looks = 1 + int(WATCH_GRACE_S / WATCHES_EACH_S)
+        self._watch_indexes = deque([0] * looks, maxlen=looks)
+        # A miss renews an outage that was last renewed up to this index.
+        self._renewal_index = 0
 
     def counters(self) -> dict[str, float]:
         """Return the metrics."""
@@ -91,36 +99,44 @@ class CallerReporter:
         """Report until cancelled."""
         while True:
             count = await self.report()
-            await asyncio.sleep(min(ROUND_S, EACH_S + count * PAUSE_PER_LOOKUP_S))
+            pause_s = EACH_S + count * PAUSE_PER_LOOKUP_S
+            left_s = self._round_s + ROUND_S - self._clock.now_s()
+            await asyncio.sleep(min(pause_s, max(EACH_S, left_s)))
 
     async def report(self) -> int:
         """Take the look-ups and write what is due. Return how many there were."""
         taken, now_s = self._lookups.take(), self._clock.now_s()
         if not self._catalog.knows_outages:
             return 0
-        since_ms, self._taken_ms = self._taken_ms, self._clock.wall_ms()
-        await self._take(taken.items(), since_ms)
+        commands = max(1, int(min(ROUND_S, now_s - self._taken_s) / EACH_S))
+        self._taken_s, self._taken_ms = now_s, self._clock.wall_ms()
+        index = self._catalog.index
+        await self._take(taken.items())
         if now_s >= self._watches_s + WATCHES_EACH_S:
-            self._watches_s, index = now_s, self._catalog.index
-            watches = ((seen, index) for seen in self._lookups.watches())
-            await self._take(watches, self._taken_ms)
+            self._watches_s = now_s
+            self._watch_indexes.append(index)
+            await self._take((seen, index) for seen in self._lookups.watches())
+        if now_s >= self._renewal_s + MISS_EACH_S:
+            self._renewal_s, self._renewal_index = now_s, index
         if is_round := now_s >= self._round_s + ROUND_S:
             self._round_s = now_s
             await self._end_round()
         if self._context.proposals.has_leader():
             with suppress(RegistryError):  # The next round finds the same differences.
-                await self._write(has_pulse=is_round)
+                for _ in range(commands):
+                    await self._write(has_pulse=is_round)
+                    if not self._due:
+                        break
         return len(taken)
 
-    async def _take(self, taken: Iterable[tuple[Seen, int]], since_ms: int) -> None:
+    async def _take(self, taken: Iterable[tuple[Seen, int]]) -> None:
         naming = Naming(self._catalog)
         async for part in self._lane.slices(taken):
             for ((service, way, said, token), address), index in part:
-                outage = self._catalog.missed_outage(service, index)
-                if outage and (
-                    way != WATCH or since_ms - outage.since_ms >= WATCH_GRACE_MS
-                ):
-                    self._missed[ServiceName(service)] = index
+                began_by = self._watch_indexes[0] if way == WATCH else index
+                if self._catalog.missed_outage(service, began_by):
+                    name = ServiceName(service)
+                    self._missed[name] = max(index, self._missed.get(name, 0))
                 key = naming.key(service, (said, token, address), is_direct=way != DNS)
                 self._see(key, way, address)
 
@@ -143,8 +159,10 @@ class CallerReporter:
     async def _end_round(self) -> None:
         callers = self._catalog.callers
         # Before a restart, this replica may have marked some as steady.
-        for key in sorted(callers.steady.get(self._replica, set()) - self._seen.keys()):
-            self._seen[key] = _Sighting(callers.entries[key].address, set(), 0, False)
+        async for part in self._lane.slices(self._steady()):
+            for key in part:
+                if key not in self._seen and (stored := callers.entries.get(key)):
+                    self._seen[key] = _Sighting(stored.address, set(), 0, False)
         async for part in self._lane.slices(list(self._seen)):
             for key in part:
                 seen = self._seen[key]
@@ -155,15 +173,25 @@ class CallerReporter:
                 elif not seen.rounds and not self._lag_ms(key, seen):
                     del self._seen[key]
                     self._due.pop(key, None)
+        self._idle = []
+        if len(callers) >= callers.limits.dependencies:
+            async for part in self._lane.slices(list(callers.entries)):
+                self._idle += filter(self._is_idle, part)
+                if len(self._idle) >= MAX_IDLE:
+                    break
+
+    def _steady(self) -> list[DependencyKey]:
+        return list(self._catalog.callers.steady.get(self._replica, ()))
 
     def _lag_ms(self, key: DependencyKey, seen: _Sighting) -> int:
         callers = self._catalog.callers
-        return max(0, seen.seen_ms - callers.seen_ms(callers.entries[key]))
+        stored = callers.entries.get(key)
+        return max(0, seen.seen_ms - callers.seen_ms(stored)) if stored else 0
 
     def _differs(self, key: DependencyKey, seen: _Sighting) -> bool:
         stored = self._catalog.callers.entries.get(key)
         if stored is None or not seen.ways.issubset(stored.ways):
-            return True
+            return bool(seen.ways)
         if stored.is_unknown and not self._is_unknown(key[0]):
             return True
         if stored.steady_at == self._replica:
@@ -182,10 +210,14 @@ class CallerReporter:
         pulse = self._catalog.callers.pulses.get(self._replica)
         if not (written or missed or (has_pulse and pulse)):
             return
-        steady = self._catalog.callers.steady.get(self._replica, set())
         times = [one.seen_ms for one in written if one.steady_at]
-        async for part in self._lane.slices(steady - {one.key for one in written}):
-            times += [s.seen_ms if (s := self._seen.get(key)) else 0 for key in part]
+        if has_pulse:
+            keys = {one.key for one in written}
+            async for part in self._lane.slices(self._steady()):
+                others = (self._seen.get(key) for key in part if key not in keys)
+                times += [seen.seen_ms if seen else 0 for seen in others]
+        elif pulse:
+            times.append(pulse.seen_ms)
         command = NoteCallers(
             replica=self._replica,
             expected=pulse.position if pulse else 0,
@@ -230,12 +262,12 @@ class CallerReporter:
         callers = self._catalog.callers
         if callers.is_full(service):
             return service, (k for k in callers.of_service[service] if k[1] != OTHERS)
-        oldest = islice(callers.entries, MAX_LOOKED_AT)
-        return is_unknown, callers.unknown if is_unknown else oldest
+        return is_unknown, callers.unknown if is_unknown else self._idle
 
     def _is_idle(self, key: DependencyKey) -> bool:
         callers = self._catalog.callers
-        return self._taken_ms - callers.seen_ms(callers.entries[key]) > IDLE_MS
+        stored = callers.entries.get(key)
+        return stored is not None and self._taken_ms - callers.seen_ms(stored) > IDLE_MS
 
     def _give_up(self, key: DependencyKey) -> None:
         """Note only that the service has further callers."""
@@ -255,6 +287,6 @@ class CallerReporter:
                 due.append((name, index))
             elif outage.renewed_at >> POSITION_BITS > index:
                 del self._missed[name]
-            elif abs(self._taken_ms - outage.renewed_ms) >= MISS_EACH_MS:
+            elif outage.renewed_at >> POSITION_BITS <= self._renewal_index:
                 due.append((name, index))
         return due[:MAX_MISSED]

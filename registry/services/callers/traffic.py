@@ -1,7 +1,8 @@
 """Rate, errors and latency of the calls that clients report, for the whole cluster.
 
 Each replica writes its counts into the log once a round, and keeps those of all
-replicas for a minute. Nothing is stored, and counts that miss the log are lost.
+replicas for a minute. Nothing is stored, and counts that miss the log are lost. So are
+those of a replica whose wall clock is more than a minute off.
 """
 
 import asyncio
@@ -130,14 +131,14 @@ class TrafficMeter(Listener):
         self._heard.clear()
 
     def counted(self, command: NoteTraffic) -> None:
+        recent_ms = self._recent_ms()
+        if command.at_ms not in recent_ms:
+            return
         self._kept.append(command)
         for counts in command.items:
             callers = self._heard.setdefault(counts.key[0], {})
             callers.setdefault(counts.key, []).append(_Counted(command.at_ms, counts))
-        old_ms = self._clock.wall_ms() - COMPLETE_MS - WINDOW_MS
-        while len(self._kept) > MAX_KEPT or (
-            self._kept and self._kept[0].at_ms < old_ms
-        ):
+        while len(self._kept) > MAX_KEPT or self._kept[0].at_ms not in recent_ms:
             for counts in self._kept.popleft().items:
                 callers = self._heard[counts.key[0]]
                 del callers[counts.key][0]
@@ -146,17 +147,21 @@ class TrafficMeter(Listener):
                 if not callers:
                     del self._heard[counts.key[0]]
 
+    def _recent_ms(self) -> range:
+        now_ms = self._clock.wall_ms()
+        return range(now_ms - COMPLETE_MS - WINDOW_MS + 1, now_ms + WINDOW_MS)
+
     def of(
         self, service: str, keys: Iterable[DependencyKey] | None = None
     ) -> Traffic | None:
         """Return the traffic of a service, or of some of its callers; None: unknown."""
         callers = self._heard.get(service, {})
-        end_ms = self._clock.wall_ms() - COMPLETE_MS
+        end_ms, recent_ms = self._clock.wall_ms() - COMPLETE_MS, self._recent_ms()
         found = [
             one
             for key in (callers if keys is None else keys)
             for one in callers.get(key, ())
-            if one.at_ms > end_ms - WINDOW_MS
+            if one.at_ms in recent_ms
         ]
         if not found:
             return None

@@ -32,6 +32,7 @@ def _command(random: Random, position: int) -> bytes:
     if random.random() < 0.35:
         others = (
             c.Deregister(service_id=service_id, at_ms=at_ms),
+            c.Deregister(service_id=service_id, crashed="signal 9", at_ms=at_ms),
             c.Renew(service_ids=(service_id,), at_ms=at_ms),
             c.Drain(keys=(key,), reason="repair", at_ms=at_ms),
             c.Shipped(upto=max(0, position - 600), at_ms=at_ms),
@@ -52,7 +53,7 @@ def _command(random: Random, position: int) -> bytes:
         service_id=service_id,
         at_ms=at_ms,
         ttl_seconds=pick((0.0, -0.0, 30.0)),
-        initial_status=pick((Status.HEALTHY, Status.STARTING)),
+        initial_status=pick((Status.HEALTHY, Status.STARTING, Status.UNHEALTHY)),
         exclusive=random.random() < 0.05,
     )
     if random.random() < 0.3:
@@ -77,6 +78,15 @@ def _expiry(machine: CatalogMachine, random: Random) -> bytes:
         for service_id, lease in random.sample(leases, min(1, len(leases)))
     ]
     return encode(c.Expire(items=tuple(items), at_ms=1))
+
+
+def _about_an_outage(machine: CatalogMachine, random: Random) -> bytes:
+    name = random.choice(("web", "db", "shop"))
+    if (outage := machine.state.outages.get(name)) and random.random() < 0.3:
+        return encode(c.Dismiss(name=name, expected=outage.position, at_ms=1))
+    missed = ((name, machine.state.index),)
+    note = c.NoteCallers(replica="a", expected=0, steady_ms=0, missed=missed, at_ms=1)
+    return encode(note)
 
 
 class Replica(CatalogMachine):
@@ -121,6 +131,8 @@ def test_both_ways_give_the_same_outcomes_events_and_snapshots(limits, schema):
             count = random.randrange(12)
             entry = [_command(random, index << 8) for _ in range(count)]
             entry.append(_expiry(single, random))
+            if schema >= c.OUTAGES:
+                entry.insert(0, _about_an_outage(single, random))
             assert batch.as_batch(index, entry) == single.one_by_one(index, entry), seed
         catalog_invariants.check(batch.state)
 

@@ -1,4 +1,4 @@
-"""Random logs through the upgrades to schema 9, on three replicas that must agree.
+"""Random logs through the upgrades of the schema, on three replicas that must agree.
 
 One applies each entry as a batch, one gives each command to its handler, and one is
 restored from snapshots now and then.
@@ -57,6 +57,8 @@ def assert_others_stay(command, before, after):
 
 
 def assert_readers_agree(catalog, state):
+    for name in catalog.names():
+        assert (catalog.state_of(name) == "up") == bool(catalog.service(name).listed)
     for key, slot in catalog_invariants.all_slots(state).items():
         if key[0]:
             instance = catalog.instance(slot.ids[0])
@@ -71,7 +73,8 @@ def run(seed):
     machines = batched, single, restored = [CatalogMachine(LIMITS) for _ in range(3)]
     copies = [CatalogCopy(machine) for machine in machines]
     commands = RandomCommands(single, random)
-    upgrades = {1: 5, random.randrange(1, 40): 8, random.randrange(1, 70): SCHEMA}
+    upgrades = {1: 5, random.randrange(1, 40): 8, random.randrange(1, 70): 10}
+    upgrades[random.randrange(1, 70)] = SCHEMA
     schema = 0
     for index in range(1, ENTRIES):
         schema = max(schema, upgrades.get(index, 0))

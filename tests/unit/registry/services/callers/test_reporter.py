@@ -1,0 +1,199 @@
+"""What the replicas write about their callers, and what they leave out."""
+
+from functools import partial
+
+import pytest
+
+from registry.catalog.commands import OUTAGES, Forget, decode
+from registry.errors import NoLeader
+from registry.services.callers.lookups import DNS, READ, WATCH
+from tests.unit.registry.services.callers.world import World
+
+
+async def with_web(**limits):
+    world = World(**limits)
+    await world.start()
+    return world
+
+
+def are_pulses(commands):
+    return not any(c.dependencies or c.missed for c in map(decode, commands))
+
+
+async def test_nothing_is_written_once_the_callers_have_stopped():
+    world = await with_web()
+    assert await world.run(60) == []
+
+    await world.run(45, partial(world.a.ask, "shop"))
+    await world.run(30)
+
+    assert await world.run(60) == []
+    assert world.ages_s() == {"shop": 90}
+
+
+async def test_nothing_is_written_before_the_upgrade_is_finalized():
+    world = await with_web()
+    world.machine.agreed(OUTAGES - 1)
+
+    assert await world.run(20, partial(world.a.ask, "shop")) == []
+
+
+@pytest.mark.slow
+async def test_5000_steady_callers_show_within_a_round_and_then_cost_only_the_pulse():
+    world = await with_web(callers=5_000)
+    ask = partial(world.a.ask, *(f"caller-{number}" for number in range(5_000)))
+    await world.run(10, ask, step_s=10)
+    assert len(world.ages_s()) == 5_000
+    await world.run(10, ask, step_s=10)
+
+    written = await world.run(60, ask, step_s=10)
+
+    assert are_pulses(written)
+    assert sum(map(len, written)) < 1_000
+    assert max(world.ages_s().values()) == 0
+
+
+async def test_a_caller_that_polls_seldom_is_written_once_for_each_poll():
+    world, written = await with_web(), []
+    for _ in range(4):
+        world.a.ask("shop")
+        written += await world.run(30)
+
+    assert (len(written), world.ages_s()) == (4, {"shop": 29})
+
+
+@pytest.mark.parametrize("ahead_s", [0, 3_600, -3_600])
+async def test_replicas_with_the_same_caller_do_not_rewrite_it_or_its_miss(ahead_s):
+    world = await with_web()
+    world.b.clock.ahead_s = ahead_s
+    await world.end()
+
+    def ask():
+        for replica in world.replicas:
+            replica.ask("shop")
+
+    await world.run(30, ask)
+    written = await world.run(60, ask)
+
+    assert world.catalog.state_of("web") == "down"
+    assert (len(written), are_pulses(written)) == (6, True)
+
+
+async def test_another_replica_takes_over_the_callers_of_one_that_has_stopped():
+    world = await with_web()
+    await world.run(30, partial(world.a.ask, "moves", "stops"))
+    world.replicas.remove(world.a)
+
+    await world.run(30, partial(world.b.ask, "moves"))
+
+    assert world.ages_s() == {"moves": 0, "stops": 30}
+
+
+async def test_the_pulse_after_a_restart_does_not_cover_former_callers():
+    world = await with_web()
+    await world.run(30, partial(world.a.ask, "stays", "stops"))
+    world.a.restart()
+
+    await world.run(40, partial(world.a.ask, "stays"))
+
+    assert world.ages_s() == {"stays": 0, "stops": 40}
+
+
+async def test_a_restarted_replica_does_not_bring_back_a_forgotten_caller():
+    world = await with_web()
+    await world.run(30, partial(world.a.ask, "shop"))
+    world.a.restart()
+    world.consensus.silent_leader(60.0)
+    await world.run(10)
+    await world.consensus.elect()
+    await world.b.context.propose(Forget(before=world.catalog.index << 8, at_ms=1))
+
+    await world.run(20)
+
+    assert (await world.run(20), world.ages_s()) == ([], {})
+
+
+async def test_a_lost_command_is_repeated():
+    world = await with_web()
+    await world.end()
+    world.consensus.refuses = partial(NoLeader, "lost")
+    world.a.ask("shop")
+    await world.run(40)
+
+    world.consensus.refuses = None
+    await world.run(10)
+
+    assert (world.ages_s(), world.catalog.state_of("web")) == ({"shop": 49}, "down")
+
+
+@pytest.mark.parametrize("ahead_s", [0, 3_600, -3_600])
+async def test_a_watch_is_a_miss_only_after_ten_seconds(ahead_s):
+    world = await with_web()
+    world.a.clock.ahead_s = ahead_s
+    world.a.lookups.add_watches(lambda: [(("web", WATCH, "shop", ""), "")])
+    await world.run(20)
+    await world.end()
+
+    await world.run(10, partial(world.a.ask, "shop", way=WATCH))
+    assert world.catalog.state_of("web") == "idle"
+    await world.run(5)
+    assert world.catalog.state_of("web") == "down"
+
+
+@pytest.mark.parametrize(
+    ("limit", "name"),
+    [("callers", "web"), ("dependencies", "web"), ("unknown_dependencies", "wbe")],
+)
+async def test_at_a_limit_only_a_silent_caller_makes_room(limit, name):
+    world = await with_web(**{limit: 2})
+    await world.run(1, partial(world.a.ask, "stays", "stops", name=name))
+    ask = partial(world.a.ask, "stays", "new", "newer", name=name)
+    further = {""} if limit == "callers" else set()
+    await world.run(40, ask)
+
+    assert are_pulses(await world.run(500, ask, step_s=10))
+    assert world.ages_s(name).keys() == {"stays", "stops"} | further
+    await world.run(120, ask, step_s=10)
+    assert world.ages_s(name).keys() == {"stays", "new"} | further
+
+
+async def test_a_full_catalog_finds_a_silent_caller_behind_many_steady_ones():
+    world = await with_web(callers=2_000, dependencies=1_101)
+    steady = [f"caller-{number}" for number in range(1_100)]
+    await world.run(20, partial(world.a.ask, *steady), step_s=10)
+    world.a.ask("stops")
+
+    await world.run(1_200, partial(world.a.ask, *steady, "new"), step_s=300)
+
+    assert world.ages_s().keys() == {*steady, "new"}
+
+
+async def test_a_name_that_a_service_gets_no_longer_counts_as_unknown():
+    world = World(unknown_dependencies=1)
+    await world.run(30, partial(world.a.ask, "shop"))
+    await world.start()
+    await world.run(10, partial(world.a.ask, "shop"))
+
+    await world.run(1, partial(world.a.ask, "shop", name="wbe"))
+
+    assert world.ages_s("wbe") == {"shop": 0}
+
+
+@pytest.mark.parametrize(
+    ("lookup", "address", "expected"),
+    [
+        ((READ, "cart", "team"), "10.0.0.1", ("itself", "cart")),
+        ((READ, "", "team"), "10.0.0.1", ("token", "team")),
+        ((READ, "", ""), "10.0.0.1", ("service", "shop")),
+        ((DNS, "", ""), "10.0.0.1", ("address", "10.0.0.1")),
+        ((READ, "", ""), "10.0.0.2", ("address", "10.0.0.2")),
+    ],
+)
+async def test_a_caller_gets_the_best_name_that_is_known(lookup, address, expected):
+    world = await with_web()
+    for name, host in (("shop", "10.0.0.1"), ("db", "10.0.0.2"), ("mail", "10.0.0.2")):
+        await world.start(name, host)
+
+    await world.run(1, partial(world.a.lookups.note, ("web", *lookup), address))
+
+    assert list(world.catalog.callers.entries) == [("web", *expected)]
