@@ -105,7 +105,7 @@ function askFirst({ name, id, look, more, run, ...dialog }) {
 
 const Reason = ({ required }) => html`
   <label>Reason${required ? "" : " (visible to others)"}
-    <input name="reason" maxlength=${MAX_REASON} autocomplete="off" required=${required} /></label>`;
+    <input name="reason" autofocus maxlength=${MAX_REASON} autocomplete="off" required=${required} /></label>`;
 
 const TIMES = [[900, "15 minutes"], [3_600, "1 hour"], [14_400, "4 hours"], [86_400, "1 day"], [604_800, "7 days"]];
 

@@ -10,7 +10,7 @@ import { Mark, Since, plural, some } from "./words.js";
 export const ASK_EACH_MS = 5_000;
 const FIRST_ROWS = 10;
 const MAX_NAMES = 8; // in a sentence
-const MAX_SERVICES = 6; // in a dialog; each costs a request
+const MAX_SERVICES = 6; // at a time in a dialog; each costs a request
 const MANY_ERRORS = 0.05;
 
 export const isServiceName = (name) => /^[A-Za-z0-9_][A-Za-z0-9._:~-]{0,254}$/.test(name);
@@ -74,7 +74,8 @@ const CallerName = ({ caller, hasLink }) =>
 export function CallerNames({ usage, hasLinks }) {
   const shown = sorted(usage.callers).slice(0, MAX_NAMES), hidden = usage.hidden_callers;
   const more = usage.callers.length - shown.length + hidden;
-  if (!shown.length) return hidden ? `${plural(hidden, "caller")} that your token may not see` : "none seen in the last day";
+  if (!shown.length && hidden) return `${plural(hidden, "caller")} that your token may not see`;
+  if (!shown.length) return usage.has_more ? "not known, because the registry's list of callers is full" : "none seen in the last day";
   return html`
     ${shown.map((one, place) => html`${place ? ", " : ""}<${CallerName} caller=${one} hasLink=${hasLinks} />`)}
     ${more > 0 && ` and ${usage.has_more ? "at least " : ""}${more.toLocaleString("en")} more`}`;
@@ -83,7 +84,7 @@ export function CallerNames({ usage, hasLinks }) {
 const NAMED_BY = { itself: "itself", token: "its token", service: "the service" };
 
 function namedBy(caller) {
-  if (!isUnnamed(caller)) return `${NAMED_BY[caller.named_by]}${caller.address && ` at ${caller.address}`}`;
+  if (!isUnnamed(caller)) return `${NAMED_BY[caller.named_by]}${caller.address && `${caller.named_by === "service" ? " at" : ", from"} ${caller.address}`}`;
   return caller.services_at_address?.length ? `its address, which runs ${some(caller.services_at_address)}` : "its address only";
 }
 
@@ -114,7 +115,7 @@ const fetchers = (usage) => some(sorted(usage.fetch_everything).map((one) => one
 export function Notes({ usage }) {
   const notes = [
     usage.hidden_callers > 0 && `Not shown: ${plural(usage.hidden_callers, "caller")} that your token may not see.`,
-    usage.has_more && "There are more callers than the registry lists.",
+    usage.has_more && "The registry's list of callers is full, so some may be missing.",
     usage.fetch_everything.length > 0 && `These clients fetch all services, so they may call this one: ${fetchers(usage)}.`,
     ...usage.notes,
   ].filter(Boolean);
@@ -131,7 +132,7 @@ export function Callers({ usage, refused }) {
       ${usage && html`
         ${usage.callers.length
           ? html`<${Table} titles=${["Caller", "Named by"]} rows=${sorted(usage.callers)} cells=${cells} />`
-          : !usage.hidden_callers && html`<p>No caller has looked up ${usage.service_name} in the last day.</p>`}
+          : !usage.hidden_callers && !usage.has_more && html`<p>No caller has looked up ${usage.service_name} in the last day.</p>`}
         <${Notes} usage=${usage} />`}
     </section>`;
 }
@@ -151,7 +152,7 @@ export function Calls({ usage }) {
 }
 
 function Affected({ name }) {
-  const { body: usage, refused } = useCallers(name);
+  const { body: usage, refused } = useAnswer(path("services", name, "callers"));
   const names = usage ? html`<b><${CallerNames} usage=${usage} /></b>.` : refused ? `not known, because ${whyUnknown(refused)}.` : "loading …";
   return html`
     <li class="affected">Affected callers of ${name}: ${names}
@@ -159,6 +160,11 @@ function Affected({ name }) {
 }
 
 // Items for the list of facts in a dialog. names: of services, the worst affected first.
-export const AffectedCallers = ({ names }) => html`
-  ${names.slice(0, MAX_SERVICES).map((name) => html`<${Affected} key=${name} name=${name} />`)}
-  ${names.length > MAX_SERVICES && html`<li class="affected">The callers of ${some(names.slice(MAX_SERVICES))} are affected, too.</li>`}`;
+export function AffectedCallers({ names }) {
+  const [count, setCount] = useState(MAX_SERVICES);
+  return html`
+    ${names.slice(0, count).map((name) => html`<${Affected} key=${name} name=${name} />`)}
+    ${names.length > count && html`
+      <li class="affected">The callers of ${plural(names.length - count, "more service")} are affected, too.${" "}
+        <button type="button" onClick=${() => setCount(count + MAX_SERVICES)}>Show more</button></li>`}`;
+}

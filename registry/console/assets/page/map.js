@@ -8,6 +8,7 @@ import { Copyable } from "./copy.js";
 import { html, useEffect, useLayoutEffect, useMemo, useRef, useState } from "./dom.js";
 import { layered, threeColumns } from "./maplayout.js";
 import { go, link } from "./router.js";
+import { may } from "./session.js";
 import { byLevel } from "./verdicts.js";
 import { Mark, plural, some } from "./words.js";
 
@@ -73,10 +74,10 @@ function Drawing({ nodes, edges, place, titles }) {
   const active = !titles && byId.has(pointedAt) ? pointedAt : null;
   const touches = (edge) => edge.from === active || edge.to === active;
   const near = new Set(edges.filter(touches).flatMap((edge) => [edge.from, edge.to]));
-  // On a narrow screen, start at the chosen or failing service.
+  // On a narrow screen, start at the chosen or failing service and its callers.
   useEffect(() => {
     const box = frame.current.querySelector("[aria-current]") ?? frame.current.querySelector("[data-level=bad]");
-    if (box) frame.current.scrollLeft = box.offsetLeft - (frame.current.clientWidth - box.offsetWidth) / 2;
+    if (box) frame.current.scrollLeft = box.offsetLeft + box.offsetWidth + 16 - frame.current.clientWidth;
   }, []);
 
   const kindOf = (edge) => {
@@ -212,7 +213,7 @@ function Whole({ nodes, edges }) {
 
 const Empty = () => html`
   <section class="card">
-    <h2>No callers seen in the last day</h2>
+    <h2>${may("discover") ? "No callers seen in the last day" : "No callers that your token may see"}</h2>
     <p>The registry notes a caller when it reads, watches or picks a service. This console and the command line do not count.</p>
     <p>Our client library and Envoy name themselves. Other callers are named by their token, by the service at their address, or by a header:</p>
     <${Copyable} text=${`curl -H 'X-Registry-Caller: my-app' ${location.origin}${location.pathname}services/${catalog.sorted()[0] ?? "NAME"}`} />
@@ -253,9 +254,10 @@ export function MapPage({ name }) {
       ${name && html`<nav class="up" aria-label="Up"><a href=${link(["map"])}>Map</a></nav>`}
       <div class="title">
         <h1 tabindex="-1">${name ? `Neighbours of ${name}` : "Map"}</h1>
-        <${Links} title="Failing" nodes=${names.filter((one) => catalog.verdict(one).level === "bad").map((one) => namedNode(one))} />
+        <${Links} title="Failing" nodes=${names.filter((one) => healthOf(one)[0] === "bad").map((one) => namedNode(one))} />
         <${Chooser} names=${names} />
       </div>
+      ${!may("discover") && html`<p class="dim">The map leaves out the services and callers that your token may not see.</p>`}
       ${name ? html`<${Neighbours} key=${name} name=${name} />` : html`<${AllServices} />`}
     </div>`;
 }

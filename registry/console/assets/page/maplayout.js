@@ -5,7 +5,7 @@
 const MARGIN = 6;
 const BOX_HEIGHT = 38, MIN_GAP = 44, MAX_GAP = 140;
 const BOX_SPACE = 12, LINE_SPACE = 5, SCREEN_HEIGHT = 640;
-const CARD_HEIGHT = 60, ROW_HEIGHT = 68, MIN_CARD_WIDTH = 230;
+const CARD_HEIGHT = 60, ROW_HEIGHT = 68, MIN_CARD_WIDTH = 135;
 
 // A line that passes each point horizontally.
 const curve = (points) => points.map(([x, y], place) => {
@@ -77,7 +77,7 @@ export function layered(dagre, nodes, edges) {
 
 // columns: the nodes of the callers, of one service, and of what it calls.
 export function threeColumns(columns, edges, available) {
-  const width = Math.max(Math.floor(available / 4), MIN_CARD_WIDTH);
+  const width = Math.max(Math.floor(available * 0.27), MIN_CARD_WIDTH);
   const gap = Math.max(Math.floor((available - 3 * width) / 2) - MARGIN, MIN_GAP);
   const height = Math.max(...columns.map((nodes) => nodes.length)) * ROW_HEIGHT;
   const boxes = new Map(columns.flatMap((nodes, column) => nodes.map(({ id }, row) =>

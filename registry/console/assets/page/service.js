@@ -191,7 +191,7 @@ export function Service({ name, query }) {
   // The stream of instances is newer than the polled answer.
   const hasOutage = Boolean(usage?.outage) && !verdict.listed;
   const isUnknown = !verdict && usage?.state === "unknown" && usage.callers.length + usage.hidden_callers > 0;
-  const shownElsewhere = ["down", "asked_for", ...(hasOutage ? ["dismissed"] : []), "none_left", ...(verdict ? ["gone", "expired", "draining"] : [])];
+  const shownElsewhere = ["down", "asked_for", ...(hasOutage ? ["dismissed", "gone"] : []), ...(verdict ? ["gone", "expired", "draining"] : ["none_left"])];
   const kept = new URLSearchParams(FIELDS.filter((field) => query.get(field)).map((field) => [field, query.get(field)]));
   return html`
     <${Up} />
