@@ -6,40 +6,82 @@ The console runs on sample data, so that the pictures differ only if the console
 import asyncio
 import math
 import sys
+from io import BytesIO
+from itertools import cycle, islice
 from pathlib import Path
 from random import Random
 
+from PIL import Image
+
+from registry.catalog.commands import SCHEMA
 from registry.telemetry.activity import MAX_SAMPLES, Sample
 from tests.support.api.harness import Harness, running
+from tests.support.api.noted_callers import note_callers, note_traffic
 from tests.support.machine.browser import Page, browsing
 
-# Service -> number of instances.
+# Service -> number of instances, and what it calls.
 SERVICES = {
-    "billing": 3,
-    "images": 2,
-    "login": 4,
-    "mail": 2,
-    "search": 6,
-    "shop": 5,
-    "stock": 3,
+    "web": (4, "shop search login cart checkout reviews"),
+    "mobile-api": (3, "shop search login cart checkout"),
+    "back-office": (1, "orders billing reports login"),
+    "shop": (4, "catalog prices stock images recommend"),
+    "search": (4, "catalog search-index"),
+    "login": (3, "users sessions"),
+    "cart": (3, "prices stock sessions"),
+    "checkout": (2, "orders payments prices stock"),
+    "reviews": (2, "users images"),
+    "reports": (1, "warehouse ledger biling"),
+    "billing": (3, "payments ledger mail tax"),
+    "orders": (3, "orders-db shipping mail queue"),
+    "payments": (3, "fraud ledger queue"),
+    "catalog": (3, "catalog-db cache"),
+    "prices": (2, "tax cache"),
+    "stock": (3, "catalog-db queue"),
+    "recommend": (2, "catalog-db cache"),
+    "users": (2, "users-db cache"),
+    "shipping": (2, "queue"),
+    "mail": (2, "queue"),
+    "sessions": (2, "cache"),
+    "images": (2, ""),
+    "search-index": (3, ""),
+    "warehouse": (1, ""),
+    "ledger": (2, ""),
+    "tax": (2, ""),
+    "fraud": (2, ""),
+    "orders-db": (2, ""),
+    "catalog-db": (2, ""),
+    "users-db": (2, ""),
+    "cache": (3, ""),
+    "queue": (3, ""),
 }
-WIDTH, HEIGHT = 1200, 820
+UNNAMED = [("10.0.9.4", "shop"), ("10.0.9.4", "search"), ("10.0.9.5", "search")]
+HOSTS = 10
+FAILING_HOST = "10.0.1.2"
+# File -> address, a text to wait for, width and height.
+VIEWS = {
+    "console": ("", "biling", 1200, 1270),
+    "map": ("map", "asks for an unknown name", 1200, 840),
+    "service": ("services/shop", "What it calls", 1200, 1120),
+    "machines": ("machines", FAILING_HOST, 1200, 840),
+}
 
 
 async def pictures() -> dict[str, bytes]:
     """Return all pictures by the name of their file."""
+    found = {}
     async with running() as harness, browsing() as page:
         await _fill(harness)
-        await page.look(width=WIDTH, height=1040)
-        await page.open(f"{harness.url}/#/")
-        overview = await _picture(page, "Latest changes")
-        await page.look(width=WIDTH, height=HEIGHT)
-        await page.open(f"{harness.url}/#/services/shop")
-        service = await _picture(page, "History")
-        await page.open(f"{harness.url}/#/services/stock/stock-1")
+        await page.call("Emulation.setScrollbarsHidden", hidden=True)
+        for name, (address, text, width, height) in VIEWS.items():
+            await page.open(f"{harness.url}/#/{address}")
+            for suffix in ("", "-dark"):
+                await page.look(width=width, height=height, dark=bool(suffix))
+                found[f"{name}{suffix}.png"] = await _picture(page, text)
+        await page.look(width=1200, height=700)
+        await page.open(f"{harness.url}/#/services/stock/stock-3")
         await page.click("button", "Drain …")
-        drain = await _picture(page, "last healthy instance")
-    return {"console.png": overview, "service.png": service, "drain.png": drain}
+        found["drain.png"] = await _picture(page, "last healthy instance")
+    return {name: _with_palette(png) for name, png in found.items()}
 
 
 async def _picture(page: Page, text: str) -> bytes:
@@ -50,26 +92,60 @@ async def _picture(page: Page, text: str) -> bytes:
     return await page.screenshot()
 
 
-async def _fill(harness: Harness) -> None:
-    for subnet, (name, count) in enumerate(SERVICES.items(), 1):
-        for number in range(1, count + 1):
+def _with_palette(png: bytes) -> bytes:
+    """With 256 colours, a file has less than half the size."""
+    image, small = Image.open(BytesIO(png)).convert("RGB"), BytesIO()
+    image = image.quantize(method=Image.Quantize.MAXCOVERAGE, kmeans=1)
+    image.save(small, "PNG", optimize=True)
+    return small.getvalue()
+
+
+async def _register(harness: Harness) -> None:
+    hosts, failing = cycle(range(1, HOSTS + 1)), []
+    for port, (name, (count, _)) in enumerate(SERVICES.items(), 9000):
+        for number, host in enumerate(islice(hosts, count), 1):
             instance = {
                 "name": name,
                 "service_id": f"{name}-{number}",
-                "host": f"10.0.{subnet}.{number}",
-                "port": 9000,
-                "zone": f"eu-{1 + number % 2}",
+                "host": f"10.0.1.{host}",
+                "port": port,
+                "zone": f"eu-{1 + host % 2}",
                 "version": "2.1.0" if number == count else "2.0.4",
                 "tags": ["http"],
             }
             assert (await harness.register(instance)).status == 200
-    note = {"status": "unhealthy", "note": "no connection to the database"}
-    for service_id in ("shop-2", "images-1", "images-2"):
+            if instance["host"] == FAILING_HOST:
+                failing.append(instance["service_id"])
+    note = {"status": "unhealthy", "note": "the disk is full"}
+    for service_id in failing[1:6]:
         await harness.request("POST", f"/heartbeat/{service_id}", body=note)
+
+
+async def _call(harness: Harness) -> None:
+    pairs = [
+        (name, to) for name, (_, calls) in SERVICES.items() for to in calls.split()
+    ]
+    await note_callers(harness, [*pairs, *UNNAMED])
+    random = Random(7)
+    for pair in pairs:
+        if "shop" in pair:
+            await note_traffic(
+                harness,
+                *pair,
+                per_second=random.randint(20, 300),
+                error_ratio=random.uniform(0, 0.006),
+                median_ms=random.uniform(3, 30),
+            )
+
+
+async def _fill(harness: Harness) -> None:
+    harness.cases.machine.agreed(SCHEMA)
+    await _register(harness)
+    await _call(harness)
     drain = {"reason": "new disk", "seconds": 3600}
-    await harness.request("POST", "/instances/search-3/drain", body=drain)
-    for number in (2, 3):
-        await harness.request("POST", f"/instances/stock-{number}/drain", body=drain)
+    await harness.request("POST", "/instances/stock-2/drain", body=drain)
+    for service_id in ("checkout-1", "checkout-2"):
+        await harness.request("DELETE", f"/deregister/{service_id}?crashed=exit+code+1")
     harness.consensus.make_well(harness.cases.vitals.version)
     harness.cases.activity.samples.extend(_samples())
 
