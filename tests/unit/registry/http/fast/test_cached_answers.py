@@ -71,7 +71,7 @@ async def test_a_read_that_is_left_to_its_handler_is_not_counted_twice():
     assert [reader.ask() is not None for _ in range(3)] == [True, True, False]
 
 
-@pytest.mark.parametrize(("bound", "size"), [("READS", 2_000), ("ANSWERS", 40_000)])
+@pytest.mark.parametrize(("bound", "size"), [("READS", 3_000), ("ANSWERS", 40_000)])
 async def test_the_oldest_reads_make_room(monkeypatch, bound, size):
     monkeypatch.setattr(cached_answers, f"MAX_{bound}_BYTES", size)
     reader, targets = Reader(), [f"/{number}" for number in range(10)]
