@@ -199,6 +199,12 @@ class InstanceDescription(msgspec.Struct, frozen=True, gc=False):
     copy: Copy | None = None
 
     @property
+    def protocol(self) -> str:
+        """``consul`` or ``eureka`` if that API has written it, by its annotations."""
+        prefixes = {key.partition(".")[0] for key, _ in self.annotations}
+        return next((name for name in ("eureka", "consul") if name in prefixes), "")
+
+    @property
     def has_lenient_check(self) -> bool:
         """See ``Check.is_lenient``."""
         return self.check is not None and self.check.is_lenient

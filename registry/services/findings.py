@@ -199,14 +199,13 @@ def _gone(end: Transition, known: Explanation) -> Finding:
 
 def _advice_on_replaced(r: Registration) -> str:
     """Return the advice in the words of the protocol that made the registration."""
-    protocols = {key.partition(".")[0] for key, _ in r.annotations}
     way_back = "let it register again under its id"
     if r.ttl_seconds:
         way_back = "its next heartbeat brings it back"
     opt_out = "`exclusive: false`"
-    if "eureka" in protocols:
+    if r.protocol == "eureka":
         opt_out = 'the metadata `registry.exclusive: "false"`'
-    elif "consul" in protocols:
+    elif r.protocol == "consul":
         opt_out = '`"Meta": {"registry-exclusive": "false"}`'
         if any(check.is_reported and check.ttl_seconds for check in r.checks):
             way_back = "the next report of its TTL check brings it back"

@@ -5,6 +5,7 @@ import { address, causeText, naturally } from "./words.js";
 export const LEVELS = ["bad", "warn", "calm", "ok"];
 // What the levels of a service mean.
 export const SERVICE_WORDS = { bad: "failing", warn: "degraded", calm: "starting or draining", ok: "healthy" };
+const PROTOCOLS = { consul: "Consul", eureka: "Eureka" };
 const ORDER = Object.fromEntries(LEVELS.map((level, place) => [level, place]));
 
 // A breaker that is disabled or only monitors does not cut the instance off.
@@ -35,7 +36,7 @@ export function judgeService(instances) {
     if (instance.listed) listed += 1;
     if (instance.version) versions.add(instance.version);
     for (const tag of instance.tags ?? []) tags.add(tag);
-    sources.add(instance.sync ? `sync ${instance.sync}` : "API");
+    sources.add(instance.sync ? `sync ${instance.sync}` : PROTOCOLS[instance.protocol] ?? "API");
     const [found, word] = judge(instance);
     words[word] = (words[word] ?? 0) + 1;
     if (ORDER[found] < ORDER[level]) [level, worst] = [found, instance];

@@ -80,7 +80,9 @@ def instance_event(
     fields = detailed_fields(instance, drain)
     # It changes without an event.
     del fields["last_heartbeat"]
-    name = instance.registration.name
+    registration, name = instance.registration, instance.registration.name
+    if registration.annotations and (protocol := registration.protocol):
+        fields["protocol"] = protocol
     head = {"service_name": name, "index": index, "listed": is_listed}
     return _event("instance", head | fields)
 
