@@ -28,7 +28,7 @@ from registry.commands.output import (
     wide_option,
 )
 from registry.commands.replicas import parse_urls, path_of, target_options
-from registry.commands.wording import ago
+from registry.texts.wording import ago
 
 STATES = {
     "up": "is up",

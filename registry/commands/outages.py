@@ -15,7 +15,7 @@ from registry.commands.answer import NOT_A_REGISTRY, JsonAnswer
 from registry.commands.failures import CommandFailed, Unavailable
 from registry.commands.output import plain, say
 from registry.commands.replicas import ask, path_of
-from registry.commands.wording import ago, cause_text
+from registry.texts.wording import ago, cause_text
 
 # These reads only add to what a command says, so they must not hold it up for long.
 READ_TIMEOUT_S = 3.0

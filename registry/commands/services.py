@@ -40,9 +40,9 @@ from registry.commands.replicas import (
     path_of,
     target_options,
 )
-from registry.commands.wording import ago, cause_text, state_text
 from registry.labels import LABEL_NAMES, PLAIN_NAMES
 from registry.model import CUT_OFF, Status
+from registry.texts.wording import ago, cause_text, state_text
 
 SERVICE_COLUMNS = ("service", "instances", "healthy")
 INSTANCE_COLUMNS = (

@@ -28,7 +28,7 @@ from registry.commands.replicas import (
     parse_urls,
     target_options,
 )
-from registry.commands.wording import age
+from registry.texts.wording import age
 
 COLUMNS = ("member", "role", "http", "connected", "index", "lag", "contact")
 WATCH_COLUMNS = (

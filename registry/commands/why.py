@@ -18,8 +18,6 @@ MAX_LINES = 60
 MAX_QUERY_CHARS = 512
 
 _PLAN = ("interval_seconds", "timeout_seconds", "failures", "successes")
-# These findings stand above all other lines.
-_FIRST = ("down", "asked_for")
 _CHECKS_MATTER = ("unhealthy", "starting")
 
 
@@ -79,7 +77,7 @@ def answer_lines(answer: dict[str, object]) -> list[str]:
     instances = objects_in(answer.get("instances"))
     machines = objects_in(answer.get("machines"))
     well = [i for i in instances if i.get("status") == "healthy"]
-    first: list[str] = []
+    first = list(map(_with_advice, objects_in(answer.get("outages"))))
     lines = []
     if answer.get("matched") != "nothing" and isinstance(counts, dict):
         healthy, total = plain(counts.get("healthy")), plain(counts.get("instances"))
@@ -108,14 +106,8 @@ def answer_lines(answer: dict[str, object]) -> list[str]:
             continue  # The first line has the same counts.
         if finding.get("code") in CODES:
             continue  # ``merged_lines`` judges the counts of all replicas together.
-        # One string, so that merging keeps the advice with its finding.
-        advice = finding.get("advice")
-        suffix = f"\n    try: {plain(advice)}" if advice else ""
-        text = f"{plain(finding.get('text'))}{suffix}"
-        if finding.get("code") in _FIRST:
-            first.append(text)
-        else:
-            lines.append(f"- {text}")
+        if not first or finding.get("code") != "none_left":
+            lines.append(f"- {_with_advice(finding)}")
     is_asked_for = answer.get("matched") == "registration"
     for one in instances:
         where = _where(one, with_service=with_service)
@@ -126,6 +118,13 @@ def answer_lines(answer: dict[str, object]) -> list[str]:
                 name = f"{plain(check.get('id'))} of {plain(machine.get('name'))}"
                 lines.append("\n".join((f"- check {name}:", *probe_lines(check))))
     return first + lines
+
+
+def _with_advice(finding: dict[str, object]) -> str:
+    """One string, so that merging keeps the advice with its finding."""
+    advice = finding.get("advice")
+    suffix = f"\n    try: {plain(advice)}" if advice else ""
+    return f"{plain(finding.get('text'))}{suffix}"
 
 
 def machine_line(machine: dict[str, object]) -> str:

@@ -20,8 +20,10 @@ LOST_FOR_MS = 3_600_000
 MAX_HOSTS = 100
 # A place is named if it has at least so many failures, and more than half of all, ...
 MIN_FAILURES = 3
-# ... and its instances fail at least this many times as often as the others.
+# ... and most of its instances fail, or they fail so many times as often as others.
 MIN_FACTOR = 2
+# It is no news that a place with this share of all instances has the failures, too.
+NEARLY_ALL = 0.8
 
 
 class FailingHost(Struct):
@@ -117,7 +119,8 @@ class _Places:
         elsewhere = self.all.total() - here
         if not name or count < MIN_FAILURES or 2 * count <= total or not elsewhere:
             return None
-        if count < here and count / here < MIN_FACTOR * (total - count) / elsewhere:
+        is_usual = count / here < MIN_FACTOR * (total - count) / elsewhere
+        if 2 * count <= here and (is_usual or here > NEARLY_ALL * (here + elsewhere)):
             return None
         text = f"{count} of {total} failing instances are {word} the {by} {name}"
         return FailureSummary(by, name, count, text)

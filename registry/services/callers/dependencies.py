@@ -23,6 +23,7 @@ from registry.services.machines import Sees
 from registry.services.nearest import nearest_names
 from registry.services.why import cause_for
 from registry.texts.enumerations import listed
+from registry.texts.wording import cause_text
 
 MAX_NAMED = 10
 MAX_CALLS = 500
@@ -154,7 +155,7 @@ class Dependencies:
             times += [(one.since_ms, name) for name, one in part if self._sees(name)]
         down = [self._down(n) async for _, n in lane.paced(nlargest(limit, times))]
         names = filter(self._sees, {key[0] for key in catalog.callers.unknown})
-        asked = [(ms, n) async for n in lane.paced(names) if (ms := self.asked_ms(n))]
+        asked = [(ms, n) async for n in lane.paced(names) if (ms := self._asked_ms(n))]
         unknown = [
             UnknownName(name, await self._meant(name), _time(ms), *self._latest(name))
             for ms, name in nlargest(MAX_UNKNOWN_NAMES, asked)
@@ -207,7 +208,7 @@ class Dependencies:
         state = self._catalog.state_of(name)
         if (down := self._down(name)) is not None:
             since = down.since.strftime("%Y-%m-%dT%H:%M:%SZ")
-            cause = down.cause
+            cause = cause_text(down.cause)
             if down.reason is Reason.MISSED:
                 cause = f"callers ask for it and get nothing; {cause}"
             text = f"{name} is down since {since}: {cause} ({down.address})."
@@ -216,13 +217,13 @@ class Dependencies:
                 text = f"an operator has dismissed the outage of {name} since {since}"
                 return Finding("dismissed", text)
             return finding("down", text, service=name)
-        if self.asked_ms(name):
+        if self._asked_ms(name):
             callers = _in_words(*self._latest(name))
-            text = f"callers ask for {name}, but no service has this name: {callers}"
+            text = f"{name} is asked for, but was never registered. Callers: {callers}"
             return finding("asked_for", text, service=name)
         return None
 
-    def asked_ms(self, name: str) -> int:
+    def _asked_ms(self, name: str) -> int:
         """Return when an unknown name was last asked for; 0: not lately."""
         if self._catalog.state_of(name) is not ServiceState.UNKNOWN:
             return 0

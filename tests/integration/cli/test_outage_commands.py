@@ -144,7 +144,7 @@ def test_status_names_down_services(server: CannedServer) -> None:
 
 def test_why_begins_with_the_outage() -> None:
     down = {"code": "down", "text": "web is down"}
-    answer = {"matched": "service", "counts": {}, "findings": [down]}
+    answer = {"matched": "service", "counts": {}, "outages": [down]}
 
     assert answer_lines(answer)[0] == "web is down"
 

@@ -11,7 +11,7 @@ import { openDialog } from "./dialog.js";
 import { html } from "./dom.js";
 import { outages } from "./outages.js";
 import { may, pageRefusal, session } from "./session.js";
-import { Since, plural, some } from "./words.js";
+import { Since, causeText, plural, some } from "./words.js";
 
 const MAX_REASON = 200;
 const READ_MS = 1_000; // the least time that a user needs to read a changed text
@@ -217,7 +217,7 @@ function opened(one) {
   if (!now) return [{ key: "gone", isBad: true, text: `${at} is no longer registered.` }];
   if (now.status !== "healthy") return [{ key: now.status, text: `This instance is ${now.status}, so it receives no calls either way.` }];
   if (now.listed) return [{ key: "listed", text: "This instance already receives calls and will continue to." }];
-  return [{ key: "back", isBad: true, text: `This instance receives calls again immediately. Why it was cut off: ${now.breaker_cause}.` }];
+  return [{ key: "back", isBad: true, text: `This instance receives calls again immediately. Why it was cut off: ${causeText(now.breaker_cause)}.` }];
 }
 
 export function forceClosed(one) {

@@ -24,7 +24,7 @@ function useTyped(text) {
 export function Explanation({ query, state, without = [], withMatches = false }) {
   const { body } = useAnswer(`why?q=${encodeURIComponent(useTyped(query))}${withMatches ? "" : "&exact=true"}`, state);
   const [isWhole, setWhole] = useState(false);
-  const findings = (body?.findings ?? []).filter((one) => !without.includes(one.code));
+  const findings = [...body?.outages ?? [], ...body?.findings ?? []].filter((one) => !without.includes(one.code));
   const matches = (withMatches && body?.instances) || [];
   if (!findings.length && !matches.length) return null;
   const more = findings.length - FIRST;

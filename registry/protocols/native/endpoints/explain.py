@@ -151,11 +151,11 @@ class ExplainApi(Endpoints):
             # The question may match something that the client is not allowed to see.
             permit(request, Right.DISCOVER, _service_of(asked))
         known = Dependencies(self._context, self._context.traffic, _sees(request), {})
-        if first := list(
-            filter(None, map(known.finding, explanation.names or [asked]))
-        ):
-            explanation = replace(explanation, findings=(*first, *explanation.findings))
-        return json_response(orjson.dumps(_document(explanation, why)), headers)
+        document = _document(explanation, why)
+        found = filter(None, map(known.finding, explanation.names or [asked]))
+        if outages := list(map(asdict, found)):
+            document["outages"] = outages
+        return json_response(orjson.dumps(document), headers)
 
     @handles("GET /refusals")
     async def refusals(self, request: web.Request) -> web.Response:

@@ -1,6 +1,7 @@
 """Services that are down, who calls whom, and where the failures are."""
 
 from collections.abc import Hashable
+from dataclasses import dataclass, field
 from functools import partial
 
 import msgspec
@@ -21,9 +22,12 @@ from registry.services.discovery import CONSISTENT, Consistency
 from registry.services.failures import failures_of
 
 SHOWN_OUTAGES, SHOWN_DEPENDENCIES = 100, 500
-# The console asks every few seconds, and a search for the nearest name reads all names.
-# So results are kept for this time per service in the catalog, up to this many.
-NEAREST_FOR_S, MAX_NEAREST = 0.01, 1_000
+# Each open console asks every few seconds, but the nearest name and the failures take a
+# search of the whole catalog. So they are kept for this time for each instance in it.
+KEPT_FOR_S = 0.000_1
+# A service counts as so many instances.
+NAME_COSTS = 50
+MAX_KEPT, MAX_KEPT_S = 1_000, 30.0
 
 _NOT_DOWN = {
     ServiceState.UP: "it lists an instance",
@@ -33,14 +37,20 @@ _NOT_DOWN = {
 _encode = msgspec.json.Encoder().encode
 
 
+@dataclass(slots=True)
+class _Kept:
+    nearest: dict[str, str | None] = field(default_factory=dict)
+    failures: bytes = b""
+
+
 class OutagesApi(Endpoints):
     """Handlers for outages and callers."""
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         # By what the client may discover.
-        self._nearest: dict[Hashable, dict[str, str | None]] = {}
-        self._nearest_until_s = 0.0
+        self._kept: dict[Hashable, _Kept] = {}
+        self._kept_until_s = 0.0
         context.metrics.register_families(partial(outage_metrics, context.catalog))
 
     @handles("GET /outages")
@@ -65,8 +75,9 @@ class OutagesApi(Endpoints):
     async def failures(self, request: web.Request) -> web.Response:
         provenance = await self._context.reach(options.consistency(request.rel_url))
         headers = read_headers(self._context.catalog.index, provenance)
-        found = await failures_of(self._context, partial(may, request, Right.DISCOVER))
-        return json_response(_encode(found), headers)
+        kept, sees = self._kept_for(request), partial(may, request, Right.DISCOVER)
+        kept.failures = kept.failures or _encode(await failures_of(self._context, sees))
+        return json_response(kept.failures, headers)
 
     @handles("POST /services/{service_name}/dismiss")
     async def dismiss(self, request: web.Request) -> web.Response:
@@ -75,7 +86,8 @@ class OutagesApi(Endpoints):
         deadline_s = context.deadline_s()
         await self._reach(CONSISTENT)
         state = context.catalog.state_of(name)
-        if state in _NOT_DOWN and not self._of(request).asked_ms(name):
+        is_asked_for = name in context.catalog.callers.of_service
+        if state in _NOT_DOWN and not (state is ServiceState.UNKNOWN and is_asked_for):
             raise NotDown(f"{name} is not down: {_NOT_DOWN[state]}")
         outage, at_ms = context.catalog.outages.get(name), context.clock.wall_ms()
         expected = outage.position if outage else 0
@@ -95,14 +107,17 @@ class OutagesApi(Endpoints):
         return read_headers(catalog.index, provenance)
 
     def _of(self, request: web.Request) -> Dependencies:
-        context, grant = self._context, judged_grant(request)
-        kept = sum(1 + len(names) for names in self._nearest.values())
-        if (
-            now_s := context.clock.now_s()
-        ) > self._nearest_until_s or kept > MAX_NEAREST:
-            self._nearest = {}
-            self._nearest_until_s = now_s + NEAREST_FOR_S * context.catalog.services
-        rights = grant and (grant.is_admin, grant.services.get(Right.DISCOVER))
+        context, kept = self._context, self._kept_for(request)
         sees = partial(may, request, Right.DISCOVER)
-        nearest = self._nearest.setdefault(rights, {})
-        return Dependencies(context, context.traffic, sees, nearest)
+        return Dependencies(context, context.traffic, sees, kept.nearest)
+
+    def _kept_for(self, request: web.Request) -> _Kept:
+        catalog, now_s = self._context.catalog, self._context.clock.now_s()
+        count = sum(1 + len(kept.nearest) for kept in self._kept.values())
+        if now_s >= self._kept_until_s or count > MAX_KEPT:
+            self._kept = {}
+            size = catalog.instances + NAME_COSTS * catalog.services
+            self._kept_until_s = now_s + min(MAX_KEPT_S, KEPT_FOR_S * size)
+        grant = judged_grant(request)
+        rights = grant and (grant.is_admin, grant.services.get(Right.DISCOVER))
+        return self._kept.setdefault(rights, _Kept())

@@ -427,6 +427,7 @@ class Why(Struct):
     refusals: list[Refusal]
     nearest: list[str]
     replica: Replica
+    outages: list[Finding] | UnsetType = UNSET
     client_troubles: list[ClientTrouble] | UnsetType = UNSET
 
 

@@ -1,0 +1,172 @@
+"""Outages, callers and failures, as the API shows them."""
+
+from contextlib import asynccontextmanager
+
+import aiohttp
+import pytest
+
+from registry.catalog.commands import OUTAGES
+from registry.services.callers.reporter import CallerReporter
+from tests.support.api.consul import finalize, running_consul
+from tests.support.api.harness import running
+from tests.support.api.tokens import by, gate_of
+
+
+class Bed:
+    def __init__(self, api, headers):
+        self.api, self.headers = api, headers
+        self.reporter = CallerReporter(api.context, api.context.lookups)
+
+    async def send(self, method, path, body=None, **headers):
+        headers = self.headers | headers
+        return await self.api.request(method, path, body=body, headers=headers)
+
+    async def get(self, path, **headers):
+        answer = await self.send("GET", path, **headers)
+        assert answer.status == 200, answer.body
+        return answer.json
+
+    async def start(self, name, host="10.0.0.1", **more):
+        body = {"name": name, "host": host, "port": 80} | more
+        return (await self.send("POST", "/register", body)).json["service_id"]
+
+    async def crash(self, name, host="10.0.0.1", **more):
+        service_id = await self.start(name, host, **more)
+        await self.send("DELETE", f"/deregister/{service_id}?crashed=exit+code+3")
+
+    async def look_up(self, name, caller=""):
+        await self.get(f"/services/{name}", **{"X-Registry-Caller": caller})
+        await self.reporter.report()
+
+    async def down(self):
+        found = (await self.get("/outages"))["down"]
+        return {one["service_name"]: one["reason"] for one in found}
+
+
+@asynccontextmanager
+async def bed(*tokens):
+    async with running(gate=gate_of(*tokens) if tokens else None) as api:
+        finalize(api, OUTAGES)
+        yield Bed(api, by("ops") if tokens else {})
+
+
+async def test_a_crashed_service_is_down_with_its_cause_and_callers():
+    async with bed() as at:
+        await at.crash("checkout")
+        await at.look_up("checkout", "storefront")
+
+        (down,) = (await at.get("/outages"))["down"]
+        why = await at.get("/why?q=checkout")
+        metrics = (await at.send("GET", "/metrics")).body.decode()
+        (called,) = (await at.get("/services/storefront/callers"))["calls"]
+
+        assert (down["reason"], down["cause"]) == ("ended", "crashed: exit code 3")
+        assert [caller["name"] for caller in down["callers"]] == ["storefront"]
+        assert why["outages"][0]["text"] == (
+            f"checkout is down since {down['since']}: crashed: exit code 3"
+            " (10.0.0.1:80). Callers: storefront"
+        )
+        assert 'registry_service_down{service_name="checkout"} 1' in metrics
+        assert (called["service_name"], called["state"]) == ("checkout", "down")
+        # Released lists gain no rows.
+        assert (await at.get("/services"))["services"] == []
+        assert [one["code"] for one in why["findings"]] == ["none_left", "gone"]
+
+
+async def test_a_finished_job_is_down_only_once_a_caller_misses_it():
+    async with bed() as at:
+        service_id = await at.start("job")
+        await at.get("/services/job")
+        await at.send("DELETE", f"/deregister/{service_id}")
+        await at.look_up("job", "-")
+        assert await at.down() == {}
+        assert (await at.send("POST", "/services/job/dismiss")).code == "not_down"
+
+        await at.look_up("job")
+
+        assert await at.down() == {"job": "missed"}
+
+
+async def test_a_dismissal_holds_until_an_instance_returns():
+    async with bed() as at:
+        await at.crash("checkout")
+        for _ in range(2):
+            answer = await at.send("POST", "/services/checkout/dismiss")
+            assert answer.json["state"] == "dismissed"
+        await at.look_up("checkout")
+        assert await at.down() == {}
+
+        await at.crash("checkout")
+
+        assert await at.down() == {"checkout": "ended"}
+
+
+async def test_a_typo_is_shown_with_the_nearest_name_until_it_is_dismissed():
+    async with bed() as at:
+        await at.start("checkout")
+        await at.look_up("chekout", "storefront")
+
+        (typo,) = (await at.get("/outages"))["unknown_names"]
+        assert (typo["service_name"], typo["nearest"]) == ("chekout", "checkout")
+        assert "storefront" in (await at.get("/why?q=chekout"))["outages"][0]["text"]
+        assert b"chekout" not in (await at.send("GET", "/metrics")).body
+
+        await at.send("POST", "/services/chekout/dismiss")
+        assert (await at.get("/outages"))["unknown_names"] == []
+
+
+async def test_a_dismissed_typo_does_not_hide_a_new_service_of_that_name():
+    async with bed() as at:
+        await at.look_up("planned")
+        await at.send("POST", "/services/planned/dismiss")
+
+        await at.crash("planned", initial_status="starting")
+
+        assert await at.down() == {"planned": "ended"}
+
+
+async def test_a_token_learns_no_name_that_it_may_not_discover():
+    async with bed("ops", "guest") as at:
+        await at.crash("secret")
+        await at.start("cafe-secret", "127.0.0.1")
+        await at.look_up("cafe", "secret")
+        await at.look_up("secret", "cafe")
+        await at.look_up("secret-typo", "cafe")
+        assert (await at.get("/services/cafe/callers"))["nearest"] == "cafe-secret"
+
+        paths = ("/services/cafe/callers", "/outages", "/dependencies", "/failures")
+        answers = [await at.get(p, **by("guest")) for p in (*paths, "/why?q=cafe")]
+
+        assert "secret" not in str(answers)
+        assert answers[0]["hidden_callers"] == 1
+        assert answers[1]["down_count"] == answers[2]["total"] == 0
+        assert answers[3]["total"] == 0
+
+
+@pytest.mark.parametrize(
+    ("lost", "summary"),
+    [
+        ("1a 1a 1a 2b", "3 of 4 failing instances are on the host 10.0.0.1"),
+        ("1a 2a 3a 4b", "3 of 4 failing instances are in the zone a"),
+        ("1a 1a 2b 3b", None),
+    ],
+)
+async def test_a_host_or_zone_with_most_failures_is_named(lost, summary):
+    async with bed() as at:
+        await at.start("web", "10.0.0.9", zone="b")
+        for port, (host, zone) in enumerate(lost.split(), 1):
+            await at.crash("web", f"10.0.0.{host}", port=port, zone=zone)
+
+        found = (await at.get("/failures"))["summary"]
+
+        assert (found and found["text"]) == summary
+
+
+async def test_an_event_names_the_protocol_that_registered_the_instance():
+    async with running_consul() as api, aiohttp.ClientSession() as session:
+        body = {"Name": "web", "Address": "10.0.0.1", "Port": 80}
+        await api.request("PUT", "/v1/agent/service/register", body=body)
+
+        async with session.get(f"{api.url}/events") as stream:
+            await stream.content.readuntil(b"event: instance\n")
+            assert b'"protocol":"consul"' in await stream.content.readline()
