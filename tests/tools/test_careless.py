@@ -29,6 +29,8 @@ EXPECTED = {
     "lets-the-newest-speak": "OTHER ADDRESSES",
     "admits-late-writes": "LATE WRITE",
     "ends-syncs-by-wall-time": "FALSE EVICTION",
+    "counts-former-misses": "FALSE OUTAGE",
+    "pulses-for-the-silent": "INVENTED",
     "proposes-for-the-gone": "refused, but in the log",
     "batches-forget-history": "differ",
     "counts-stalls": "FALSE EVICTION",

@@ -19,7 +19,14 @@ from cluster.raft.history import History
 from cluster.raft.journal import RaftJournal
 from cluster.raft.removal import Removal
 from cluster.raft.rollback import Rollback
-from registry.catalog import handlers, machine, records, sync_handlers
+from registry.catalog import (
+    caller_handlers,
+    handlers,
+    machine,
+    records,
+    sync_handlers,
+    views,
+)
 from registry.catalog.commands import EndSync, Key
 from registry.catalog.history import History as CatalogHistory
 from registry.catalog.policy import BreakerSettings
@@ -38,6 +45,7 @@ from registry.replication.separating import Separating
 from registry.routing.breakers.circuit_breaker import CircuitBreaker
 from registry.routing.outcomes.pending import Bucket, PendingWindow
 from registry.routing.picks.trial_calls import Deal, TrialPermits
+from registry.services.callers.reporter import CallerReporter
 from registry.services.syncs import silence_s
 from registry.services.watch import Watch
 from registry.telemetry.catalog_events import CatalogEventLogger
@@ -322,6 +330,18 @@ def _ends_syncs_by_wall_time() -> None:
     _replace(LeaseExpiry, "_end_of_sync", end_of_sync)
 
 
+def _counts_former_misses() -> None:
+    """A catalog that takes a look-up from before an outage for a miss."""
+    right = caller_handlers.missed_outage
+    for module in (caller_handlers, views):
+        _replace(module, "missed_outage", lambda s, name, _: right(s, name, s.index))
+
+
+def _pulses_for_the_silent() -> None:
+    """A reporter whose pulse also covers the callers that have stopped."""
+    _replace(CallerReporter, "_steady", lambda _: [])
+
+
 MISTAKES: dict[str, tuple[Callable[[], None], str]] = {
     "forgets-renewals": (_forgets_renewals, "leases"),
     "forgets-reports": (_forgets_reports, "checks"),
@@ -330,6 +350,8 @@ MISTAKES: dict[str, tuple[Callable[[], None], str]] = {
     "lets-the-newest-speak": (_lets_the_newest_speak, "instances"),
     "admits-late-writes": (_admits_late_writes, "syncs"),
     "ends-syncs-by-wall-time": (_ends_syncs_by_wall_time, "syncs"),
+    "counts-former-misses": (_counts_former_misses, "outages"),
+    "pulses-for-the-silent": (_pulses_for_the_silent, "outages"),
     "proposes-for-the-gone": (_proposes_for_the_gone, "catalog"),
     "batches-forget-history": (_batches_forget_history, "catalog"),
     "counts-stalls": (_counts_stalls, "leases"),

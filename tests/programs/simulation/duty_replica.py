@@ -5,7 +5,7 @@ to the services and the wall clock are simulated.
 """
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from random import Random
 
@@ -208,6 +208,8 @@ class Scene:
     truth: WatchTruth
     told: ToldJudge
     make_prober: Callable[..., Prober] = SimProber
+    # Further background tasks of each replica.
+    tasks: tuple[Callable[["DutyReplica"], Awaitable[None]], ...] = ()
 
 
 class DutyReplica(Replica):
@@ -252,6 +254,7 @@ class DutyReplica(Replica):
         self.feed = Feed(self.context, self.watch, self.discovery)
         self.duties.add_to(self.add_duty)
         self._fatal = surroundings.fatal
+        self._further = scene.tasks
         self._beside: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
@@ -269,7 +272,10 @@ class DutyReplica(Replica):
 
     async def _run_beside(self) -> None:
         try:
-            await self.duties.run()
+            async with asyncio.TaskGroup() as group:
+                for task in self._further:
+                    group.create_task(task(self))
+                await self.duties.run()
         except Exception as error:
             self._fatal(f"what goes on beside the log failed: {error!r}")
         self._fatal("what goes on beside the log ended")

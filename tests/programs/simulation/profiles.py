@@ -247,6 +247,13 @@ def draw_for_syncs(
     return replace(drawn, clients=2, old_schema=LAST_RELEASED)
 
 
+def draw_for_outages(
+    profile: str, random: Random, *, nodes: int | None, seconds: float
+) -> Conditions:
+    """As for syncs, but twice as long: a caller is steady only after 20 s."""
+    return draw_for_syncs(profile, random, nodes=nodes, seconds=2 * seconds)
+
+
 def draw_for_calls(
     profile: str, random: Random, *, nodes: int | None, seconds: float
 ) -> Conditions:

@@ -25,6 +25,7 @@ from tests.programs.simulation.lease_clients import LeaseWorkload
 from tests.programs.simulation.lease_stage import LeaseStage
 from tests.programs.simulation.list_clients import ListWorkload
 from tests.programs.simulation.list_machine import ListMachine
+from tests.programs.simulation.outage_clients import OutageWorkload
 from tests.programs.simulation.profiles import (
     Conditions,
     draw,
@@ -35,6 +36,7 @@ from tests.programs.simulation.profiles import (
     draw_for_leases,
     draw_for_members,
     draw_for_moving,
+    draw_for_outages,
     draw_for_syncs,
 )
 from tests.programs.simulation.services import draw_lenient
@@ -89,6 +91,12 @@ def sync_stage() -> Stage:
     return Stage(parts.machine, parts.workload, parts.replica, SCHEMA, draw_for_syncs)
 
 
+def outage_stage() -> Stage:
+    """Make the stage of one run with duties, outages and callers."""
+    parts = LeaseStage(make_workload=OutageWorkload)
+    return Stage(parts.machine, parts.workload, parts.replica, SCHEMA, draw_for_outages)
+
+
 def lenient_stage() -> Stage:
     """Make the stage of one run with duties and lenient checks."""
     parts = LeaseStage(make_workload=partial(LeaseWorkload, draw=draw_lenient))
@@ -113,6 +121,7 @@ WORKLOADS: dict[str, Callable[[], Stage]] = {
     "checks": check_stage,
     "instances": instance_stage,
     "syncs": sync_stage,
+    "outages": outage_stage,
     "lenient": lenient_stage,
     "moving": moving_stage,
     "calls": call_stage,

@@ -1,0 +1,194 @@
+"""The workload of outages: small services that come and go, and their callers.
+
+Instances die, crash, turn unhealthy, are drained or end in order. Callers read or
+watch, often or seldom, at one replica or at any. Operators dismiss outages, sometimes
+late. Each replica runs the real reporter.
+
+``outage_judge`` judges each command. When all is calm, every replica must show each
+caller and each miss within 30 s.
+"""
+
+import asyncio
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from functools import partial
+
+from registry.catalog.callers import ITSELF
+from registry.catalog.commands import Deregister, Dismiss, Drain, Register, SetStatus
+from registry.model import Status
+from registry.services.callers.lookups import READ, WATCH, Lookups, Seen
+from registry.services.callers.reporter import CallerReporter
+from tests.programs.simulation.clients import Ask, Caller
+from tests.programs.simulation.duty_replica import DutyReplica
+from tests.programs.simulation.lease_calm import replica_of
+from tests.programs.simulation.lease_clients import LeaseWorkload
+from tests.programs.simulation.outage_judge import NAMES, TYPO, OutageJudge
+from tests.support.simulation.node import SimNode
+
+HOST, CALLERS_HOST = "10.2.0.1", "10.3.0.1"
+TTL_S = 2.0
+CALLERS = 8
+LATE_S = (0.0, 0.0, 2.0, 8.0)
+WITHIN_S, CALM_S = 30.0, 50
+
+
+class JudgedLookups(Lookups):
+    """The look-ups of one life of a replica. The judge hears when they are taken."""
+
+    def __init__(self, replica: DutyReplica, judge: OutageJudge) -> None:
+        super().__init__(replica.catalog)
+        self._wall_ms = replica.context.clock.wall_ms
+        self._judge = judge
+        self._taken_ms = 0
+        self.open: dict[str, Seen] = {}
+
+    def take(self) -> dict[Seen, int]:
+        # The reporter reads the clock some microseconds later.
+        self._taken_ms = self._wall_ms() + 1
+        for seen in self.pending:
+            self._tell(seen)
+        return super().take()
+
+    def watches(self) -> Iterator[Seen]:
+        for seen in list(self.open.values()):
+            self._judge.asked(self._catalog, seen[0][0], is_watch=True)
+            self._tell(seen)
+            yield seen
+
+    def _tell(self, seen: Seen) -> None:
+        (name, _, caller, _), times = seen[0], self._judge.taken_ms
+        times[name, caller] = max(self._taken_ms, times.get((name, caller), 0))
+
+
+class OutageWorkload(LeaseWorkload):
+    lease_judge: OutageJudge
+
+    def __init__(self, caller: Caller) -> None:
+        super().__init__(caller, make_judge=OutageJudge, count=0, also_watched=NAMES)
+        self.scene = replace(self.scene, tasks=(self._report,))
+        self._lookups: dict[DutyReplica, JudgedLookups] = {}
+        self._has_wrong_clocks = self._random.random() < 0.5
+        # Wall time, service, caller and way of each look-up, and the gap that it met.
+        self._asked: list[tuple[int, str, str, str, object]] = []
+
+    @property
+    def kinds(self) -> Mapping[Ask, float]:
+        return {self._dismiss: 0.15, self._look: 1.0}
+
+    async def live(self, *, ends_s: float) -> None:
+        for port, name in enumerate((*NAMES, NAMES[0]), 1):
+            self._go_on(self._come_and_go(name, port))
+        for number in range(CALLERS):
+            self._go_on(self._call(f"caller-{number}"))
+        await super().live(ends_s=ends_s)
+        self._is_calm.set()
+
+    async def calm(self, nodes: list[SimNode]) -> None:
+        self._watchers.calm_down()
+        self._has_wrong_clocks = False
+        self.caller.judge.say("all is calm")
+        await asyncio.sleep(2.0)  # Each reporter has noticed the upgrade by then.
+        self._asked.clear()
+        for _ in range(CALM_S):
+            await asyncio.sleep(1.0)
+            while (
+                self._asked and self._asked[0][0] < self._wall_ms("") - WITHIN_S * 1e3
+            ):
+                self._demand_shown(nodes, *self._asked.pop(0))
+        await self._watchers.check()
+        for task in self._background:
+            task.cancel()
+
+    def _demand_shown(self, nodes, at_ms, name, caller, way, gap) -> None:
+        judge = self.caller.judge
+        judge.counts["look-ups demanded"] += 1
+        is_missed = way == READ and gap and gap is self.lease_judge.gaps.get(name)
+        for node in nodes:
+            catalog = replica_of(node).catalog
+            stored = catalog.callers.entries.get((name, ITSELF, caller))
+            if (
+                not stored
+                or way not in stored.ways
+                or catalog.callers.seen_ms(stored) < at_ms
+            ):
+                judge.violated(
+                    f"{caller} asked for {name} at {at_ms}, but {WITHIN_S:g} s later "
+                    f"{node.node_id} shows {stored} with {catalog.callers.pulses}"
+                )
+            if is_missed and catalog.state_of(name) not in ("down", "dismissed"):
+                judge.violated(f"{node.node_id} hides that {caller} has missed {name}")
+
+    async def _report(self, replica: DutyReplica) -> None:
+        self._lookups[replica] = lookups = JudgedLookups(replica, self.lease_judge)
+        await CallerReporter(replica.context, lookups).run()
+
+    async def _come_and_go(self, name: str, port: int) -> None:
+        random, service_id, some = self._random, f"id-{port}", self.caller.some_node
+        while not self._is_calm.is_set():
+            status = Status.STARTING if random.random() < 0.2 else Status.HEALTHY
+            command = Register(
+                name, HOST, port, service_id=service_id, at_ms=0, ttl_seconds=TTL_S,
+                initial_status=status,
+            )  # fmt: skip
+            await self.register(command)
+            while random.random() > 0.12:
+                await asyncio.sleep(TTL_S / 4)
+                await self.heartbeat(service_id)
+                if random.random() < 0.1:
+                    await self._unlist(some(), command)
+            if random.random() < 0.7:  # Otherwise its lease ends.
+                how = random.choice(("", "", "", "exit code 3"))
+                end = Deregister(service_id=service_id, crashed=how, at_ms=0)
+                await self._write(some(), end)
+            await asyncio.sleep(random.choice((0.2, 1.0, 4.0, 8.0, 20.0)))
+
+    async def _unlist(self, node: SimNode, of: Register) -> None:
+        keys = ((of.name, of.host, of.port),)
+        command = Drain(keys=keys, reason="", limit_seconds=2.0, at_ms=0)
+        stored = node.serving and replica_of(node).catalog.registration(of.service_id)
+        if stored and self._random.random() < 0.6:
+            command = SetStatus(
+                service_id=of.service_id, generation=stored.generation, at_ms=0,
+                status=Status.UNHEALTHY, cause="reported unhealthy",
+            )  # fmt: skip
+        await self._write(node, command)
+
+    async def _call(self, caller: str) -> None:
+        random, name = self._random, self._random.choice((*NAMES, TYPO))
+        while True:
+            way, each_s = random.choice((READ, WATCH)), random.choice((1, 4, 9, 15))
+            home = self.caller.some_node() if random.random() < 0.7 else None
+            seen = ((name, way, caller, ""), CALLERS_HOST)
+            for _ in range(1 + random.choice((0, 25, 60)) // each_s):
+                node = home if home and home.serving else self.caller.some_node()
+                await self._ask(node, partial(self._answer, seen))
+                await asyncio.sleep(each_s)
+                for lookups in self._lookups.values():
+                    lookups.open.pop(caller, None)
+            await asyncio.sleep(random.choice((0.0, 10.0, 40.0)))
+
+    async def _answer(self, seen: Seen, replica: DutyReplica, _: float) -> None:
+        (name, way, caller, _token), lookups = seen[0], self._lookups[replica]
+        lookups.note(*seen)
+        if way == WATCH:
+            lookups.open[caller] = seen
+        self.lease_judge.asked(replica.catalog, name, is_watch=way == WATCH)
+        gap = self.lease_judge.gaps.get(name)
+        missed = gap if gap and gap.index <= replica.catalog.index else None
+        self._asked.append((self._wall_ms(""), name, caller, way, missed))
+
+    async def _dismiss(self, node: SimNode) -> None:
+        name, seen_at = self._random.choice(NAMES), self.lease_judge.dismissals
+        outage = node.serving and replica_of(node).catalog.outages.down.get(name)
+        if not outage:
+            return
+        command = Dismiss(name=name, expected=outage.position, at_ms=len(seen_at))
+        seen_at[command.at_ms] = replica_of(node).catalog.index
+        await asyncio.sleep(self._random.choice(LATE_S))
+        await self._ask(node, lambda at, _: at.context.propose(command))
+
+    async def _sing(self) -> None:
+        """This judge needs no steady writes, and they would hide a log at rest."""
+
+    def _wall_ms(self, node_id: str) -> int:
+        return super()._wall_ms(node_id if self._has_wrong_clocks else "")
