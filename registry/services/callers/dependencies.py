@@ -227,9 +227,13 @@ class Dependencies:
         """Return when an unknown name was last asked for; 0: not lately."""
         if self._catalog.state_of(name) is not ServiceState.UNKNOWN:
             return 0
-        at_ms = max(map(self._catalog.callers.seen_ms, self._of(name)), default=0)
+        at_ms = max(map(self._seen_ms, self._of(name)), default=0)
         is_shown = at_ms > self._now_ms - UNKNOWN_FOR_MS and name != EVERYTHING
         return at_ms if is_shown else 0
+
+    def _seen_ms(self, one: Dependency) -> int:
+        """A clock that was ahead may have stored a time in the future."""
+        return min(self._now_ms, self._catalog.callers.seen_ms(one))
 
     def _down(self, name: str) -> DownService | None:
         outage = self._catalog.outages.get(name)
@@ -281,7 +285,7 @@ class Dependencies:
             one.address,
             list(islice(others, MAX_NAMED)),
             one.ways,
-            _time(self._catalog.callers.seen_ms(one)),
+            _time(self._seen_ms(one)),
             self._traffic.of(service, [one.key]),
         )
 
@@ -296,7 +300,7 @@ class Dependencies:
                 service,
                 self._catalog.state_of(service),
                 sorted({way for one in found[service] for way in one.ways}),
-                _time(max(map(callers.seen_ms, found[service]))),
+                _time(max(map(self._seen_ms, found[service]))),
                 self._traffic.of(service, map(_key, found[service])),
             )
             async for service in self._lane.paced(sorted(found)[:MAX_CALLS])
