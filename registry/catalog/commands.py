@@ -448,6 +448,8 @@ class EndCopies(Command, frozen=True, gc=False, tag="end_copies", kw_only=True):
     fence: Fence
     service_ids: tuple[ServiceId, ...]
     at_ms: int
+    # Ignored before schema 11: how their programs have crashed; empty: in order.
+    crashed: str = ""
 
 
 class EndSync(Command, frozen=True, gc=False, tag="end_sync", kw_only=True):

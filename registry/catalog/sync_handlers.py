@@ -34,6 +34,8 @@ def end_copies(state: State, position: int, command: EndCopies) -> Outcome:
         return Outcome(Code.NOT_THE_HOLDER)
     advance(state, name, command.fence)
     when, cause = When(position, command.at_ms), cause_texts.left_source(name)
+    if command.crashed and state.knows_outages:
+        cause = cause_texts.crashed(command.crashed)
     for service_id in command.service_ids:
         if service_id in state.syncs.copies_of(name):
             state.end_copy(service_id, when, cause)

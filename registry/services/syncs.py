@@ -266,10 +266,14 @@ class SyncWriter:
             if not is_holder():
                 raise self._not_the_holder()
 
-    async def end_copies(self, fence: Fence, ids: tuple[ServiceId, ...]) -> None:
+    async def end_copies(
+        self, fence: Fence, ids: tuple[ServiceId, ...], crashed: str
+    ) -> None:
         """End some copies, after ``demand_holder``. Raises SyncHeld."""
         at_ms = self._context.clock.wall_ms()
-        command = EndCopies(name=self._name, fence=fence, service_ids=ids, at_ms=at_ms)
+        command = EndCopies(
+            name=self._name, fence=fence, service_ids=ids, at_ms=at_ms, crashed=crashed
+        )
         if (await self._propose(command)).code is not Code.OK:
             raise self._not_the_holder()
 

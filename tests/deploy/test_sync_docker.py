@@ -122,6 +122,19 @@ def test_the_list_follows_a_containers_life(bed):
     assert web.status == "running"
 
 
+def test_a_kill_is_an_outage_and_a_forced_removal_is_none(bed):
+    def outage_after(end):
+        web = bed.run("web")
+        bed.expect(web="healthy")
+        end(web)
+        bed.expect()
+        return ask(bed.url, f"/services/{bed.name}/callers")["outage"]
+
+    assert outage_after(lambda web: web.kill())["cause"] == "crashed: docker kill"
+    removed = outage_after(lambda web: web.remove(force=True))
+    assert removed is None or removed["reason"] == "missed"  # This test is a caller.
+
+
 def test_dockers_health_and_networks_are_followed(bed):
     network = bed.client.networks.create(bed.name, labels=engine.labels(bed.name))
     check = {"test": "test -e /up", "interval": 2 * 10**8, "start_period": 600 * 10**9}

@@ -79,3 +79,5 @@ class Listing:
     warnings: Sequence[str] = ()
     # The owner of an origin. No other owner joins a service while its copies are kept.
     owner_of: Callable[[str], str] = lambda _origin: ""
+    # How the program of a missing origin has crashed; empty: it has ended in order.
+    crash_of: Callable[[str], str] = lambda _origin: ""

@@ -146,9 +146,13 @@ class Reconciler:
                 put.append(one)
         for batch in batches(put):
             await self._put(batch)
-        ended = self._ended(wanted, listing)
-        for start in range(0, len(ended), limits.MAX_COPIES_AT_ONCE):
-            await self._remove(ended[start : start + limits.MAX_COPIES_AT_ONCE])
+        by_crash: dict[str, list[Known]] = {}
+        for known in self._ended(wanted, listing):
+            by_crash.setdefault(listing.crash_of(known.origin), []).append(known)
+        # Crashes go last, since the last instance decides whether a service is down.
+        for crashed, ended in sorted(by_crash.items()):
+            for at in range(0, len(ended), limits.MAX_COPIES_AT_ONCE):
+                await self._remove(ended[at : at + limits.MAX_COPIES_AT_ONCE], crashed)
 
     def _by_id(self, wanted: Sequence[Wanted]) -> dict[str, Wanted]:
         """If two copies have one id, the one that is listed already stays."""
@@ -220,19 +224,21 @@ class Reconciler:
             self.known[service_id] = copy
             self._tell(Change(result, copy, wanted.trouble, remark.warnings))
 
-    async def _remove(self, batch: list[Known]) -> None:
+    async def _remove(self, batch: list[Known], crashed: str) -> None:
         if not self._is_dry_run:
-            await self._write((), [one.service_id for one in batch])
+            await self._write((), [one.service_id for one in batch], crashed)
         for known in batch:
             self.known.pop(known.service_id, None)
             self._tell(Change("removed", known))
 
-    async def _write(self, put: Sequence[Wanted], ids: Sequence[str]) -> list[Remark]:
+    async def _write(
+        self, put: Sequence[Wanted], ids: Sequence[str], crashed: str = ""
+    ) -> list[Remark]:
         # Never with a newer term: another process may have written a newer list since.
         term = self._term
         if time.monotonic() >= self.report_due_s:
             await self.report()
-        return await self._target.write(self._source.name, term, put, ids)
+        return await self._target.write(self._source.name, term, put, ids, crashed)
 
 
 def _traits(copy: Known) -> set[object]:

@@ -110,11 +110,16 @@ class Target:
             after = page.next
 
     async def write(
-        self, sync: str, term: int, put: Sequence[Wanted], remove: Sequence[str] = ()
+        self,
+        sync: str,
+        term: int,
+        put: Sequence[Wanted],
+        remove: Sequence[str] = (),
+        crashed: str = "",
     ) -> list[Remark]:
         """Make or replace some copies, or end some."""
         self._step += 1
-        body = {"term": term, "step": self._step, "remove": remove}
+        body = {"term": term, "step": self._step, "remove": remove, "crashed": crashed}
         path, items = path_of("syncs", sync, "copies"), list(map(_item, put))
         return (await self._ask(_Remarks, "POST", path, body | {"put": items})).remarks
 

@@ -80,12 +80,28 @@ class SyncJudge(LeaseJudge):
                 self._judge.counts[f"sync:gave way to {type(command).__name__}"] += 1
             elif not _names(command, service_id):
                 violated(f"LOST COPY: {command} changes {old}")
+            elif isinstance(command, EndCopies):
+                self._demand_cause(machine, command, old)
         for one in after.values():
             if one.copy and key_of(one) in own:
                 violated(f"a copy stands beside a self-registration: {one}")
             status = machine.catalog.slot_of(one).status
             if one.copy and one.copy.trouble and status is not Status.UNHEALTHY:
                 violated(f"{command} overrules the source of {one}")
+
+    def _demand_cause(
+        self, machine: CatalogMachine, command: EndCopies, old: Registration
+    ) -> None:
+        catalog, lines = machine.catalog, machine.state.history.of(old.name)
+        is_crash = bool(command.crashed) and catalog.knows_outages
+        ends = [one.cause for one in lines if one.service_id == old.service_id]
+        if ends and (ends[-1] == f"crashed: {command.crashed}") != is_crash:
+            self._judge.violated(f"WRONG CAUSE: {ends[-1]} after {command}")
+        if is_crash:
+            state = catalog.state_of(old.name)
+            self._judge.counts[f"sync:{state} after a crash"] += 1
+            if state not in ("up", "down"):
+                self._judge.violated(f"{old.name} is {state} after {command}")
 
     def _took_effect(self, sync: str, command: AnyCommand, decision: Decision) -> None:
         held = self._holdings.get(sync)

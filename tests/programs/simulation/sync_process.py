@@ -27,6 +27,8 @@ from registry.services.syncs import SyncWriter
 from tests.programs.simulation.duty_replica import DutyReplica
 
 POLL_S = 0.2
+# How these pods end. The others end in order.
+CRASHES = {"pod 0": "exit code 3", "pod 1": "docker kill"}
 
 # What a replica does for one request, with its deadline.
 Request = Callable[[DutyReplica, float], Awaitable[object]]
@@ -71,7 +73,7 @@ class SimSource(Source):
                 self.changed()
 
     def listing(self) -> Listing:
-        return Listing(self._seen)
+        return Listing(self._seen, crash_of=lambda origin: CRASHES.get(origin, ""))
 
 
 class SyncProcess(Target):
@@ -124,12 +126,12 @@ async def _copies(sync: str, _: bytes, replica: DutyReplica, deadline_s: float):
 
 
 async def _write(sync: str, body: bytes, replica: DutyReplica, deadline_s: float):
-    fence, items, ids = messages.changes(body)
+    fence, items, ids, crashed = messages.changes(body)
     writer = writer_at(replica, sync, deadline_s)
     await writer.demand_holder(fence)
     answer = await _put_all(sync, items, fence, replica, deadline_s)
     if ids:
-        await writer.end_copies(fence, ids)
+        await writer.end_copies(fence, ids, crashed)
     return answer
 
 

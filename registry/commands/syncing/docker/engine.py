@@ -32,7 +32,7 @@ MAX_EVENT_BYTES = 2 * 1024**2
 _SHOWN_BYTES = 200
 _ACTIONS = (
     "start", "kill", "die", "destroy", "pause", "unpause", "rename", "health_status",
-    "connect", "disconnect",
+    "connect", "disconnect", "oom", "stop",
 )  # fmt: skip
 _FILTERS = msgspec.json.encode({"type": ["container", "network"], "event": _ACTIONS})
 _TLS_HINT = "check DOCKER_TLS_VERIFY and the files in DOCKER_CERT_PATH"
@@ -109,6 +109,7 @@ class _Config(_Answer):
 
 class _HostConfig(_Answer):
     network_mode: str
+    auto_remove: bool = False
 
 
 class Container(_Answer):
@@ -243,7 +244,7 @@ class Engine:
         if found is not None:
             mode, _, owner_id = found.host_config.network_mode.partition(":")
             if mode == "container" and (owner := await self._inspect(owner_id)):
-                found.host_config = owner.host_config
+                found.host_config.network_mode = owner.host_config.network_mode
                 found.network_settings = owner.network_settings
         return found
 

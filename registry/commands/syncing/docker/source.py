@@ -30,6 +30,7 @@ from registry.commands.syncing.docker.places import (
     machine_of,
     place_of,
 )
+from registry.commands.syncing.docker.runs import KILL, TERM, Run
 from registry.commands.syncing.listing import Listing, Wanted, unique_name
 from registry.commands.syncing.source import Source
 
@@ -41,12 +42,8 @@ MAX_RETRIES = 2
 # A container that outlives its stop time-out by so long has ignored a `docker kill`.
 SURVIVED_S = 120.0
 _DEFAULT_STOP_TIMEOUT_S = 10
-# The numbers of Linux, whatever system the sync runs on.
-_SIGNALS = {
-    "HUP": "1", "INT": "2", "QUIT": "3", "ABRT": "6", "KILL": "9", "USR1": "10",
-    "USR2": "12", "TERM": "15", "WINCH": "28", "PWR": "30", "RTMIN+3": "37",
-    "RTMIN+4": "38",
-}  # fmt: skip
+# So many ends are remembered, as the registry may be away when they happen.
+MAX_ENDED_RUNS = 1_000
 _TROUBLES = {
     "paused": "the container is paused",
     "starting": "docker's health check has not passed yet",
@@ -78,12 +75,11 @@ class DockerSource(Source):
         self._machine = Machine(host)
         self._engine_name = ""
         self._round_began_s = 0.0
+        self._runs: dict[str, Run] = {}
         # The following are by the ids of containers; each round drops the ended ones.
         self._containers: dict[str, Container] = {}
         # Why the last inspection failed.
         self._unread: dict[str, str] = {}
-        # When each signal was last sent.
-        self._signals: dict[str, dict[str, float]] = {}
         # The services that this process has found an address for, by their prefixes.
         self._placed: dict[str, set[str]] = {}
         self._outdated: set[str] = set()
@@ -106,12 +102,18 @@ class DockerSource(Source):
         await self._identify(engine, info)
         self._round_began_s = now_s = info.system_time.timestamp()
         for event in await engine.past_events(now_s):
-            self._note_signal(event)
+            if asks_for_sync(event.actor.attributes or {}):
+                self._note(event)
         async with engine.events(now_s) as stream, asyncio.TaskGroup() as group:
             running = await engine.running()
             await self._find_machine(info, running)
             ours = {one.id for one in running if asks_for_sync(one.labels or {})}
-            for by_id in (self._containers, self._unread, self._signals, self._placed):
+            # Those that have just ended get a last inspection, which may tell how.
+            killed = {one for one, run in self._runs.items() if run.is_undecided}
+            ours |= (killed | self._containers.keys()) - self._unread.keys()
+            for old in [i for i in self._runs if i not in ours][:-MAX_ENDED_RUNS]:
+                del self._runs[old]
+            for by_id in (self._containers, self._unread, self._placed):
                 for ended in by_id.keys() - ours:
                     del by_id[ended]
             self._outdated, self._inspecting = set(ours), set(ours)
@@ -149,13 +151,15 @@ class DockerSource(Source):
                 container_id = attributes.get("container", "")
                 if container_id not in self._containers.keys() | self._inspecting:
                     continue
-            elif not asks_for_sync(attributes):
+            elif asks_for_sync(attributes):
+                self._note(event)
+            else:
                 continue
             # An end counts at once, as the inspection waits for docker's clean-up.
-            self._note_signal(event)
             known = self._containers.get(container_id)
             has_restarted = known is not None and _started_s(known) > _time_s(event)
-            if event.action == "die" and not has_restarted:
+            has_ended = event.action == "die" and not has_restarted
+            if has_ended and not self._runs[container_id].is_undecided:
                 self._containers.pop(container_id, None)
                 self._unread.pop(container_id, None)
             self._tell()
@@ -164,10 +168,8 @@ class DockerSource(Source):
                 self._inspecting.add(container_id)
                 group.create_task(self._inspect(engine, container_id))
 
-    def _note_signal(self, event: Event) -> None:
-        if event.action == "kill":
-            number = (event.actor.attributes or {}).get("signal", "")
-            self._signals.setdefault(event.actor.id, {})[number] = _time_s(event)
+    def _note(self, event: Event) -> None:
+        self._runs[event.actor.id] = self._runs.pop(event.actor.id, Run()).after(event)
 
     async def _inspect(self, engine: Engine, container_id: str) -> None:
         """Each container has its own task, so one that hangs delays no other."""
@@ -188,6 +190,7 @@ class DockerSource(Source):
             if container_id in self._outdated:
                 continue  # The answer may be older than the event.
             self._unread.pop(container_id, None)
+            self._runs.setdefault(container_id, Run()).inspected(found)
             if found and found.state.status in ("running", "paused"):
                 self._containers[container_id] = found
             else:
@@ -208,9 +211,11 @@ class DockerSource(Source):
         ]
         kept = self._unread.keys() - self._containers.keys()
         for container in sorted(self._containers.values(), key=lambda one: one.name):
-            if self._is_stopping(container):
-                continue
             name, trouble = container.name.lstrip("/"), _trouble(container)
+            if self._is_stopping(container):
+                if not self._runs[container.id].is_undecided:
+                    continue
+                trouble = "the container is being killed"
             origin = f"container {name} {_mark(container.id)} on {self._engine_name}"
             try:
                 services = services_of(container.config.labels or {})
@@ -236,8 +241,13 @@ class DockerSource(Source):
                 key = (name, one.prefix, one.name)
                 wanted.append(Wanted.of(self.name, key, origin, body, trouble))
         marks = set(map(_mark, kept))
+        crashes = {_mark(one): run.crash for one, run in self._runs.items()}
         return Listing(
-            wanted, problems, lambda origin: bool(marks & {*origin.split()}), warnings
+            wanted,
+            problems,
+            lambda origin: bool(marks & {*origin.split()}),
+            warnings,
+            crash_of=lambda origin: "".join(crashes.get(w, "") for w in origin.split()),
         )
 
     def _is_stopping(self, container: Container) -> bool:
@@ -245,10 +255,9 @@ class DockerSource(Source):
         timeout_s = config.stop_timeout or _DEFAULT_STOP_TIMEOUT_S
         if timeout_s > 0:  # With -1, docker waits for ever.
             since_s = max(since_s, self._round_began_s - timeout_s - SURVIVED_S)
-        sent = self._signals.get(container.id, {})
-        own = str(config.stop_signal).upper().removeprefix("SIG") or "TERM"
-        stopping = (_SIGNALS.get(name, name) for name in (own, "TERM", "KILL"))
-        return any(sent.get(number, 0.0) > since_s for number in stopping)
+        run = self._runs[container.id]
+        stopping = (run.stop_signal, TERM, KILL)
+        return any(run.signals.get(number, 0.0) > since_s for number in stopping)
 
 
 def _mark(container_id: str) -> str:

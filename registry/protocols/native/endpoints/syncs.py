@@ -97,12 +97,12 @@ class SyncsApi(Endpoints):
 
     @handles("POST /syncs/{sync}/copies")
     async def write(self, request: web.Request) -> web.Response:
-        fence, items, ids = syncs.changes(await self._large_body(request))
+        fence, items, ids, crashed = syncs.changes(await self._large_body(request))
         writer = self._writer(request)
         await writer.demand_holder(fence)
         remarks = await self._put_all(request, items, fence)
         if ids:
-            await writer.end_copies(fence, ids)
+            await writer.end_copies(fence, ids, crashed)
         return self._written(remarks=remarks)
 
     @handles("POST /syncs/{sync}/preview")

@@ -106,6 +106,7 @@ _CHANGES: Table = (
     Field("step", integer(1, _MAX_NUMBER), "Rises with each request", is_required=True),
     _PUT,
     Field("remove", _list_of(_ID, limits.MAX_COPIES_AT_ONCE)),
+    Field("crashed", _LINE, "How the programs of the removed copies have failed"),
 )
 REPORT_SCHEMA = described("SyncReport", "What a process of a sync says.", _REPORT)
 CHANGES_SCHEMA = described("CopyChanges", "Copies to write and to end.", _CHANGES)
@@ -122,11 +123,16 @@ def report(body: bytes) -> SyncReport:
     )
 
 
-def changes(body: bytes) -> tuple[Fence, tuple[Item, ...], tuple[ServiceId, ...]]:
-    """Parse a write: its fence, the copies to write, and the ids to end."""
+def changes(body: bytes) -> tuple[Fence, tuple[Item, ...], tuple[ServiceId, ...], str]:
+    """Parse a write: its fence, the copies to write, the ids to end, and how."""
     found = Reading(json_object(body)).values(_CHANGES)
     fence = (found["term"], found["step"])
-    return fence, found.get("put", ()), found.get("remove", ())
+    return (
+        fence,
+        found.get("put", ()),
+        found.get("remove", ()),
+        found.get("crashed", ""),
+    )
 
 
 def preview(body: bytes) -> tuple[Item, ...]:

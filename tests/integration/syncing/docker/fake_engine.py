@@ -52,8 +52,12 @@ class FakeEngine:
         return self.containers[name]
 
     def killed(self, name, signal, at_s):
-        actor = {"ID": name, "Attributes": {"signal": str(signal)}}
-        event = {"Type": "container", "Action": "kill", "Actor": actor}
+        self.happened(name, "kill", at_s, signal=str(signal))
+
+    def happened(self, name, action, at_s, **details):
+        labels = self.containers[name]["Config"]["Labels"]
+        actor = {"ID": name, "Attributes": labels | details}
+        event = {"Type": "container", "Action": action, "Actor": actor}
         self.past.append(event | {"timeNano": at_s * 10**9})
 
     async def answer(self, request):
@@ -79,6 +83,7 @@ class FakeEngine:
             return [
                 {"Id": name, "Labels": one["Config"]["Labels"]}
                 for name, one in self.containers.items()
+                if one["State"]["Status"] not in ("exited", "removing")
             ]
         if found := self.containers.get(path.split("/")[2]):
             return found

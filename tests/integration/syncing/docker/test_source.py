@@ -181,6 +181,35 @@ async def test_which_signal_is_a_stop(engine, config, signal, sent_s, now_s, is_
 
 
 @pytest.mark.parametrize(
+    ("events", "status", "crash"),
+    [
+        ("die:0", "exited", ""),
+        ("kill:1 die:3", "restarting", "exit code 3"),
+        ("oom die:137", "removing", "exit code 137, out of memory"),
+        ("kill:9 die:137", "exited", "docker kill"),
+        ("kill:9 die:137", "removing", ""),
+        ("kill:15 kill:9 die:137", "exited", ""),
+        ("kill:3 die:131 stop", "exited", ""),
+        ("kill:2 die:130", "exited", ""),
+        ("kill:15 die:143 stop start die:3", "exited", "exit code 3"),
+        ("die:3 start kill:15", "running", ""),
+    ],
+)
+async def test_which_end_is_a_crash(engine, events, status, crash):
+    web = engine.add("web")
+    (listed,) = (await engine.listing()).wanted
+    web["State"]["Status"] = status
+    for at_s, event in enumerate(events.split(), STARTED_S + 1):
+        action, _, number = event.partition(":")
+        engine.happened("web", action, at_s, signal=number, exitCode=number)
+
+    listing = await engine.listing()
+
+    assert not listing.wanted
+    assert listing.crash_of(listed.origin) == crash
+
+
+@pytest.mark.parametrize(
     ("path", "answer", "told"),
     [
         ("/_ping", (200, "<html>"), "another program"),
