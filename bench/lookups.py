@@ -29,6 +29,9 @@ TURNS = 10
 SERVICES = [f"shop-{number}" for number in range(100)]
 CALLERS = 10
 PLAN = slices.Plan(waves=16, slices=40, connections=32)
+MANY = "read of many services and callers"
+# Longer than a round of the reporter, so that the sum includes its work.
+LONG_PLAN = slices.Plan(waves=64, slices=200, connections=32)
 
 
 def main(commit: str = BEFORE) -> None:
@@ -65,6 +68,9 @@ def _turn(trees: tuple[Path, Path], step: int) -> dict[str, float]:
             )
             for kind in sides[0]
         }
+        pairs[MANY] = [
+            tuple(map(sum, slices.measure([s[MANY] for s in sides], LONG_PLAN)))
+        ]
         pairs["DNS question"] = [
             tuple(_dns_s(*each) for each in name_servers) for _ in range(PLAN.slices)
         ]
@@ -85,7 +91,7 @@ def _sides(free: Peer, guarded: Peer) -> Iterator[tuple[str, Side]]:
     yield "Consul read", writing(free, [ConsulWords().read(one)])
     yield "pick", writing(free, [request("GET", f"/route/{one}")])
     yield "pick with a key", writing(free, [request("GET", f"/route/{one}?key=a")])
-    yield "read of many services and callers", writing(free, many)
+    yield MANY, writing(free, many)
 
 
 def _dns_s(peer: Peer, port: int) -> float:

@@ -35,6 +35,7 @@
     +- ServiceIdTaken         409  the id belongs to a service of another name
     +- RegistrationChanged    409  the registration changed since it was read
     +- NotDrained             409  the instance is not drained
+    +- NotDown                409  the service is not down
     +- BreakerChanged         409  the breaker changed in the meantime; look again
     +- ChangeRefused          409  the members cannot be changed like this now
     +- IndexUnknownHistory    409  this cluster never had that index: start again at 0

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import click
 
 from registry.client.asking.plain_http import ANSWER_TIMEOUT_S
-from registry.commands.failures import CommandFailed, Unavailable
+from registry.commands.failures import CommandFailed, Unavailable, WrongSetting
 from registry.commands.known_names import called_names, down_names
 from registry.commands.outages import (
     Called,
@@ -141,6 +141,8 @@ def dismiss(names: tuple[str, ...], url: str, output: str) -> None:
 
     If one NAME is refused, the others are still dismissed, and the exit code is 1.
     """
+    if "" in names:
+        raise WrongSetting("NAME is empty; is a shell variable unset?")
     urls = parse_urls(url)
     done: list[str] = []
     refused: dict[str, CommandFailed] = {}

@@ -22,6 +22,7 @@ READ_TIMEOUT_S = 3.0
 # The most that `GET /outages` lists.
 MAX_OUTAGES = 1_000
 MAX_NAMED = 5
+UNKNOWN = "it is unknown whether a service is down"
 TOO_OLD = "this replica is too old to know outages and callers"
 NOT_FINALIZED = "outages and callers are known only after `registry upgrade finalize`"
 
@@ -173,7 +174,12 @@ def ask_upgraded(
 ) -> JsonAnswer:
     """Like `ask`, for a path that older replicas lack. Raises CommandFailed."""
     missing = HTTPStatus.NOT_FOUND
-    answer = ask(urls, method, path, absent=missing, has=has, timeout_s=timeout_s)
+    try:
+        answer = ask(urls, method, path, absent=missing, has=has, timeout_s=timeout_s)
+    except CommandFailed as error:
+        if "(upgrade_pending)" in error.message:
+            raise CommandFailed(NOT_FINALIZED, error.problem) from None
+        raise
     if answer.status == missing:
         raise CommandFailed(TOO_OLD, answer.document(), detail=TOO_OLD)
     return answer
@@ -201,7 +207,7 @@ def down_headline(urls: list[str], timeout_s: float) -> str | None:
     try:
         return outages_of(urls, MAX_NAMED, timeout_s).headline
     except Unavailable:
-        return ""
+        return UNKNOWN
     except CommandFailed:
         return None
 
@@ -223,9 +229,8 @@ def callers_of(
 
 def unknown_text(error: CommandFailed) -> str:
     """Say why `outages_of` has failed."""
-    is_pending = "(upgrade_pending)" in error.message
-    reason = NOT_FINALIZED if is_pending else error.message.partition("\n")[0]
-    return f"it is unknown if a service is down: {reason}"
+    reason = error.message.partition("\n")[0]
+    return f"{UNKNOWN}: {reason}"
 
 
 def some_of(names: Sequence[str], count: int, max_named: int = MAX_NAMED) -> str:

@@ -68,10 +68,8 @@ def target_options(command: F) -> F:
     @wraps(command)
     def checked(**values: object) -> object:
         for parameter in click.get_current_context().command.params:
-            given = values.get(parameter.name)
-            is_empty = "" in (given if isinstance(given, tuple) else (given,))
-            if isinstance(parameter, click.Argument) and is_empty:
-                name = parameter.human_readable_name.rstrip(".")
+            if isinstance(parameter, click.Argument) and values[parameter.name] == "":
+                name = parameter.human_readable_name
                 raise WrongSetting(f"{name} is empty; is a shell variable unset?")
         for name, value in values.items():
             for item in value if isinstance(value, tuple) else (value,):

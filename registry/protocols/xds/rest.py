@@ -132,7 +132,7 @@ class RestDiscovery:
 
     def _note(self, request: web.Request, kind: Kind, asked: DiscoveryRequest) -> None:
         # An Envoy that got all clusters asks for the endpoints of each, also at other
-        # replicas. Only the time-out that we wrote into the clusters tells of that.
+        # replicas. We recognize it by the time-out that we wrote into its clusters.
         has_our_cluster = (
             kind is Kind.ENDPOINTS
             and asked.is_envoy

@@ -7,7 +7,7 @@ learns only that there is such a caller.
 from collections.abc import Iterable
 from datetime import UTC, datetime
 from heapq import nlargest
-from itertools import chain, islice
+from itertools import islice
 
 from msgspec import Struct
 
@@ -20,7 +20,6 @@ from registry.services.advice import Finding, finding
 from registry.services.callers.naming import Naming
 from registry.services.callers.traffic import Traffic, TrafficMeter
 from registry.services.machines import Sees
-from registry.services.nearest import nearest_names
 from registry.services.why import cause_for
 from registry.texts.enumerations import listed
 from registry.texts.wording import cause_text
@@ -129,23 +128,17 @@ class Edges(Struct):
 
 
 class Dependencies:
-    """Answers one request."""
+    """Answers one request. It leaves the fields ``nearest`` to ``Suggestions``."""
 
     def __init__(
-        self,
-        context: ReplicaContext,
-        traffic: TrafficMeter,
-        sees: Sees,
-        nearest: dict[str, str | None],
+        self, context: ReplicaContext, traffic: TrafficMeter, sees: Sees
     ) -> None:
-        """``nearest`` keeps the results of searches for this client's next requests."""
         self._catalog = context.catalog
         self._now_ms = context.clock.wall_ms()
         self._lane = context.pacer.lane("dependencies")
         self._naming = Naming(context.catalog)
         self._traffic = traffic
         self._sees = sees
-        self._nearest = nearest
 
     async def outages(self, limit: int) -> OutageList:
         """Return the services that are down, and the unknown names."""
@@ -157,7 +150,7 @@ class Dependencies:
         names = filter(self._sees, {key[0] for key in catalog.callers.unknown})
         asked = [(ms, n) async for n in lane.paced(names) if (ms := self._asked_ms(n))]
         unknown = [
-            UnknownName(name, await self._meant(name), _time(ms), *self._latest(name))
+            UnknownName(name, None, _time(ms), *self._latest(name))
             for ms, name in nlargest(MAX_UNKNOWN_NAMES, asked)
         ]
         count = len(times) - down.count(None)
@@ -165,8 +158,6 @@ class Dependencies:
 
     async def of_service(self, name: str) -> ServiceCallers:
         """Return the callers of a service, and what it calls."""
-        is_unknown = self._catalog.state_of(name) is ServiceState.UNKNOWN
-        nearest = await self._meant(name) if is_unknown else None
         stored, known = self._of(name), self._catalog.callers
         callers = await self._visible(stored)
         is_full = len(known) >= known.limits.dependencies
@@ -174,7 +165,7 @@ class Dependencies:
             name,
             self._catalog.state_of(name),
             self._down(name),
-            nearest,
+            None,
             callers,
             len(stored) - len(callers),
             is_full or (name, OTHERS, "") in known.entries,
@@ -211,7 +202,7 @@ class Dependencies:
             cause = cause_text(down.cause)
             if down.reason is Reason.MISSED:
                 cause = f"callers ask for it and get nothing; {cause}"
-            text = f"{name} is down since {since}: {cause} ({down.address})."
+            text = f"{name} is down since {since}. Cause: {cause} ({down.address})."
             text += f" Callers: {_in_words(down.callers, down.caller_count)}"
             if state is ServiceState.DISMISSED:
                 text = f"an operator has dismissed the outage of {name} since {since}"
@@ -224,7 +215,7 @@ class Dependencies:
         return None
 
     def _asked_ms(self, name: str) -> int:
-        """Return when an unknown name was last asked for; 0: not lately."""
+        """Return when an unknown name was last asked for, or 0 if that is long ago."""
         if self._catalog.state_of(name) is not ServiceState.UNKNOWN:
             return 0
         at_ms = max(map(self._seen_ms, self._of(name)), default=0)
@@ -248,13 +239,6 @@ class Dependencies:
             self._catalog.counts(name)[0],
             *self._latest(name),
         )
-
-    async def _meant(self, name: str) -> str | None:
-        if name in self._nearest:
-            return self._nearest[name]
-        known = chain(self._catalog.names(), list(self._catalog.outages.down))
-        found = await nearest_names(name, filter(self._sees, known), 1, self._lane)
-        return self._nearest.setdefault(name, found[0] if found else None)
 
     def _of(self, name: str) -> list[Dependency]:
         """Return the callers of a service, the last seen first."""
@@ -324,7 +308,7 @@ def outage_metrics(catalog: Catalog) -> dict[str, dict[str, float]]:
 def _in_words(callers: list[Caller], count: int) -> str:
     names = [f"the token {c.name}" if c.named_by == TOKEN else c.name for c in callers]
     if not names:
-        return f"{count} that this token may not see" if count else "none is known"
+        return f"{count} that your token may not discover" if count else "none seen"
     more = f" and {count - len(names)} more" if count > len(names) else ""
     return listed(list(dict.fromkeys(names))) + more
 

@@ -4,7 +4,7 @@ Every read comes here, so a note is one entry in a dictionary. The reporter name
 callers later, and finds out whether they got nothing.
 
 Even that is too much for an answer from a cache. So a cache keeps a set of the clients
-that it has noted (``remember``), and ``take`` empties these sets.
+that it has noted (``remember``), and the reporter empties these sets each round.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -14,6 +14,8 @@ from registry.catalog.views import Catalog
 
 # How a caller asks. The catalog stores these words.
 READ, WATCH, PICK, DNS = "read", "watch", "pick", "dns"
+# In front of a way: the caller has got what it wanted, even if nothing is listed.
+FOUND = "found:"
 MAX_SAID_CHARS = 255
 # Further look-ups are not noted until the reporter has taken these.
 MAX_PENDING = 100_000
@@ -56,19 +58,25 @@ class Lookups:
         else:
             self.dropped += 1
 
+    def note_found(self, lookup: Lookup, address: str) -> None:
+        """Note a look-up that cannot turn its service down."""
+        service, way, said, token = lookup
+        self.note((service, FOUND + way, said, token), address)
+
     def remember(self, noted: set[T], client: T) -> None:
-        """Add a client to a cache's set, until the next ``take``."""
+        """Add a client to a cache's set, until the end of the round."""
         if self._room:
             self._room -= 1
             if not noted:
                 self._remembered.append(noted)
             noted.add(client)
 
-    def take(self) -> dict[Seen, int]:
+    def take(self, *, ends_round: bool = True) -> dict[Seen, int]:
         """Return the pending look-ups, and forget them."""
-        for noted in self._remembered:
-            noted.clear()
-        self._remembered, self._room = [], MAX_REMEMBERED
+        if ends_round:
+            for noted in self._remembered:
+                noted.clear()
+            self._remembered, self._room = [], MAX_REMEMBERED
         pending, self.pending = self.pending, {}
         return pending
 

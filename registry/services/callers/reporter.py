@@ -19,14 +19,14 @@ from math import inf
 from registry.catalog.callers import EVERYTHING, OTHERS
 from registry.catalog.commands import Dependency, DependencyKey, NoteCallers
 from registry.catalog.limits import MAX_DEPENDENCIES
-from registry.catalog.outages import ServiceState
+from registry.catalog.outages import Reason, ServiceState
 from registry.catalog.records import POSITION_BITS
 from registry.errors import RegistryError
 from registry.fields import NAME
 from registry.model import ServiceName
 from registry.replication.context import ReplicaContext
 from registry.replication.proposals import encode
-from registry.services.callers.lookups import DNS, WATCH, Lookups, Seen
+from registry.services.callers.lookups import DNS, FOUND, WATCH, Lookups, Seen
 from registry.services.callers.naming import Naming
 
 EACH_S = 1.0
@@ -105,7 +105,9 @@ class CallerReporter:
 
     async def report(self) -> int:
         """Take the look-ups and write what is due. Return how many there were."""
-        taken, now_s = self._lookups.take(), self._clock.now_s()
+        now_s = self._clock.now_s()
+        is_round = now_s >= self._round_s + ROUND_S
+        taken = self._lookups.take(ends_round=is_round)
         if not self._catalog.knows_outages:
             return 0
         commands = max(1, int(min(ROUND_S, now_s - self._taken_s) / EACH_S))
@@ -118,7 +120,7 @@ class CallerReporter:
             await self._take((seen, index) for seen in self._lookups.watches())
         if now_s >= self._renewal_s + MISS_EACH_S:
             self._renewal_s, self._renewal_index = now_s, index
-        if is_round := now_s >= self._round_s + ROUND_S:
+        if is_round:
             self._round_s = now_s
             await self._end_round()
         if self._context.proposals.has_leader():
@@ -134,11 +136,15 @@ class CallerReporter:
         async for part in self._lane.slices(taken):
             for ((service, way, said, token), address), index in part:
                 began_by = self._watch_indexes[0] if way == WATCH else index
-                if self._catalog.missed_outage(service, began_by):
+                outage = self._catalog.missed_outage(service, began_by)
+                # Any caller keeps the outage of a lost service from lapsing.
+                if outage and (
+                    outage.reason is Reason.ENDED or not way.startswith(FOUND)
+                ):
                     name = ServiceName(service)
                     self._missed[name] = max(index, self._missed.get(name, 0))
                 key = naming.key(service, (said, token, address), is_direct=way != DNS)
-                self._see(key, way, address)
+                self._see(key, way.removeprefix(FOUND), address)
 
     def _see(self, key: DependencyKey, way: str, address: str) -> None:
         if (seen := self._seen.get(key)) is None:

@@ -1,11 +1,13 @@
 """Outages, callers and failures, as the API shows them."""
 
+import asyncio
 from contextlib import asynccontextmanager
 
 import aiohttp
 import pytest
 
 from registry.catalog.commands import OUTAGES
+from registry.services.callers import suggestions
 from registry.services.callers.reporter import CallerReporter
 from tests.support.api.consul import finalize, running_consul
 from tests.support.api.harness import running
@@ -63,7 +65,7 @@ async def test_a_crashed_service_is_down_with_its_cause_and_callers():
         assert (down["reason"], down["cause"]) == ("ended", "crashed: exit code 3")
         assert [caller["name"] for caller in down["callers"]] == ["storefront"]
         assert why["outages"][0]["text"] == (
-            f"checkout is down since {down['since']}: crashed: exit code 3"
+            f"checkout is down since {down['since']}. Cause: crashed: exit code 3"
             " (10.0.0.1:80). Callers: storefront"
         )
         assert 'registry_service_down{service_name="checkout"} 1' in metrics
@@ -79,6 +81,7 @@ async def test_a_finished_job_is_down_only_once_a_caller_misses_it():
         await at.get("/services/job")
         await at.send("DELETE", f"/deregister/{service_id}")
         await at.look_up("job", "-")
+        await at.look_up("job?status=all")
         assert await at.down() == {}
         assert (await at.send("POST", "/services/job/dismiss")).code == "not_down"
 
@@ -170,3 +173,29 @@ async def test_an_event_names_the_protocol_that_registered_the_instance():
         async with session.get(f"{api.url}/events") as stream:
             await stream.content.readuntil(b"event: instance\n")
             assert b'"protocol":"consul"' in await stream.content.readline()
+
+
+async def test_a_caller_that_fails_over_is_named_but_misses_nothing():
+    async with bed() as at:
+        await at.start("spare")
+        await at.send("PUT", "/services/main/policy", {"failover": ["spare"]})
+        await at.send("DELETE", f"/deregister/{await at.start('main', port=81)}")
+
+        await at.get("/route/main")
+        await at.reporter.report()
+
+        found = await at.get("/services/main/callers")
+        assert (found["state"], found["callers"][0]["ways"]) == ("idle", ["pick"])
+
+
+async def test_outages_do_not_wait_for_the_search_of_a_nearest_name(monkeypatch):
+    result = asyncio.get_running_loop().create_future()
+    monkeypatch.setattr(suggestions, "nearest_names", lambda *_: result)
+    async with bed() as at:
+        await at.crash("checkout")
+        await at.look_up("chekout")
+
+        assert await at.down() == {"checkout": "ended"}
+
+        result.set_result(("checkout",))
+        assert (await at.get("/outages"))["unknown_names"][0]["nearest"] == "checkout"

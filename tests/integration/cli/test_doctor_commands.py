@@ -213,7 +213,7 @@ def test_well_cluster_is_told_from_services_without_instances() -> None:
         as_json = run(only.url, "doctor", "--output", "json")
 
     assert too_old.output.startswith("the cluster is well:")
-    assert "it is unknown if a service is down" in too_old.output
+    assert "it is unknown whether a service is down" in too_old.output
     assert all_well.output == "all is well: 1 of 1 replicas answer, registry leads\n"
     assert service_down.output.splitlines()[:3] == [
         "the cluster is well: 1 of 1 replicas answer, registry leads",

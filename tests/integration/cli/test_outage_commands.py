@@ -88,7 +88,7 @@ def test_outages_come_first_and_add_no_rows_for_scripts(server: CannedServer) ->
     assert callers == "  callers: shop and 2 more"
     assert "shpo is asked for, but unknown; the nearest name is shop" in shown.stderr
     assert (shown.stdout, shown.exit_code) == (too_old.stdout, too_old.exit_code)
-    assert "it is unknown if a service is down" in too_old.stderr
+    assert "it is unknown whether a service is down" in too_old.stderr
     assert (said["services"], said["outages"]["down_count"]) == (SERVICES, 2)
 
 

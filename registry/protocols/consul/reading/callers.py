@@ -2,8 +2,8 @@
 
 Traefik, Fabio and some templates list all services, and then read each of them. They
 are noted as fetching everything: otherwise they would miss each job that starts or
-ends. The list alone does not reveal them, as each Spring application watches it, too.
-But they are written in Go.
+ends. Each Spring application watches that list, too, so the rule holds only for clients
+with Go's user agent. A client that names itself is noted for the services it reads.
 """
 
 from collections.abc import Iterable
@@ -12,7 +12,7 @@ from math import inf
 
 from registry.cache import Cache
 from registry.catalog.callers import EVERYTHING
-from registry.http.callers import note
+from registry.http.callers import CALLER_HEADER, note
 from registry.http.request import Request
 from registry.protocols.consul.reading import queries
 from registry.protocols.consul.reading.queries import Query
@@ -39,6 +39,7 @@ class Callers:
         """Note a read. Those of nodes, and of a service's checks, lead to no call."""
         lookups, listing = self._context.lookups, query.listing
         is_go = request.headers.get("User-Agent", "").startswith(_GO_AGENTS)
+        is_go = is_go and CALLER_HEADER not in request.headers
         if query.service and listing is not queries.CHECKS:
             note(lookups, request, way, partial(self._named, query, is_go))
         elif (

@@ -150,7 +150,7 @@ class ExplainApi(Endpoints):
         if explanation.matched == "nothing":
             # The question may match something that the client is not allowed to see.
             permit(request, Right.DISCOVER, _service_of(asked))
-        known = Dependencies(self._context, self._context.traffic, _sees(request), {})
+        known = Dependencies(self._context, self._context.traffic, _sees(request))
         document = _document(explanation, why)
         found = filter(None, map(known.finding, explanation.names or [asked]))
         if outages := list(map(asdict, found)):

@@ -1,12 +1,12 @@
 """Services that are down, who calls whom, and where the failures are."""
 
 from collections.abc import Hashable
-from dataclasses import dataclass, field
 from functools import partial
 
 import msgspec
 from aiohttp import web
 
+from registry.cache import Cache
 from registry.catalog.commands import Dismiss
 from registry.catalog.outages import ServiceState
 from registry.catalog.outcomes import Code
@@ -18,16 +18,17 @@ from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options, parameters
 from registry.services.callers.dependencies import Dependencies, outage_metrics
+from registry.services.callers.suggestions import Suggestions
 from registry.services.discovery import CONSISTENT, Consistency
 from registry.services.failures import failures_of
+from registry.services.machines import Sees
 
 SHOWN_OUTAGES, SHOWN_DEPENDENCIES = 100, 500
-# Each open console asks every few seconds, but the nearest name and the failures take a
-# search of the whole catalog. So they are kept for this time for each instance in it.
-KEPT_FOR_S = 0.000_1
-# A service counts as so many instances.
-NAME_COSTS = 50
-MAX_KEPT, MAX_KEPT_S = 1_000, 30.0
+# Each open console asks for the failures, and counting them reads the whole catalog. So
+# an answer is used for this time per instance, up to a limit.
+KEPT_FOR_S, MAX_KEPT_S = 0.000_1, 30.0
+# For how many different rights an answer is kept.
+MAX_KEPT = 100
 
 _NOT_DOWN = {
     ServiceState.UP: "it lists an instance",
@@ -37,33 +38,34 @@ _NOT_DOWN = {
 _encode = msgspec.json.Encoder().encode
 
 
-@dataclass(slots=True)
-class _Kept:
-    nearest: dict[str, str | None] = field(default_factory=dict)
-    failures: bytes = b""
-
-
 class OutagesApi(Endpoints):
     """Handlers for outages and callers."""
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        # By what the client may discover.
-        self._kept: dict[Hashable, _Kept] = {}
-        self._kept_until_s = 0.0
+        self._suggestions = Suggestions(context)
+        self._failures: Cache[Hashable, tuple[bytes, float]] = Cache(MAX_KEPT)
         context.metrics.register_families(partial(outage_metrics, context.catalog))
 
     @handles("GET /outages")
     async def outages(self, request: web.Request) -> web.Response:
         limit = options.OUTAGES_LIMIT.read(request.query) or SHOWN_OUTAGES
         headers = await self._reach(options.consistency(request.rel_url))
-        return json_response(_encode(await self._of(request).outages(limit)), headers)
+        found = await self._of(request).outages(limit)
+        names = [one.service_name for one in found.unknown_names]
+        nearest = await self._nearest(request, *names)
+        for one, name in zip(found.unknown_names, nearest, strict=True):
+            one.nearest = name
+        return json_response(_encode(found), headers)
 
     @handles("GET /services/{service_name}/callers")
     async def callers(self, request: web.Request) -> web.Response:
         name = parameters.NAME.read(request)
         headers = await self._reach(options.consistency(request.rel_url))
-        return json_response(_encode(await self._of(request).of_service(name)), headers)
+        found = await self._of(request).of_service(name)
+        if found.state is ServiceState.UNKNOWN:
+            (found.nearest,) = await self._nearest(request, name)
+        return json_response(_encode(found), headers)
 
     @handles("GET /dependencies")
     async def dependencies(self, request: web.Request) -> web.Response:
@@ -75,9 +77,13 @@ class OutagesApi(Endpoints):
     async def failures(self, request: web.Request) -> web.Response:
         provenance = await self._context.reach(options.consistency(request.rel_url))
         headers = read_headers(self._context.catalog.index, provenance)
-        kept, sees = self._kept_for(request), partial(may, request, Right.DISCOVER)
-        kept.failures = kept.failures or _encode(await failures_of(self._context, sees))
-        return json_response(kept.failures, headers)
+        context, rights = self._context, _rights(request)
+        body, until_s = self._failures.get(rights, (b"", 0.0))
+        if context.clock.now_s() >= until_s:
+            body = _encode(await failures_of(context, _sees(request)))
+            kept_s = min(MAX_KEPT_S, KEPT_FOR_S * context.catalog.instances)
+            self._failures.put(rights, (body, context.clock.now_s() + kept_s), 1)
+        return json_response(body, headers)
 
     @handles("POST /services/{service_name}/dismiss")
     async def dismiss(self, request: web.Request) -> web.Response:
@@ -107,17 +113,17 @@ class OutagesApi(Endpoints):
         return read_headers(catalog.index, provenance)
 
     def _of(self, request: web.Request) -> Dependencies:
-        context, kept = self._context, self._kept_for(request)
-        sees = partial(may, request, Right.DISCOVER)
-        return Dependencies(context, context.traffic, sees, kept.nearest)
+        return Dependencies(self._context, self._context.traffic, _sees(request))
 
-    def _kept_for(self, request: web.Request) -> _Kept:
-        catalog, now_s = self._context.catalog, self._context.clock.now_s()
-        count = sum(1 + len(kept.nearest) for kept in self._kept.values())
-        if now_s >= self._kept_until_s or count > MAX_KEPT:
-            self._kept = {}
-            size = catalog.instances + NAME_COSTS * catalog.services
-            self._kept_until_s = now_s + min(MAX_KEPT_S, KEPT_FOR_S * size)
-        grant = judged_grant(request)
-        rights = grant and (grant.is_admin, grant.services.get(Right.DISCOVER))
-        return self._kept.setdefault(rights, _Kept())
+    async def _nearest(self, request: web.Request, *names: str) -> list[str | None]:
+        return await self._suggestions.of(names, _rights(request), _sees(request))
+
+
+def _sees(request: web.Request) -> Sees:
+    return partial(may, request, Right.DISCOVER)
+
+
+def _rights(request: web.Request) -> Hashable:
+    """Return what is equal for clients that may discover the same services."""
+    grant = judged_grant(request)
+    return grant and (grant.is_admin, grant.services.get(Right.DISCOVER))

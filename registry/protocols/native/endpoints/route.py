@@ -39,7 +39,7 @@ from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options, parameters, route_options
 from registry.routing.picks.pools import ROUND_ROBIN
 from registry.routing.picks.request import Picked, PickRequest, Verdict
-from registry.services.callers.lookups import PICK
+from registry.services.callers.lookups import FOUND, PICK
 from registry.services.discovery import EVERY, PLAIN, Consistency
 
 PICK_HEADER = "X-Registry-Pick"
@@ -116,11 +116,13 @@ class RouteApi(Endpoints):
         return json_response(orjson.dumps({"picks": answers}), headers)
 
     def _pick(self, request: Request, wanted: PickRequest) -> Picked:
-        """After a failover, the caller is noted for the service that it gets."""
+        """After a failover, the caller is noted for both services, and misses none."""
         name = wanted.name
         try:
             picked = self._context.picker.pick(wanted)
-            name = picked.service
+            if picked.failover_from:
+                note(self._context.lookups, request, FOUND + PICK, name)
+                name = picked.service
         finally:
             note(self._context.lookups, request, PICK, name)
         return picked

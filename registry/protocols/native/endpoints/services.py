@@ -45,7 +45,7 @@ from registry.protocols.native.messages.render import written
 from registry.protocols.registrations import registration
 from registry.protocols.registrations.registration import Terms
 from registry.protocols.writes import Rights
-from registry.services.callers.lookups import READ, WATCH
+from registry.services.callers.lookups import FOUND, READ, WATCH
 from registry.services.discovery import EVERY as EVERY_INSTANCE
 from registry.services.discovery import HEALTHY, PLAIN, InstanceFilter
 
@@ -135,6 +135,8 @@ class ServicesApi(Endpoints):
             consistency, deadline_s=deadline_s
         )
         way = WATCH if blocking and blocking.index else READ
+        if way == READ and wanted.status is not HEALTHY.status:
+            way = FOUND + READ  # It asks for the state, not for an instance to call.
         note(self._context.lookups, request, way, name)
         index = self._context.discovery.service_index(name)
         headers = self._headers(wanted, index, blocking)
