@@ -36,7 +36,7 @@ FORWARDED_SIGNALS = (
 # A terminal sends these to the program itself, which is in our process group.
 TERMINAL_SIGNALS = (signal.SIGINT, signal.SIGQUIT, signal.SIGWINCH)
 # After one of these the program ends in order, whatever its exit code.
-STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
+STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT)
 LOOK_EVERY_S = 0.1
 CONNECT_S = 1.0
 WARN_AFTER_S = 10.0
@@ -120,7 +120,7 @@ async def _supervise(
             ) as registration,
         ):
             code = await ended
-            if code and received.isdisjoint(STOP_SIGNALS):
+            if _is_crash(code, received):
                 registry.registrations.crashed(_cause(code))
             registration.drain_s = 0.0  # No process is left to answer late calls.
     except RegistryError as error:
@@ -128,6 +128,12 @@ async def _supervise(
         await ended
         raise CommandFailed(f"{name} cannot be registered: {error}") from None
     return await ended
+
+
+def _is_crash(code: int, received: set[int]) -> bool:
+    # A shell exits with 128 + N if signal N has ended its command.
+    was_signalled = -code in received or code - 128 in received
+    return code != 0 and not was_signalled and received.isdisjoint(STOP_SIGNALS)
 
 
 def _cause(code: int) -> str:

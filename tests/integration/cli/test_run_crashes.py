@@ -29,6 +29,13 @@ time.sleep(60)
         (signal.SIGUSR1, "os._exit(3)", "crashed=exit+code+3"),
         (signal.SIGUSR1, "os.kill(os.getpid(), 9)", "crashed=signal+SIGKILL"),
         (signal.SIGUSR1, "os._exit(0)", ""),
+        (
+            signal.SIGHUP,
+            "(signal.signal(1, signal.SIG_DFL), signal.raise_signal(1))",
+            "",
+        ),
+        (signal.SIGHUP, "os._exit(129)", ""),
+        (signal.SIGQUIT, "os._exit(3)", ""),
         (signal.SIGINT, "os._exit(3)", ""),
         (signal.SIGTERM, "os._exit(3)", ""),
     ],
