@@ -11,7 +11,7 @@ from urllib.parse import quote
 
 from registry.client.asking.addresses import DEFAULT_URL, URL_SETTING, replica_urls
 from registry.client.asking.asker import Asker, decoded
-from registry.client.asking.caller import Caller, unnoted
+from registry.client.asking.caller import Caller
 from registry.client.asking.queries import (
     RouteOptions,
     Words,
@@ -249,9 +249,7 @@ class AsyncRegistry:
         >>> asyncio.run(main())
         8080
         """
-        # A registration may follow and name the client. Only the stream can be renamed.
-        with unnoted(not self._caller.name):
-            return await self._views.watch(name)
+        return await self._views.watch(name)
 
     @asynccontextmanager
     async def call(

@@ -122,6 +122,14 @@ class Asker:
         """GET something about the replicas, which no write of this client changes."""
         return await self._ask("GET", path, timeout_s=timeout_s)
 
+    async def read_extra(self, path: str) -> None:
+        """Send a GET that a failure has caused. Even its first try costs a retry."""
+        wait_s = self._budget.spend(now_s(), within_s=self._timeout_s)
+        if wait_s is None:
+            raise self._unavailable()
+        await _pause(wait_s)
+        await self._ask("GET", path, timeout_s=None)
+
     async def write(
         self,
         method: str,

@@ -1,10 +1,8 @@
 """Calls to other services: picks an instance, measures the call, and counts it.
 
-    first call --> watched --no call for IDLE_S--> idle --a call--> watched
-
-The registry takes a client for a caller of all that it watches. So idle services move
-to a second stream, which the registry does not note. Their lists stay up to date, and a
-rare call works even while the registry is down.
+The list of a called service stays up to date, so a rare call works even while the
+registry is down. The registry does not note that stream, or a finished job would count
+as missed. It learns of real calls: by the first read, by reports, and by ``Misses``.
 """
 
 import asyncio
@@ -32,8 +30,6 @@ from registry.client.watching.view import View
 SLOW_S = 2.0
 # Each called service is watched. Beyond this number, the oldest view is closed.
 MAX_VIEWS = 1_000
-# A service becomes idle after one to two such times without a call.
-IDLE_S = 300.0
 # How long a name without an instance is not looked up again.
 LOOK_AGAIN_S = 5.0
 NOT_PERMITTED = 403
@@ -85,10 +81,6 @@ class Calls:
         self._source = source
         self._reporter = reporter
         self._views: dict[str, View] = {}
-        self._idle: dict[str, View] = {}
-        # The services that were called since the last search for idle ones.
-        self._called: set[str] = set()
-        self._idle_timer: asyncio.TimerHandle | None = None
         # For names in URLs: the registered name, and when to look again if it has no
         # instance.
         self._found: dict[UrlName, tuple[str, float]] = {}
@@ -100,7 +92,7 @@ class Calls:
 
         Raises Refused or Unavailable.
         """
-        return self._resumed(name) or await self._once(self._begin, name)
+        return self._views.get(name) or await self._once(self._begin, name)
 
     async def find(self, wanted: UrlName) -> View:
         """Return the view of the service that a URL names.
@@ -110,8 +102,6 @@ class Calls:
         refusal, until_s = self._refused.get(wanted, (None, 0.0))
         if refusal is not None and time.monotonic() < until_s:
             raise refusal.with_traceback(None)
-        if wanted in self._found:
-            self._resumed(self._found[wanted][0])
         return self.found(wanted) or await self._once(self._find, wanted)
 
     def found(self, wanted: UrlName) -> View | None:
@@ -128,9 +118,6 @@ class Calls:
     async def close(self) -> None:
         """Forget all views; the feed closes them."""
         self._views.clear()
-        self._idle.clear()
-        if self._idle_timer is not None:
-            self._idle_timer.cancel()
         beginning = list(self._beginning.values())
         for task in beginning:
             task.cancel()
@@ -148,30 +135,11 @@ class Calls:
         return await asyncio.shield(beginning)
 
     async def _begin(self, name: str) -> View:
-        view = self._views[name] = await self._source.watch(name)
-        self._called.add(name)
+        view = self._views[name] = await self._source.cache(name)
         self._reporter.start()
-        if self._idle_timer is None:
-            self._move_idle()
-        if len(self._views) + len(self._idle) > MAX_VIEWS:
-            views = self._idle or self._views
-            oldest = next(iter(views))
-            views.pop(oldest).close()
-            self._called.discard(oldest)
+        if len(self._views) > MAX_VIEWS:
+            self._views.pop(next(iter(self._views))).close()
         return view
-
-    def _move_idle(self) -> None:
-        called, self._called = self._called, set()
-        for name in [name for name in self._views if name not in called]:
-            self._idle[name] = self._source.set_aside(self._views.pop(name))
-        loop = asyncio.get_running_loop()
-        self._idle_timer = loop.call_later(IDLE_S, self._move_idle)
-
-    def _resumed(self, name: str) -> View | None:
-        """Return the view if there is one, and end its idleness."""
-        if name in self._idle:
-            self._views[name] = self._source.resume(self._idle.pop(name))
-        return self._views.get(name)
 
     async def _find(self, wanted: UrlName) -> View:
         try:
@@ -199,8 +167,8 @@ class Calls:
             return await self._view_of(UrlName(name, wanted.is_exact))
 
     async def _has_instances(self, name: str) -> bool:
-        """Try a spelling without a watch, which the registry would show as a typo."""
-        view = self._views.get(name) or self._idle.get(name)
+        """Try a spelling unnoted, or the registry would show it as a typo."""
+        view = self._views.get(name)
         return bool(view.instances if view else await self._source.peek(name))
 
     async def _registered_name(self, wanted: UrlName) -> str:
@@ -226,13 +194,16 @@ class Calls:
         for option in choice:
             if option not in Choice.__optional_keys__:
                 warn_of_unknown("call", option)
-        self._called.add(view.name)
-        instance = view.pick(
-            choice.get("policy") or ROUND_ROBIN,
-            key=choice.get("key", ""),
-            zone=choice.get("zone", ""),
-            exclude=choice.get("exclude", ()),
-        )
+        try:
+            instance = view.pick(
+                choice.get("policy") or ROUND_ROBIN,
+                key=choice.get("key", ""),
+                zone=choice.get("zone", ""),
+                exclude=choice.get("exclude", ()),
+            )
+        except NoInstance:
+            self._source.misses.add(view.name)
+            raise
         slow_s = choice.get("slow_s")
         call = Call(instance)
         view.began(instance)

@@ -139,19 +139,6 @@ class Feed:
         self._show({name})
         return view
 
-    def move(self, view: View, to: "Feed") -> View:
-        """Replace a view by one of another feed, without waiting for the registry."""
-        if not to._views:
-            to._mirror.cluster = self._mirror.cluster
-            to._polled_s, to._polled_until_s = self._polled_s, self._polled_until_s
-        index = max(self._min_index, self._mirror.index)
-        # If the other feed follows the service already, it keeps its own list.
-        moved = to.add(
-            view.name, view.instances, 0 if view.name in to._views else index
-        )
-        view.close()
-        return moved
-
     def renamed(self) -> None:
         """Connect again under the client's new name. Any thread may call it."""
         if (task := self._task) is not None:

@@ -10,6 +10,7 @@ import msgspec
 
 from registry.client.asking.asker import Asker, decoded
 from registry.client.asking.caller import Caller, unnoted
+from registry.client.asking.misses import Misses
 from registry.client.asking.queries import service_path
 from registry.client.asking.transport import HttpTransport
 from registry.client.instance import Instance, ServiceSummary
@@ -30,7 +31,7 @@ class ServicePage(msgspec.Struct):
 
 
 class ViewSource:
-    """Owns a client's feeds: one for the services in use, and one for idle ones."""
+    """Owns a client's feeds: one for ``watch``, and one for ``call``."""
 
     def __init__(
         self,
@@ -45,31 +46,38 @@ class ViewSource:
         self._caller = caller
         self._awaits_name = True
         self._name_timer: asyncio.TimerHandle | None = None
-        self._used = feed(is_unnoted=lambda: self._awaits_name and not caller.name)
-        self._idle = feed(is_unnoted=lambda: True)
-        caller.on_change = self._used.renamed
+        self._watched = feed(is_unnoted=lambda: self._awaits_name and not caller.name)
+        self._cached = feed(is_unnoted=lambda: True)
+        self.misses = Misses(asker)
+        caller.on_change = self._watched.renamed
 
     async def watch(self, name: str) -> View:
-        """Read a service, and follow it."""
-        answer = await self._asker.read(service_path(name))
-        listed = decoded(answer, InstanceList)
+        """Follow a service. The client is its caller until the view is closed."""
+        # A registration may follow and name the client. Only the stream can be renamed.
+        is_unnamed = not self._caller.name
+        view = await self._follow(name, self._watched, is_unnoted=is_unnamed)
+        if is_unnamed and not view.instances:
+            self.misses.add(name)
         if self._name_timer is None:
             loop = asyncio.get_running_loop()
             self._name_timer = loop.call_later(NAME_WAIT_S, self._stop_awaiting_name)
-        return self._used.add(name, listed.instances, answer.index)
+        return view
+
+    async def cache(self, name: str) -> View:
+        """Follow a service. The registry notes only the first read."""
+        return await self._follow(name, self._cached, is_unnoted=False)
+
+    async def _follow(self, name: str, feed: Feed, *, is_unnoted: bool) -> View:
+        with unnoted(is_unnoted):
+            answer = await self._asker.read(service_path(name))
+        view = feed.add(name, decoded(answer, InstanceList).instances, answer.index)
+        self.misses.start()
+        return view
 
     def _stop_awaiting_name(self) -> None:
         self._awaits_name = False
         if not self._caller.name:
-            self._used.renamed()
-
-    def set_aside(self, view: View) -> View:
-        """Replace a view by one that does not make the client a caller."""
-        return self._used.move(view, self._idle)
-
-    def resume(self, view: View) -> View:
-        """Undo ``set_aside``."""
-        return self._idle.move(view, self._used)
+            self._watched.renamed()
 
     async def peek(self, name: str) -> list[Instance]:
         """Read a service without becoming its caller."""
@@ -88,5 +96,6 @@ class ViewSource:
         if self._name_timer is not None:
             self._name_timer.cancel()
         async with AsyncExitStack() as steps:
-            steps.push_async_callback(self._idle.close)
-            await self._used.close()
+            steps.push_async_callback(self.misses.close)
+            steps.push_async_callback(self._cached.close)
+            await self._watched.close()

@@ -10,10 +10,14 @@ import pytest
 from aiohttp import ClientSession, web
 from multidict import CIMultiDict
 
+from registry.catalog.commands import OUTAGES
 from registry.http.problems import MAX_BODY_BYTES
 from registry.protocols.native.endpoints.report import ReportApi
+from registry.services.callers.reporter import CallerReporter
 from registry.services.discovery import Discovery
 from registry.services.refusals import Refusals
+from tests.support.api import harness
+from tests.support.api.consul import finalize
 from tests.support.api.harness import LOOPBACK, Answer
 from tests.support.api.surface import app_of, context_of
 from tests.support.api.use_cases import UseCases
@@ -90,6 +94,25 @@ async def test_calls_count_as_traffic_of_their_caller() -> None:
 
     traffic.add.assert_called_once_with(
         "web", ("shop", "", LOOPBACK), calls=10, errors=1, latencies_ms=(7,)
+    )
+
+
+async def test_report_makes_a_caller_but_no_miss() -> None:
+    async with harness.running() as api:
+        finalize(api, OUTAGES)
+        job = {"name": "web", "host": "10.0.0.1", "port": 81, "service_id": "one"}
+        await api.request("POST", "/register", body=job)
+        await api.request("DELETE", "/deregister/one")
+        named = {"X-Registry-Caller": "shop"}
+        await api.request("POST", "/report", body=MANY, headers=named)
+        await CallerReporter(api.context, api.context.lookups).report()
+        found = (await api.request("GET", "/services/web/callers")).json
+
+    [caller] = found["callers"]
+    assert (found["state"], caller["name"], caller["ways"]) == (
+        "idle",
+        "shop",
+        ["pick"],
     )
 
 

@@ -4,9 +4,8 @@ import asyncio
 
 import pytest
 
-from registry.client import AsyncRegistry, ServiceRegistryClient
-from registry.client.asking import caller
-from registry.client.calling import calls
+from registry.client import AsyncRegistry, NoInstance, ServiceRegistryClient
+from registry.client.asking import caller, misses
 from registry.client.calling.names import url_name
 from registry.client.watching import source
 from tests.support.fakes.scripted_registry import instance, reset, scripted_registry
@@ -44,7 +43,7 @@ async def test_reads_streams_and_reports_have_the_name(
         async with AsyncRegistry(replica.url, caller=given) as client:
             for name in registers:
                 await client.register(name, "10.0.0.1", 80)
-            async with client.call("web"):
+            async with client.call("web"), await client.watch("web"):
                 while (await replica.stream()).caller != said:
                     pass
 
@@ -59,6 +58,7 @@ def test_name_that_fits_no_header_is_refused() -> None:
 
 async def test_watch_gets_the_name_that_another_client_registers_later() -> None:
     async with scripted_registry() as replica, AsyncRegistry(replica.url) as client:
+        lists(replica, {"web": [ONE]})
         await client.watch("web")
         await replica.stream()
         assert replica.callers == ["-", "-"]
@@ -99,24 +99,65 @@ async def test_closed_view_leaves_the_stream() -> None:
         assert (await replica.stream()).names == ["web"]
 
 
-async def test_idle_service_is_followed_unnoted_until_its_next_call(
-    monkeypatch: pytest.MonkeyPatch,
+@pytest.mark.parametrize("calls", [0, 1, 100])
+async def test_only_calls_miss_a_service_that_has_ended(
+    calls: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(calls, "IDLE_S", 0.01)
+    monkeypatch.setattr(misses, "CLOSE_S", 60.0)
+    monkeypatch.setattr(misses, "BEFORE_READ_S", 60.0)
     async with (
         scripted_registry() as replica,
         AsyncRegistry(replica.url, caller="shop") as client,
     ):
         lists(replica, {"web": [ONE]})
-        await client.calls.view("web")
-        while (stream := await replica.stream()).caller != "-":
-            pass
-        monkeypatch.setattr(calls, "IDLE_S", 300.0)
-        await stream.send(reset(), instance("web", 2), at=8)
-        stream.end()
-        assert (await replica.stream()).last_id, "the change has arrived"
-        replica.answers["GET /services/web"] = (503, {})
+        view = await client.calls.view("web")
+        await (await replica.stream()).send(reset(), at=8)
+        await until(lambda: not view.instances)
+        for _ in range(calls):
+            await _miss(client)
 
-        async with client.call("web") as picked:
-            assert picked.port == 2
-        assert (await replica.stream()).caller == "shop"
+    assert replica.callers == ["shop", "-"] + ["shop"] * bool(calls)
+
+
+async def test_later_misses_are_sent_even_after_a_refusal(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(misses, "BEFORE_READ_S", 0.0)
+    monkeypatch.setattr(misses, "PAUSE_S", 0.0)
+    async with scripted_registry() as replica, AsyncRegistry(replica.url) as client:
+        await _miss(client)
+        replica.answers["GET /services/web"] = (403, {})
+
+        async with asyncio.timeout(60):
+            while replica.asked.count("GET /services/web") < 3:
+                await _miss(client)
+                await client.discover("mail")
+
+
+async def test_short_watch_without_a_name_misses_an_empty_service() -> None:
+    async with scripted_registry() as replica, AsyncRegistry(replica.url) as client:
+        (await client.watch("web")).close()
+
+        await until(lambda: "" in replica.callers)
+        assert replica.asked[replica.callers.index("")] == "GET /services/web"
+
+
+async def test_call_follows_a_cluster_that_lost_its_data() -> None:
+    async with scripted_registry() as replica, AsyncRegistry(replica.url) as client:
+        view = await client.calls.view("web")
+        stream = await replica.stream()
+        await stream.send(reset(), instance("web", 1), at=80)
+        await stream.send(reset(), instance("web", 2), at=2, cluster="0badf00d")
+        await until(lambda: any(one.port == 2 for one in view.instances))
+
+        ports = set()
+        for _ in range(2):
+            async with client.call("web") as picked:
+                ports.add(picked.port)
+        assert ports == {1, 2}
+
+
+async def _miss(client: AsyncRegistry) -> None:
+    with pytest.raises(NoInstance):
+        async with client.call("web"):
+            pass

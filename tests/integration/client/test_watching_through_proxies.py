@@ -22,7 +22,7 @@ async def watching(proxy: HttpProxy) -> AsyncIterator[tuple[Harness, View]]:
     """Give a registry, and a view of a client that reaches it through the proxy."""
     async with running() as registry:
         proxy.target = registry.url
-        async with http_proxy(proxy), AsyncRegistry(proxy.url) as client:
+        async with http_proxy(proxy), AsyncRegistry(proxy.url, caller="shop") as client:
             yield registry, await client.watch("web")
 
 

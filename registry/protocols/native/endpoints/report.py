@@ -24,6 +24,7 @@ from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import report_rules
 from registry.protocols.native.messages.report_rules import reporter_of
 from registry.routing.outcomes.reports import AddTraffic, Report, ReportAnswer
+from registry.services.callers.lookups import PICK
 
 # Larger than for other requests, so that a thousand reports fit.
 MAX_BODY_BYTES = 256 * 1024
@@ -84,9 +85,12 @@ class ReportApi(Endpoints):
     def _traffic_of(self, request: Request) -> AddTraffic | None:
         if (identity := identity_of(request)) is None:
             return None
-        traffic, client = self._context.traffic, (*identity, address_of(request))
+        address = address_of(request)
+        traffic, client = self._context.traffic, (*identity, address)
 
         def add(service: str, calls: int, errors: int, sample: Sequence[float]) -> None:
+            # Of a client that picks from its own list, only the reports are seen.
+            self._context.lookups.note_found((service, PICK, *identity), address)
             traffic.add(
                 service, client, calls=calls, errors=errors, latencies_ms=sample
             )

@@ -1,0 +1,77 @@
+"""Tells the registry that the client needed a service, and found no instance.
+
+The registry cannot see a look into a list in memory. So the client repeats it as a
+read, which needs no other right and does no harm if an instance is back.
+"""
+
+import asyncio
+import logging
+from contextlib import suppress
+
+from registry.client.asking.asker import Asker
+from registry.client.asking.queries import service_path
+from registry.client.errors import RegistryError
+
+# The wait before each read. It leaves most of the retry budget to other requests, and
+# gives a service that starts the time to register, which names the client.
+BEFORE_READ_S = 0.5
+# The pause after all missed services were read once.
+PAUSE_S = 5.0
+MAX_PENDING = 1_000
+# Time limit of the last reads, when the client closes.
+CLOSE_S = 1.0
+
+_log = logging.getLogger("registry.client")
+
+
+class Misses:
+    """Invariant: the task runs from the first ``start`` to ``close``."""
+
+    def __init__(self, asker: Asker) -> None:
+        self._asker = asker
+        # Threads add to it without a lock, so the task iterates over a copy.
+        self._pending: set[str] = set()
+        self._added = asyncio.Event()
+        self._task: asyncio.Task[None] | None = None
+
+    def start(self) -> None:
+        """Start sending, on the running loop."""
+        if self._task is None:
+            self._task = asyncio.create_task(self._run(), name="registry misses")
+
+    def add(self, name: str) -> None:
+        """Record a miss, without blocking. Any thread may call it."""
+        pending = self._pending
+        if self._task and name not in pending and len(pending) < MAX_PENDING:
+            pending.add(name)
+            with suppress(RuntimeError):  # The loop is closed.
+                self._task.get_loop().call_soon_threadsafe(self._added.set)
+
+    async def close(self) -> None:
+        """Send the last misses, as a script often ends at its first."""
+        if self._task is None:
+            return
+        self._task.cancel()
+        await asyncio.wait([self._task])
+        with suppress(TimeoutError):
+            async with asyncio.timeout(CLOSE_S):
+                await self._send(wait_s=0.0)
+
+    async def _run(self) -> None:
+        while True:
+            await self._added.wait()
+            self._added.clear()
+            await self._send(wait_s=BEFORE_READ_S)
+            await asyncio.sleep(PAUSE_S)
+
+    async def _send(self, *, wait_s: float) -> None:
+        for name in self._pending.copy():
+            await asyncio.sleep(wait_s)
+            try:
+                await self._asker.read_extra(service_path(name))
+            except RegistryError as error:
+                _log.debug("The miss of %s was not reported: %s", name, error)
+            except Exception:
+                # A defect must not end this task, or no more misses would be reported.
+                _log.exception("The report of a miss failed unexpectedly")
+            self._pending.discard(name)
