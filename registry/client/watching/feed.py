@@ -101,6 +101,8 @@ class Feed:
         self._transport = transport
         self._on_new_cluster = on_new_cluster
         self._views: dict[str, set[View]] = {}
+        # The views that do not make the client a caller of their service.
+        self._caches: set[View] = set()
         self._mirror = Mirror()
         self._freshness = Freshness()
         self._polling = Polling(
@@ -120,7 +122,14 @@ class Feed:
         self._task: asyncio.Task[None] | None = None
         self._span: asyncio.Timeout | None = None
 
-    def add(self, name: str, instances: Iterable[Instance], index: int) -> View:
+    def add(
+        self,
+        name: str,
+        instances: Iterable[Instance],
+        index: int,
+        *,
+        is_cache: bool = False,
+    ) -> View:
         """Follow a service, starting with a list just read. Raises ClientClosed."""
         if self._is_closed:
             raise ClientClosed("the client was closed during the call")
@@ -135,6 +144,10 @@ class Feed:
         elif index > max(self._min_index, self._mirror.index):
             # The stream has not reached this index yet.
             self._mirror.put(name, instances, index)
+        if is_cache:
+            self._caches.add(view)
+        elif self._views[name] <= self._caches:
+            self._end_stream()  # The client becomes a caller.
         self._views[name].add(view)
         self._show({name})
         return view
@@ -157,15 +170,21 @@ class Feed:
         """Forget a closed view. The stream ends with the last one."""
         views = self._views[view.name]
         views.discard(view)
+        self._caches.discard(view)
         if not views:
             del self._views[view.name]
             self._mirror.drop(view.name)
             self._read_s.pop(view.name, None)
-            if not self._views and self._task is not None:
-                self._task.cancel()
-                self._task = None
-            elif not self._is_closed:
-                self._end_stream()  # Or the client would remain a caller.
+        if not self._views and self._task is not None:
+            self._task.cancel()
+            self._task = None
+        elif views <= self._caches and not self._is_closed:
+            self._end_stream()  # Or the client would remain a caller.
+
+    def _used(self) -> list[str]:
+        """Return the services for which the registry must note the stream."""
+        used = (n for n, views in self._views.items() if not views <= self._caches)
+        return [] if self._is_unnoted() else sorted(used)
 
     def _reconnect(self) -> None:
         """Connect again, to get the state of all services that are watched now."""
@@ -196,7 +215,7 @@ class Feed:
             self._freshness.connecting()
             try:
                 async with span:
-                    with unnoted(self._is_unnoted()):
+                    with unnoted(not self._used()):
                         await (self._poll() if is_polled else self._follow(url))
             except ClientClosed:
                 return
@@ -218,7 +237,7 @@ class Feed:
 
     async def _poll(self) -> None:
         self._read_s = dict.fromkeys(self._views, now_s() - self._freshness.age_s)
-        await self._polling.follow(tuple(self._views))
+        await self._polling.follow(tuple(self._views), set(self._used()))
 
     async def _follow(self, url: str) -> None:
         """Handle the events of one replica until it ends the stream, or we leave it."""
@@ -292,8 +311,13 @@ class Feed:
         return f"/events?{urlencode(options)}"
 
     def _headers(self) -> dict[str, str]:
-        last_id = self._mirror.last_id
-        return _UNCOMPRESSED | ({"Last-Event-ID": last_id} if last_id else {})
+        headers, used = dict(_UNCOMPRESSED), self._used()
+        if self._mirror.last_id:
+            headers["Last-Event-ID"] = self._mirror.last_id
+        names = ",".join(used)
+        if 0 < len(used) < len(self._views) and len(names) <= MAX_NAMED_CHARS:
+            headers["X-Registry-Uses"] = names
+        return headers
 
     async def _check(self, url: str, response: aiohttp.ClientResponse) -> None:
         """Raise unless the response is a stream of events."""

@@ -14,6 +14,7 @@ from urllib.parse import quote
 import msgspec
 
 from registry.client.asking.asker import TRY_S, Asker, now_s
+from registry.client.asking.caller import unnoted
 from registry.client.asking.transport import MAX_CONNECTIONS, ReplicaResponse
 from registry.client.decoding import UNREADABLE, decode
 from registry.client.errors import Refused, RegistryError
@@ -69,8 +70,8 @@ class Polling:
         self._wait_s = WAIT_S
         self._pause_s = PAUSE_S
 
-    async def follow(self, names: Collection[str]) -> None:
-        """Follow these services until cancelled."""
+    async def follow(self, names: Collection[str], used: Collection[str] = ()) -> None:
+        """Follow these services until cancelled, as a caller of those in ``used``."""
         # Try longer waits again: the proxy or its settings may have changed.
         self._wait_s = min(WAIT_S, 2 * max(MIN_WAIT_S, self._wait_s))
         if len(names) > MAX_WAITING:
@@ -78,7 +79,8 @@ class Polling:
         self._pause_s = max(PAUSE_S, len(names) / READS_PER_S)
         async with asyncio.TaskGroup() as group:
             for name in names:
-                group.create_task(self._follow(name))
+                with unnoted(name not in used):
+                    group.create_task(self._follow(name))
 
     async def _follow(self, name: str) -> None:
         # ``failed_s``: the wait of a query that has just failed.

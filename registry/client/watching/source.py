@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Callable
 from contextlib import AsyncExitStack
-from functools import partial
 from urllib.parse import quote
 
 import msgspec
@@ -31,7 +30,7 @@ class ServicePage(msgspec.Struct):
 
 
 class ViewSource:
-    """Owns a client's feeds: one for ``watch``, and one for ``call``."""
+    """Owns a client's feed, which ``watch`` and ``call`` share."""
 
     def __init__(
         self,
@@ -42,20 +41,23 @@ class ViewSource:
         on_new_cluster: Callable[[], None],
     ) -> None:
         self._asker = asker
-        feed = partial(Feed, asker, transport, on_new_cluster=on_new_cluster)
         self._caller = caller
         self._awaits_name = True
         self._name_timer: asyncio.TimerHandle | None = None
-        self._watched = feed(is_unnoted=lambda: self._awaits_name and not caller.name)
-        self._cached = feed(is_unnoted=lambda: True)
+        self._feed = Feed(
+            asker,
+            transport,
+            on_new_cluster=on_new_cluster,
+            is_unnoted=lambda: self._awaits_name and not caller.name,
+        )
         self.misses = Misses(asker)
-        caller.on_change = self._watched.renamed
+        caller.on_change = self._feed.renamed
 
     async def watch(self, name: str) -> View:
         """Follow a service. The client is its caller until the view is closed."""
         # A registration may follow and name the client. Only the stream can be renamed.
         is_unnamed = not self._caller.name
-        view = await self._follow(name, self._watched, is_unnoted=is_unnamed)
+        view = await self._follow(name, is_cache=False, is_unnoted=is_unnamed)
         if is_unnamed and not view.instances:
             self.misses.add(name)
         if self._name_timer is None:
@@ -65,19 +67,20 @@ class ViewSource:
 
     async def cache(self, name: str) -> View:
         """Follow a service. The registry notes only the first read."""
-        return await self._follow(name, self._cached, is_unnoted=False)
+        return await self._follow(name, is_cache=True, is_unnoted=False)
 
-    async def _follow(self, name: str, feed: Feed, *, is_unnoted: bool) -> View:
+    async def _follow(self, name: str, *, is_cache: bool, is_unnoted: bool) -> View:
         with unnoted(is_unnoted):
             answer = await self._asker.read(service_path(name))
-        view = feed.add(name, decoded(answer, InstanceList).instances, answer.index)
+        instances = decoded(answer, InstanceList).instances
+        view = self._feed.add(name, instances, answer.index, is_cache=is_cache)
         self.misses.start()
         return view
 
     def _stop_awaiting_name(self) -> None:
         self._awaits_name = False
         if not self._caller.name:
-            self._watched.renamed()
+            self._feed.renamed()
 
     async def peek(self, name: str) -> list[Instance]:
         """Read a service without becoming its caller."""
@@ -92,10 +95,9 @@ class ViewSource:
         return [one.service_name for one in page.services], bool(page.next)
 
     async def close(self) -> None:
-        """Close all views and streams."""
+        """Close all views and the stream."""
         if self._name_timer is not None:
             self._name_timer.cancel()
         async with AsyncExitStack() as steps:
             steps.push_async_callback(self.misses.close)
-            steps.push_async_callback(self._cached.close)
-            await self._watched.close()
+            await self._feed.close()

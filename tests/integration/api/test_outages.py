@@ -7,11 +7,13 @@ import aiohttp
 import pytest
 
 from registry.catalog.commands import OUTAGES
+from registry.client import AsyncRegistry
 from registry.services.callers import suggestions
 from registry.services.callers.reporter import CallerReporter
 from tests.support.api.consul import finalize, running_consul
 from tests.support.api.harness import running
 from tests.support.api.tokens import by, gate_of
+from tests.support.until import until
 
 
 class Bed:
@@ -199,3 +201,19 @@ async def test_outages_do_not_wait_for_the_search_of_a_nearest_name(monkeypatch)
 
         result.set_result(("checkout",))
         assert (await at.get("/outages"))["unknown_names"][0]["nearest"] == "checkout"
+
+
+async def test_calls_and_watches_share_a_stream_that_is_noted_for_the_watches():
+    async with bed() as at, AsyncRegistry(at.api.url, caller="shop") as client:
+        context = at.api.context
+
+        def watches(*names):
+            found = sorted(lookup[0] for lookup, _ in context.lookups.watches())
+            return (found, context.watchers.count) == (list(names), 1)
+
+        await client.calls.view("job")
+        await client.watch("web")
+        await until(lambda: watches("web"))
+        async with await client.watch("job"):
+            await until(lambda: watches("job", "web"))
+        await until(lambda: watches("web"))

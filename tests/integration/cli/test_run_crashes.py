@@ -58,3 +58,13 @@ async def test_only_a_crash_has_a_cause(number: int, end: str, query: str) -> No
 
     [left] = [asked for asked in replica.asked if asked.startswith("DELETE")]
     assert left.partition("?")[2] == query
+
+
+async def test_the_program_may_have_an_empty_argument() -> None:
+    with closing(ReservedPorts()) as ports:
+        run = f"-m registry run --name web --port {ports.take()} --url".split()
+        async with (
+            scripted_registry() as replica,
+            program(sys.executable, *run, replica.url, "--", "true", "") as process,
+        ):
+            assert await process.wait() == 0

@@ -320,6 +320,11 @@ _LAST_ID = Option(
 _LAST_ID_HEADER = Header(
     "Last-Event-ID", STRING, "The id of the last event that the client has seen"
 )
+USES = Header(
+    "X-Registry-Uses",
+    STRING,
+    "The services that the client is a caller of, with commas. Default: all it watches",
+)
 RESUMED = (_LAST_ID, _LAST_ID_HEADER)
 # What JavaScript makes of a variable that has no id yet.
 _NO_ID = ("null", "undefined")

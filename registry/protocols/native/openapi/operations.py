@@ -132,7 +132,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             "A stream of changes as server-sent events. It resumes after the last id",
             "text/event-stream",
             problems.WATCH,
-            (options.WATCHED, *options.RESUMED, *_NEVER_STALE),
+            (options.WATCHED, options.USES, *options.RESUMED, *_NEVER_STALE),
         ),
         "GET /sd/prometheus": Operation(
             "All instances as targets for Prometheus, of every status by default",

@@ -5,6 +5,7 @@ that it has seen. It gets what has changed since, or a ``reset`` and everything.
 """
 
 import asyncio
+from collections.abc import Collection
 from contextlib import suppress
 from random import uniform
 
@@ -126,7 +127,7 @@ class EventsApi(Endpoints):
         wire = HttpWire(request, self._context.gate)
         wire.stream = stream = Stream(wire, names, at)
         with self._context.watchers.admitted(request, wire):
-            services = (EVERYTHING,) if names is None else names
+            services = _used(request, names)
             note(self._context.lookups, request, WATCH, lambda _: services)
             headers = self._headers() | header_of(warnings_of(request))
             response = web.StreamResponse(headers=headers)
@@ -153,3 +154,11 @@ class EventsApi(Endpoints):
             "X-Accel-Buffering": "no",  # or nginx would delay events
             NODE_HEADER: self._context.node_id,
         }
+
+
+def _used(request: web.Request, names: Collection[str] | None) -> Collection[str]:
+    """Return the services that a stream makes its client a caller of."""
+    if (sent := request.headers.get(options.USES.name)) is None:
+        return (EVERYTHING,) if names is None else names
+    used = {name.strip() for name in sent.split(",")}
+    return used if names is None else used.intersection(names)
