@@ -5,7 +5,7 @@
 
 1. A name is in one of the three maps at most, and in none while it lists an instance.
 2. A failure is an unhealthy instance, or one that ends without deregistering. A miss is
-   a look-up that got nothing.
+   a look-up that got nothing. A copy that is only starting or ending has not failed.
 3. Programs often turn unhealthy while they shut down. So if the last instance then
    deregisters, and no caller has missed it, the service is idle again.
 4. A full map drops its oldest record. Each has its own limit, so that finished jobs
@@ -20,9 +20,15 @@ import msgspec
 from msgspec.structs import replace
 
 from registry.addresses import host_port
-from registry.catalog.cause_texts import CRASHED, is_loss
+from registry.catalog.cause_texts import CRASHED, by_source, is_loss
 from registry.catalog.records import Service
 from registry.model import ServiceName, Status, Transition
+
+# The troubles of copies that are no failures. Syncs send them, so they never change.
+POD_STARTS = "the pod is not ready yet"
+CONTAINER_STARTS = "docker's health check has not passed yet"
+CONTAINER_ENDS = "the container is being killed"
+_HARMLESS = frozenset(map(by_source, (POD_STARTS, CONTAINER_STARTS, CONTAINER_ENDS)))
 
 
 class ServiceState(StrEnum):
@@ -142,15 +148,21 @@ class Outages:
         return len(self._all)
 
 
+def _fails(status: str, cause: str) -> bool:
+    return status == Status.UNHEALTHY and cause not in _HARMLESS
+
+
 def _after(line: Transition, former: Outage | None, service: Service) -> Outage | None:
     """Return the new record of a service that lists nothing; None: no change."""
     new, reason = idle_since(line), None
+    # A copy that fails to start changes only its cause.
+    is_news = line.after != line.before or line.cause.startswith(by_source(""))
     if not line.after and is_loss(line.cause):
         reason = Reason.ENDED
-    elif line.after == Status.UNHEALTHY != line.before:
+    elif is_news and _fails(line.after, line.cause):
         reason = Reason.FAILING
     if former is None or not former.position:
-        ill = (i for i in service.shown.values() if i.status is Status.UNHEALTHY)
+        ill = (i for i in service.shown.values() if _fails(i.status, i.cause))
         if reason is None and (other := next(ill, None)):
             reason, r = Reason.FAILING, other.registration
             new = replace(new, cause=other.cause, address=host_port(r.host, r.port))

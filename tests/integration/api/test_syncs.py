@@ -2,11 +2,14 @@
 
 from contextlib import asynccontextmanager, suppress
 
+import msgspec
 import pytest
 
-from registry.catalog.commands import SYNCS, SetStatus
+from registry.catalog.commands import OUTAGES, SYNCS, SetStatus
 from registry.client import Refused
 from registry.client.credentials import Authorization
+from registry.commands.syncing.kubernetes.objects import Slice
+from registry.commands.syncing.kubernetes.pods import START_S
 from registry.commands.syncing.listing import Listing, Wanted
 from registry.commands.syncing.reconciler import Reconciler
 from registry.commands.syncing.source import Source
@@ -14,6 +17,7 @@ from registry.commands.syncing.target import Target
 from registry.model import Status
 from registry.protocols.consul.frontend import ConsulFrontend
 from registry.services.registration import Settings
+from tests.integration.syncing.kubernetes import fake
 from tests.support.api.consul import finalize
 from tests.support.api.harness import running
 from tests.support.api.tokens import TOKENS, by, gate_of
@@ -104,6 +108,45 @@ async def test_copies_follow_their_source_and_say_where_they_come_from():
         findings = await bed.findings()
         assert "not ready; it comes from pod prod/web-1" in findings["unhealthy"]
         assert "came from pod prod/web-3" in findings["gone"]
+
+
+@pytest.mark.parametrize(("schema", "state"), [(SYNCS, "idle"), (OUTAGES, "down")])
+async def test_a_crash_among_the_last_copies_is_an_outage(schema, state):
+    async with registry() as bed:
+        finalize(bed.api, schema)
+        east = bed.process()
+        await east.has(pod(1), pod(2))
+
+        await east.has(crash_of=lambda origin: "exit code 3" * origin.endswith("1"))
+
+        assert bed.catalog.state_of("shop") == state
+
+
+@pytest.mark.parametrize(
+    "story",
+    [
+        pytest.param("unready:idle ready:up later:up", id="first deployment"),
+        pytest.param("ready:up terminating:idle later:idle", id="scale to zero"),
+        pytest.param("ready:up unready:down gone:down later:idle", id="job"),
+        pytest.param("unready:idle ready:up unready:down", id="crash loop"),
+        pytest.param("unready:idle later:down unready:down", id="never ready"),
+    ],
+)
+async def test_which_pods_are_an_outage(story):
+    async with registry() as bed:
+        finalize(bed.api, OUTAGES)
+        east, joined = bed.process(), fake.joined_with()
+        for step, state in (one.split(":") for one in story.split()):
+            one = fake.pod(
+                fake.A, ready=step == "ready", terminating=step == "terminating"
+            )
+            pods = fake.slice_of() if step == "gone" else fake.slice_of(one)
+            if step == "later":
+                joined.expire(START_S)
+            else:
+                joined.set_slice("a", msgspec.convert(pods, Slice), 0)
+            await east.has(*joined.copies().wanted.values())
+            assert bed.catalog.state_of("web") == state, step
 
 
 async def test_at_rest_and_after_a_restart_only_the_lease_is_renewed():

@@ -13,6 +13,7 @@ from collections.abc import Sequence
 
 import aiohttp
 
+from registry.catalog.outages import CONTAINER_ENDS, CONTAINER_STARTS
 from registry.client.presence.hosts import Network, own_addresses
 from registry.commands.syncing.docker.engine import (
     Address,
@@ -46,7 +47,7 @@ _DEFAULT_STOP_TIMEOUT_S = 10
 MAX_ENDED_RUNS = 1_000
 _TROUBLES = {
     "paused": "the container is paused",
-    "starting": "docker's health check has not passed yet",
+    "starting": CONTAINER_STARTS,
     "unhealthy": "docker's health check fails",
 }
 
@@ -215,7 +216,7 @@ class DockerSource(Source):
             if self._is_stopping(container):
                 if not self._runs[container.id].is_undecided:
                     continue
-                trouble = "the container is being killed"
+                trouble = CONTAINER_ENDS
             origin = f"container {name} {_mark(container.id)} on {self._engine_name}"
             try:
                 services = services_of(container.config.labels or {})

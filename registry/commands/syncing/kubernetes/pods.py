@@ -9,12 +9,16 @@ The two kinds come by different watches, so either may be ahead.
    none, the wrong keys are left out.
 4. If that leaves the name or port in doubt, or a slice lacks the port, ready pods keep
    the copies that they have.
+5. A slice does not say why a pod is not ready. So a new pod counts as starting until it
+   is ready, but at most for START_S.
 """
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from itertools import chain
 from typing import NamedTuple
 
+from registry.catalog.outages import POD_STARTS
 from registry.commands.syncing.kubernetes.objects import PREFIX, Service, Slice
 from registry.commands.syncing.kubernetes.settings import Reading, Settings, read
 from registry.commands.syncing.listing import Wanted, stored
@@ -22,6 +26,7 @@ from registry.commands.syncing.listing import Wanted, stored
 MOVE_S = 0.5
 # The controller waits a second before it replaces a slice that was deleted.
 REPLACE_S = 2.0
+START_S = 300.0
 NOT_READY = "the pod is not ready"
 # How many ports the metadata names, as its keys are limited.
 MAX_PORTS = 16
@@ -37,6 +42,7 @@ class _Pod(NamedTuple):
     ports: tuple[tuple[str, int, str], ...]
     is_serving: bool
     is_terminating: bool
+    is_starting: bool = False
 
 
 def _pods_in(one: Slice | None) -> Iterator[_Pod]:
@@ -81,6 +87,8 @@ class Joined:
         self.settings: Settings | None = None
         # Pods that have vanished, each with the time at which it leaves.
         self._vanished: dict[_Pod, float] = {}
+        # By uid: until when a pod that was never ready counts as starting.
+        self._starting: dict[str, float] = {}
         self._copies = Copies()
         self._is_current = True
 
@@ -105,13 +113,14 @@ class Joined:
         self.settings = self._last_valid or self.reading.settings
         self._copies, self._is_current = Copies(), False
 
-    def set_slice(self, name: str, new: Slice | None, now_s: float) -> float | None:
+    def set_slice(self, name: str, new: Slice | None, now_s: float) -> list[float]:
         """Take the new state of a slice. Return when to call ``expire``, if at all."""
+        due_s = self._note_starts(new, now_s + START_S)
         former, self._is_current = self.slices.pop(name, None), False
         if new is not None:
             self.slices[name] = new
         if not self.listed_name:
-            return None
+            return due_s
         present = {(pod.uid, pod.family) for pod in _pods_in(new)}
         leaves_s = now_s + (MOVE_S if new else REPLACE_S)
         self._vanished = {
@@ -121,10 +130,24 @@ class Joined:
             ).items()
             if (pod.uid, pod.family) not in present
         }
-        return leaves_s if leaves_s in self._vanished.values() else None
+        return [*due_s, leaves_s] if leaves_s in self._vanished.values() else due_s
+
+    def _note_starts(self, new: Slice | None, until_s: float) -> list[float]:
+        fresh = set()
+        for pod in _pods_in(new):
+            if pod.is_serving or pod.is_terminating:
+                self._starting.pop(pod.uid, None)
+            elif pod.uid not in self._starting:
+                fresh.add(pod.uid)
+        if fresh:
+            known = chain(self._vanished, *map(_pods_in, self.slices.values()))
+            fresh -= {pod.uid for pod in known}
+        self._starting |= dict.fromkeys(fresh, until_s)
+        return [until_s] if fresh else []
 
     def expire(self, now_s: float) -> None:
-        """Forget the vanished pods whose time is over."""
+        """Forget the vanished pods and the starts whose time is over."""
+        self._starting = {u: at_s for u, at_s in self._starting.items() if at_s > now_s}
         self._vanished = {p: at_s for p, at_s in self._vanished.items() if at_s > now_s}
         self._is_current = False
 
@@ -152,7 +175,10 @@ class Joined:
         for pod in {pod.uid: pod for pod in living}.values():
             port = next((n for name, n, _ in pod.ports if name == port_name), None)
             if port is not None:
-                by_address[pod.host, port] = pod
+                is_new = pod.uid in self._starting
+                by_address[pod.host, port] = (
+                    pod._replace(is_starting=True) if is_new else pod
+                )
             elif pod.is_serving:
                 made.kept.add(stored(_origin(service, pod)))
                 without_port.append(pod.name)
@@ -186,7 +212,7 @@ class Joined:
             **settings.fields,
         }
         key = (pod.name, pod.uid, *service.metadata.key, settings.name, str(port))
-        trouble = "" if pod.is_serving else NOT_READY
+        trouble = "" if pod.is_serving else POD_STARTS if pod.is_starting else NOT_READY
         return Wanted.of(self._sync, key, _origin(service, pod), body, trouble)
 
 

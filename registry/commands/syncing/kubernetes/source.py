@@ -159,13 +159,14 @@ class KubernetesSource(Source):
     def _set_slice(self, key: Key, name: str, new: Slice | None) -> None:
         joined = self._joined.setdefault(key, Joined(self.name))
         loop = asyncio.get_running_loop()
-        if (at_s := joined.set_slice(name, new, loop.time())) is not None:
+        for at_s in joined.set_slice(name, new, loop.time()):
             loop.call_at(at_s, self._expire, joined, at_s)
         self._on_change(key, joined)
 
     def _expire(self, joined: Joined, now_s: float) -> None:
         joined.expire(now_s)
-        self._announce()
+        if joined.listed_name:
+            self._announce()
 
     def _on_change(self, key: Key, joined: Joined) -> None:
         if joined.service is None and not joined.slices:

@@ -6,6 +6,7 @@ import msgspec
 import pytest
 
 from registry.commands.syncing.kubernetes.objects import Slice
+from registry.commands.syncing.kubernetes.pods import START_S
 from tests.integration.syncing.kubernetes.fake import (
     A,
     B,
@@ -65,7 +66,7 @@ def test_pod_that_moves_to_another_slice_stays_and_one_that_vanished_leaves():
     joined = joined_with()
     put(joined, pod(A), pod(B))
     before = wanted(joined)
-    at_s = put(joined)
+    (at_s,) = put(joined)
     assert wanted(joined) == before
     put(joined, pod(A), name="b")
     joined.expire(at_s)
@@ -143,6 +144,7 @@ def test_mistake_is_told_and_loses_no_ready_pod_and_keeps_no_ended_one(notes, to
         assert joined.listed_name
     assert dict(health(running)) == {A: True, C: False}
     if notes.keys() & {"colour", "weight", "tags"}:
+        restarted.expire(START_S)
         assert wanted(restarted) == wanted(running)
     else:
         assert (wanted(restarted), restarted.copies().kept) == ([], {origin})
