@@ -27,6 +27,8 @@ def note_callers(state: State, position: int, command: NoteCallers) -> Outcome:
         callers.pulses[replica] = Pulse(position, seen_ms)
     for name, index in command.missed:
         if (outage := missed_outage(state, name, index)) is not None:
+            if outage.state is ServiceState.IDLE:
+                outage = replace(outage, since_ms=command.at_ms)
             down = replace(
                 outage, state=ServiceState.DOWN, renewed_at=position, was_missed=True
             )

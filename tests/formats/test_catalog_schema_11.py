@@ -105,7 +105,7 @@ def test_the_stored_snapshot_keeps_its_meaning():
     catalog_invariants.check(machine.state)
     down = catalog.outages.down.items()
     assert {name: (o.reason, o.cause, o.since_ms, o.address) for name, o in down} == {
-        "vanished": ("missed", "deregistered", AT_MS + 1, "10.0.11.1:80"),
+        "vanished": ("missed", "deregistered", AT_MS, "10.0.11.1:80"),
         "pay": ("ended", "crashed: exit code 3", AT_MS + 1, "10.0.11.1:80"),
     }
     states = map(catalog.state_of, ("cart", "unused", "job", "retired", "pya"))
