@@ -3,7 +3,8 @@
 Lost instances count, too. Without checks, a dead host leaves nothing else behind.
 """
 
-from collections import Counter
+from collections import Counter, defaultdict
+from heapq import nsmallest
 from typing import Literal
 
 from msgspec import Struct
@@ -18,6 +19,7 @@ from registry.services.machines import Sees
 
 LOST_FOR_MS = 3_600_000
 MAX_HOSTS = 100
+MAX_NAMES = 50
 # A place is named if it has at least so many failures, and more than half of all, ...
 MIN_FAILURES = 3
 # ... and most of its instances fail, or they fail so many times as often as others.
@@ -27,11 +29,16 @@ NEARLY_ALL = 0.8
 
 
 class FailingHost(Struct):
-    """The failing instances of a host, and those that it has lost."""
+    """The failing instances of a host, and those that it has lost.
+
+    `lost_services` and `lost_zones` have the first 50 names.
+    """
 
     name: str
     failing: int
     lost: int
+    lost_services: list[str]
+    lost_zones: list[str]
 
 
 class FailureSummary(Struct):
@@ -61,14 +68,20 @@ async def failures_of(context: ReplicaContext, sees: Sees) -> Failures:
             if sees(r.name):
                 hosts.add(r.host, has_failed=has_failed)
                 zones.add(r.zone, has_failed=has_failed)
-    lost: Counter[str] = Counter()
+    lost: defaultdict[str, list[Registration]] = defaultdict(list)
     async for r in lane.paced(await _lost(context)):
         if sees(r.name):
-            lost[r.host] += 1
+            lost[r.host].append(r)
             hosts.add(r.host, has_failed=True)
             zones.add(r.zone, has_failed=True)
     worst = [
-        FailingHost(host, count - lost[host], lost[host])
+        FailingHost(
+            host,
+            count - len(lost[host]),
+            len(lost[host]),
+            nsmallest(MAX_NAMES, {r.name for r in lost[host]}),
+            nsmallest(MAX_NAMES, {r.zone for r in lost[host] if r.zone}),
+        )
         for host, count in hosts.failed.most_common(MAX_HOSTS)
     ]
     host, zone = hosts.summary("host", "on"), zones.summary("zone", "in")
@@ -122,5 +135,5 @@ class _Places:
         is_usual = count / here < MIN_FACTOR * (total - count) / elsewhere
         if 2 * count <= here and (is_usual or here > NEARLY_ALL * (here + elsewhere)):
             return None
-        text = f"{count} of {total} failing instances are {word} the {by} {name}"
+        text = f"{count} of {total} failures are {word} the {by} {name}"
         return FailureSummary(by, name, count, text)

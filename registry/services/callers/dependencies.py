@@ -4,6 +4,7 @@ The name of a caller counts as the name of a service: a client that may not disc
 learns only that there is such a caller.
 """
 
+import shlex
 from collections.abc import Iterable
 from datetime import UTC, datetime
 from heapq import nlargest
@@ -16,7 +17,7 @@ from registry.catalog.commands import Dependency, DependencyKey
 from registry.catalog.outages import Reason, ServiceState
 from registry.catalog.views import Catalog
 from registry.replication.context import ReplicaContext
-from registry.services.advice import Finding, finding
+from registry.services.advice import ADVICE, Finding, finding
 from registry.services.callers.naming import Naming
 from registry.services.callers.traffic import Traffic, TrafficMeter
 from registry.services.machines import Sees
@@ -150,7 +151,7 @@ class Dependencies:
         names = filter(self._sees, {key[0] for key in catalog.callers.unknown})
         asked = [(ms, n) async for n in lane.paced(names) if (ms := self._asked_ms(n))]
         unknown = [
-            UnknownName(name, None, _time(ms), *self._latest(name))
+            UnknownName(name, None, _time(ms), *self._first(name))
             for ms, name in nlargest(MAX_UNKNOWN_NAMES, asked)
         ]
         count = len(times) - down.count(None)
@@ -161,6 +162,7 @@ class Dependencies:
         stored, known = self._of(name), self._catalog.callers
         callers = await self._visible(stored)
         is_full = len(known) >= known.limits.dependencies
+        has_dns = any("dns" in caller.ways for caller in callers)
         return ServiceCallers(
             name,
             self._catalog.state_of(name),
@@ -172,6 +174,7 @@ class Dependencies:
             await self._visible(self._of(EVERYTHING)),
             await self._called_by(name),
             self._traffic.of(name),
+            tuple(note for note in NOTES if has_dns or not note.startswith("DNS")),
         )
 
     async def edges(self, limit: int) -> Edges:
@@ -201,18 +204,27 @@ class Dependencies:
             since = down.since.strftime("%Y-%m-%dT%H:%M:%SZ")
             cause = cause_text(down.cause)
             if down.reason is Reason.MISSED:
-                cause = f"callers ask for it and get nothing; {cause}"
+                cause = f"callers have asked for it and got nothing; {cause}"
             text = f"{name} is down since {since}. Cause: {cause} ({down.address})."
             text += f" Callers: {_in_words(down.callers, down.caller_count)}"
             if state is ServiceState.DISMISSED:
-                text = f"an operator has dismissed the outage of {name} since {since}"
+                text = f"{name} went down at {since}; an operator has dismissed this"
                 return Finding("dismissed", text)
-            return finding("down", text, service=name)
+            return Finding("down", text, self._advice(down))
         if self._asked_ms(name):
-            callers = _in_words(*self._latest(name))
+            callers = _in_words(*self._first(name))
             text = f"{name} is asked for, but was never registered. Callers: {callers}"
             return finding("asked_for", text, service=name)
         return None
+
+    def _advice(self, down: DownService) -> str:
+        catalog, name = self._catalog, down.service_name
+        advice = ADVICE["down"].format(service=name)
+        drained = (key for key, _ in catalog.drains() if key[0] == name)
+        if (instance := next(filter(None, map(catalog.shown, drained)), None)) is None:
+            return advice
+        service_id = shlex.quote(instance.registration.service_id)
+        return f"`registry undrain {service_id}`, or {advice}"
 
     def _asked_ms(self, name: str) -> int:
         """Return when an unknown name was last asked for, or 0 if that is long ago."""
@@ -237,17 +249,17 @@ class Dependencies:
             cause_for(outage.cause, self._sees),
             outage.address,
             self._catalog.counts(name)[0],
-            *self._latest(name),
+            *self._first(name),
         )
 
     def _of(self, name: str) -> list[Dependency]:
-        """Return the callers of a service, the last seen first."""
+        """Return the callers of a service by name, and addresses last."""
         callers = self._catalog.callers
         keys = (key for key in callers.of_service.get(name, ()) if key[1] != OTHERS)
-        found = (callers.entries[key] for key in keys)
-        return sorted(found, key=lambda one: (-callers.seen_ms(one), one.key))
+        in_order = sorted(keys, key=lambda key: (key[1] == ADDRESS, key[2], key[1]))
+        return [callers.entries[key] for key in in_order]
 
-    def _latest(self, name: str) -> tuple[list[Caller], int]:
+    def _first(self, name: str) -> tuple[list[Caller], int]:
         stored = self._of(name)
         visible = (self._caller(one) for one in stored if self._may_name(one.key))
         return list(islice(visible, MAX_NAMED)), len(stored)
@@ -310,6 +322,8 @@ def _in_words(callers: list[Caller], count: int) -> str:
     if not names:
         return f"{count} that your token may not discover" if count else "none seen"
     more = f" and {count - len(names)} more" if count > len(names) else ""
+    if more and len(names) < MAX_NAMED:
+        more += " that your token may not discover"
     return listed(list(dict.fromkeys(names))) + more
 
 

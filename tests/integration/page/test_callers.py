@@ -96,6 +96,7 @@ async def test_a_service_and_its_dialogs_name_the_callers() -> None:
         await _crash(harness, "shop")
         await page.open(f"{harness.url}/#/services/shopp")
         await page.until(_has("[aria-label='Unknown name']", "mail"))
+        assert not await page.tell(_has("main", "registry register"))
         await page.click("[aria-label='Unknown name'] a", "shop")
         await page.until(_has("[aria-label=Outage]", "down", "exit code 3", "<b>web"))
         assert await page.tell(_has("tr", "<b>web", "itself", "20/s", "10%", "3 ms"))

@@ -56,6 +56,8 @@ async def test_a_down_service_comes_first_until_it_returns_or_is_dismissed() -> 
         await page.until(f"{ORDER} == 'checkout,chekout,api'")
         await page.write("checko", into="#search")
         await page.until(f"{ORDER} == 'checkout' && {_has('down for', '.row')}")
+        await page.tell("location.hash = '#/services?zone=eu-2'")
+        await page.until(_has("Down: checkout.", "#unmatched"))
 
         await page.click("nav a", "Overview")
         await _register(harness, "checkout", 2)
@@ -105,10 +107,12 @@ async def test_a_token_for_a_pattern_sees_its_own_outages_only() -> None:
         for name in ("shop", "billing"):
             await _register(harness, name)
             await _crash(harness, f"{name}-1")
+        await note_callers(harness, [("shop-ui", "shop"), ("billing", "shop")])
         await page.open(harness.url.replace("://", f"://me:{TOKENS['guest'][0]}@"))
 
         await page.until(f"{_has('1 service is down')} && {_has('shop', '#down')}")
         assert await page.tell("document.querySelector('#down button').disabled")
+        assert await page.tell(_has("shop-ui and 1 that your token may not see."))
         assert not await page.tell(_has("billing"))
         assert page.complaints == []
 
@@ -141,7 +145,7 @@ async def test_machines_show_failing_and_lost_instances_and_maintenance() -> Non
         for host in (1, 2, 10, 9):
             await _register(harness, "shop", host, zone=f"eu-{host}")
         for number in range(10):
-            await _register(harness, f"job-{number}", 7, port=8000 + number)
+            await _register(harness, f"job-{number}", 7, port=8000 + number, zone="us")
             await _crash(harness, f"job-{number}-7")
         await harness.request("POST", "/heartbeat/shop-2", body={"status": "unhealthy"})
         reason = {"reason": "new kernel"}
@@ -150,10 +154,11 @@ async def test_machines_show_failing_and_lost_instances_and_maintenance() -> Non
         await page.until(_has("10 of 11", "#failures"))
         await page.click("#failures a")
         await page.until(_has("10 instances crashed or expired"))
+        assert await page.tell(_has("job-8, job-9Zoneus", "[aria-label=Machine]"))
 
         await page.click("nav a", "Machines")
         await page.until(f"{ORDER} == '10.0.0.7,10.0.0.2,10.0.0.1,10.0.0.9,10.0.0.10'")
-        assert await page.tell(_has("Lost 10", ".row"))
+        assert await page.tell(_has("Lost 10Zone usServices job-0", ".row"))
         await page.write("kernel", into="[name=find]")
         await page.until(f"{ORDER} == '10.0.0.1'")
         await page.click(".row", "in maintenance")

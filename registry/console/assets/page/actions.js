@@ -173,7 +173,7 @@ export function deregister(registration) {
   askFirst({
     name,
     id,
-    title: `Deregister ${id}?`,
+    title: `Deregister ${at}${registration.registrations > 1 || registration.instances_at_address > 1 ? ` (${id})` : ""}?`,
     look,
     more: registration.sync
       ? html`<p>This is a copy of ${registration.origin}. The sync ${registration.sync} will list it again whenever it runs. Remove it at the source, or drain it instead.</p>`

@@ -63,22 +63,26 @@ export const ReportedCalls = ({ traffic }) => html`
 export const isUnnamed = (caller) => caller.named_by === "address";
 export const alphabetically = new Intl.Collator("en", { numeric: true }).compare;
 
-// The API sorts by time, which would shuffle the rows at each refresh.
+export const callerText = (caller) => caller.named_by === "token" ? `the token ${caller.name}` : caller.name;
+
 const sorted = (callers) => [...callers].sort((a, b) => isUnnamed(a) - isUnnamed(b) || alphabetically(a.name, b.name));
 
 const ServiceLink = ({ name }) => html`<a href=${link(["services", name])}>${name}</a>`;
-const CallerName = ({ caller, hasLink }) =>
-  hasLink && !isUnnamed(caller) && catalog.verdict(caller.name) ? html`<${ServiceLink} name=${caller.name} />` : html`<span>${caller.name}</span>`;
+export const CallerName = ({ caller, hasLink }) => hasLink && !isUnnamed(caller) && catalog.verdict(caller.name)
+  ? html`<a href=${link(["services", caller.name])}>${callerText(caller)}</a>` : html`<span>${callerText(caller)}</span>`;
+
+// The end of a list of callers.
+export const andMore = (more, hidden) =>
+  (more > 0 ? ` and ${more.toLocaleString("en")} more` : "") + (hidden > 0 ? ` and ${hidden.toLocaleString("en")} that your token may not see` : "");
 
 // "cart, web and 3 more"
 export function CallerNames({ usage, hasLinks }) {
   const shown = sorted(usage.callers).slice(0, MAX_NAMES), hidden = usage.hidden_callers;
-  const more = usage.callers.length - shown.length + hidden;
   if (!shown.length && hidden) return `${plural(hidden, "caller")} that your token may not see`;
   if (!shown.length) return usage.has_more ? "not known, because the registry's list of callers is full" : "none seen in the last day";
   return html`
     ${shown.map((one, place) => html`${place ? ", " : ""}<${CallerName} caller=${one} hasLink=${hasLinks} />`)}
-    ${more > 0 && ` and ${usage.has_more ? "at least " : ""}${more.toLocaleString("en")} more`}`;
+    ${andMore(usage.callers.length - shown.length, hidden)}${usage.has_more && ", and perhaps others"}`;
 }
 
 const NAMED_BY = { itself: "itself", token: "its token", service: "the service" };
@@ -109,7 +113,7 @@ function Table({ titles, rows, cells }) {
       <button type="button" onClick=${() => setWhole(!isWhole)}>${isWhole ? "Show less" : `Show ${rows.length - FIRST_ROWS} more`}</button>`}`;
 }
 
-const fetchers = (usage) => some(sorted(usage.fetch_everything).map((one) => one.name));
+const fetchers = (usage) => some(sorted(usage.fetch_everything).map(callerText));
 
 // What the list of callers leaves out.
 export function Notes({ usage }) {

@@ -4,7 +4,7 @@ import { useAnswer } from "./answer.js";
 import { html, useEffect, useState } from "./dom.js";
 import { link } from "./router.js";
 import { Registered } from "./sharing.js";
-import { Advice, plural } from "./words.js";
+import { Advice, findingText, plural } from "./words.js";
 
 const FIRST = 4;
 const TYPED_MS = 300;
@@ -41,7 +41,7 @@ export function Explanation({ query, state, without = [], withMatches = false })
           <ul>${matches.map((one) => html`<${Registered} key=${one.service_id} one=${one} />`)}</ul>
         </div>`}
       ${findings.slice(0, isWhole ? undefined : FIRST).map((one) => html`
-        <p>${one.text}<br />${advice(one)}</p>`)}
+        <p>${findingText(one.text)}<br />${advice(one)}</p>`)}
       ${more > 0 && html`<button type="button" onClick=${() => setWhole(!isWhole)}>${isWhole ? "Show less" : `Show ${more} more`}</button>`}
     </section>`;
 }

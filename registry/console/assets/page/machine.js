@@ -6,8 +6,9 @@ import { catalog, useCatalog } from "./catalog.js";
 import { html } from "./dom.js";
 import { Explanation } from "./explanation.js";
 import { HostButtons, Known, NamedCheck } from "./instance.js";
-import { RECORD_STATES, useFailures } from "./machines.js";
+import { HIDDEN_SERVICES, RECORD_STATES, useFailures } from "./machines.js";
 import { link } from "./router.js";
+import { may } from "./session.js";
 import { judge, reason } from "./verdicts.js";
 import { LongList, useNarrow } from "./virtual.js";
 import { Mark, Since, address, plural, some } from "./words.js";
@@ -36,7 +37,9 @@ export function Machine({ name }) {
   const { addresses = [], instances = [], maintenance = [], checks = [], metadata = {}, instance_count: count = 0 } = machine ?? {};
   const distinct = (field) => [...new Set(instances.map((one) => one[field]).filter(Boolean))];
   const hosts = distinct("host");
-  const lost = (useFailures().body?.hosts ?? []).filter((one) => [name, ...addresses].includes(one.name)).reduce((sum, one) => sum + one.lost, 0);
+  const failed = (useFailures().body?.hosts ?? []).filter((one) => [name, ...addresses].includes(one.name));
+  const lost = failed.reduce((sum, one) => sum + one.lost, 0);
+  const lostServices = [...new Set(failed.flatMap((one) => one.lost_services))];
   const [level, word] = RECORD_STATES[machine?.status] ?? [];
   return html`
     <nav class="up" aria-label="Up"><a href=${link(["machines"])}>Machines</a></nav>
@@ -48,11 +51,13 @@ export function Machine({ name }) {
         <${Known} rows=${[
           ["Instances", count > instances.length ? `${count.toLocaleString("en")}; the first ${instances.length.toLocaleString("en")} are shown` : count || "none"],
           ["Lost", lost > 0 && html`<span class="refused">${plural(lost, "instance")} crashed or expired in the last hour</span>`],
+          ["Lost from", lost > 0 && lostServices.map((one, place) => html`${place ? ", " : ""}<a href=${link(["services", one])}>${one}</a>`)],
           ["Addresses", addresses.filter((host) => host !== machine.name).join(", ")],
-          ["Zone", some(distinct("zone"))],
+          ["Zone", some([...new Set([...distinct("zone"), ...failed.flatMap((one) => one.lost_zones)])])],
           ...maintenance.map((one) => ["Maintenance", html`
             for <${Since} time=${one.since} />: ${one.reason || "no reason given"}${!one.services.includes("*") && ` (applies to ${some(one.services)})`}`]),
         ]} />
+        ${!may("discover") && html`<p class="dim">${HIDDEN_SERVICES}</p>`}
         ${checks.length > 0 && html`<h3>Checks</h3><${Known} rows=${checks.map((one) => [one.id, html`<${NamedCheck} one=${one} probe=${one.interval_seconds && one} />`])} />`}
         ${Object.keys(metadata).length > 0 && html`<h3>Metadata</h3><${Known} rows=${Object.entries(metadata).map(([key, value]) => [key, String(value)])} />`}
         ${hosts.length === 1 && html`<${HostButtons} host=${hosts[0]} />`}

@@ -5,7 +5,7 @@ import { useCatalog } from "./catalog.js";
 import { html, useMemo } from "./dom.js";
 import { wordsOf } from "./filter.js";
 import { link, replace } from "./router.js";
-import { maySeeAny } from "./session.js";
+import { may, maySeeAny } from "./session.js";
 import { STATE, Table, listColumn } from "./table.js";
 import { byLevel, judge } from "./verdicts.js";
 import { Mark, causeText, naturally, plural } from "./words.js";
@@ -18,6 +18,8 @@ const LOOPBACK = /^(localhost$|127\.|::1$)/;
 
 // [level, word] by the status of a machine's record.
 export const RECORD_STATES = { draining: ["calm", "in maintenance"], unhealthy: ["bad", "check fails"], starting: ["calm", "not checked yet"] };
+
+export const HIDDEN_SERVICES = "Services that your token may not see are left out.";
 
 export function useFailures() {
   const catalog = useCatalog();
@@ -35,15 +37,16 @@ export function FailureSummary({ failures: { body, refused } }) {
       ? html`<a href=${link(["machines", name])}>Show this machine</a>` : html`<a href=${link(["machines"])}>Show the machines</a>`}</p>`;
 }
 
-function stateOf({ record, total, listed, failing, lost }) {
+// isWhole: this page sees all services, so it can tell that nothing on a host works.
+function stateOf({ record, total, listed, failing, lost }, isWhole) {
   if (RECORD_STATES[record?.status]) return RECORD_STATES[record.status];
-  if (failing || lost) return listed ? ["warn", "degraded"] : ["bad", total ? "failing" : "all lost"];
+  if (failing || lost) return listed ? ["warn", "degraded"] : ["bad", !isWhole ? "has failures" : total ? "failing" : "all lost"];
   if (!total) return record?.instance_count ? ["ok", "healthy"] : ["calm", "no instances"];
   return listed < total ? ["calm", "not all listed"] : ["ok", "healthy"];
 }
 
 // One row for each machine, problems first.
-function machinesOf(services, records, failingHosts) {
+function machinesOf(services, records, failingHosts, isWhole) {
   const byHost = new Map();
   const machine = (name) => {
     const key = name.toLowerCase();
@@ -65,9 +68,14 @@ function machinesOf(services, records, failingHosts) {
       row.services.add(one.service_name);
     }
   }
-  for (const { name, lost } of failingHosts) if (lost) machine(name).lost += lost;
+  for (const host of failingHosts.filter((one) => one.lost)) {
+    const row = machine(host.name);
+    row.lost += host.lost;
+    for (const zone of host.lost_zones) row.zones.add(zone);
+    for (const name of host.lost_services) row.services.add(name);
+  }
   return [...new Set(byHost.values())].map((row) => {
-    const [level, word] = stateOf(row);
+    const [level, word] = stateOf(row, isWhole);
     return { ...row, level, word, zones: [...row.zones].sort(), services: [...row.services].sort() };
   }).sort((a, b) => byLevel(a.level, b.level) || b.failing + b.lost - a.failing - a.lost || naturally(a.name, b.name));
 }
@@ -101,7 +109,7 @@ export function Machines({ query }) {
   const troubled = useAnswer(maySeeAny() && `machines?troubled=true&limit=${MAX_RECORDS}`, lastId, ASK_EACH_MS);
   const machines = useMemo(() => {
     const described = (all.body?.machines ?? []).map((one) => troubled.body ? { ...one, status: "healthy", cause: "" } : one);
-    return machinesOf(services, [...described, ...troubled.body?.machines ?? []], failures.body?.hosts ?? []);
+    return machinesOf(services, [...described, ...troubled.body?.machines ?? []], failures.body?.hosts ?? [], may("discover") && !catalog.query);
   }, [services, lastId, all.body, troubled.body, failures.body]);
   const { find = "", sort } = Object.fromEntries(query);
   const change = (fields) => replace(["machines"], { find, sort, ...fields });
@@ -113,7 +121,7 @@ export function Machines({ query }) {
     failures.body?.hosts.length >= MAX_FAILING_HOSTS && `Lost instances are counted only for the ${MAX_FAILING_HOSTS} worst hosts.`,
     troubled.refused && `Maintenance and machine checks are unknown: ${troubled.refused.message}.`,
     all.body?.next && `Beyond ${plural(MAX_RECORDS, "named machine")}, the others appear under their addresses.`,
-    catalog.query && "Only the instances of this page's services are counted.",
+    !may("discover") ? HIDDEN_SERVICES : catalog.query && "Only the instances of this page's services are counted.",
   ];
   return html`
     <div class="title">

@@ -125,7 +125,7 @@ function Drawing({ nodes, edges, place, titles }) {
 function Links({ title, nodes }) {
   return nodes.length > 0 && html`
     <p class="map-links"><span class="dim">${title}</span>
-      ${nodes.slice(0, MAX_LINKS).map((node) => html`<a key=${node.id} href=${node.href}><${Mark} level=${node.level}>${signOf(node)}${node.label}<//></a>`)}
+      ${nodes.slice(0, MAX_LINKS).map((node) => html`<a key=${node.id} href=${node.href}><${Mark} level=${node.level}>${node.label}<//></a>`)}
       ${nodes.length > MAX_LINKS && html`<a href=${link(["services"])}>and ${(nodes.length - MAX_LINKS).toLocaleString("en")} more</a>`}</p>`;
 }
 
@@ -249,12 +249,14 @@ function Chooser({ names }) {
 
 export function MapPage({ name }) {
   const names = useCatalog().sorted();
+  const bad = names.filter((one) => healthOf(one)[0] === "bad").map((one) => namedNode(one));
   return html`
     <div class="map-page">
       ${name && html`<nav class="up" aria-label="Up"><a href=${link(["map"])}>Map</a></nav>`}
       <div class="title">
         <h1 tabindex="-1">${name ? `Neighbours of ${name}` : "Map"}</h1>
-        <${Links} title="Failing" nodes=${names.filter((one) => healthOf(one)[0] === "bad").map((one) => namedNode(one))} />
+        <${Links} title="Down" nodes=${bad.filter((node) => node.words === "down")} />
+        <${Links} title="Failing" nodes=${bad.filter((node) => node.words !== "down")} />
         <${Chooser} names=${names} />
       </div>
       ${!may("discover") && html`<p class="dim">The map leaves out the services and callers that your token may not see.</p>`}

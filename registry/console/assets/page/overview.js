@@ -127,8 +127,8 @@ export function Overview() {
   const isEmpty = catalog.picture.isLive && outages.isCurrent && !totals.services && !catalog.query;
   return html`
     <h1 tabindex="-1">Overview</h1>
-    <${Down} down=${catalog.down()} />
     <${FailureSummary} failures=${failures} />
+    <${Down} down=${catalog.down()} />
     <div class="states">
       <${ClusterState} />
       ${catalog.tooMany ? html`<${TooMany} down=${totals.down} />` : html`<${ServicesState} catalog=${catalog} totals=${totals} />`}

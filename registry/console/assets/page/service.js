@@ -18,7 +18,7 @@ import { may, session } from "./session.js";
 import { Sharing } from "./sharing.js";
 import { byLevel, hasBreakerCause, judge, reason } from "./verdicts.js";
 import { LongList, useNarrow } from "./virtual.js";
-import { LABELS, Mark, Since, address, capitalized, causeText, duration, plural } from "./words.js";
+import { LABELS, Mark, Since, address, capitalized, causeText, duration, localTime, plural } from "./words.js";
 
 const NONE = new Map();
 // Heartbeats cause no events, so we poll their times.
@@ -125,7 +125,7 @@ function Register({ name, isMain }) {
 const REASONS = {
   ended: "Its last instance crashed or stopped sending heartbeats.",
   failing: "Its instances are registered, but none is healthy.",
-  missed: "Callers ask for it and get no instance.",
+  missed: "Callers have asked for it and got no instance.",
 };
 
 // usage, here and below: the answer of GET /services/NAME/callers.
@@ -137,7 +137,7 @@ function Outage({ usage }) {
       ${isDown && html`<${DismissButton} name=${name} />`}
       <p>${REASONS[outage.reason]}</p>
       <dl class="known">
-        <dt>Since</dt><dd>${new Date(outage.since).toLocaleString()}</dd>
+        <dt>Since</dt><dd>${localTime(outage.since)}</dd>
         ${outage.cause && html`<dt>Cause</dt><dd>${causeText(outage.cause)}${outage.address && html` <span class="dim">(${outage.address})</span>`}</dd>`}
         <dt>Callers</dt><dd><${CallerNames} usage=${usage} hasLinks /></dd>
       </dl>
@@ -148,7 +148,7 @@ function UnknownName({ usage }) {
   const { service_name: name, nearest } = usage;
   return html`
     <section class="card service-notice" data-level="warn" aria-label="Unknown name">
-      <h2>Callers ask for ${name}, but no service has this name</h2>
+      <h2>Callers have asked for ${name}, but no service has this name</h2>
       <${DismissButton} name=${name} />
       <p>The name is mistyped in the caller, or the service has not registered yet.</p>
       <dl class="known">
@@ -191,6 +191,7 @@ export function Service({ name, query }) {
   // The stream of instances is newer than the polled answer.
   const hasOutage = Boolean(usage?.outage) && !verdict.listed;
   const isUnknown = !verdict && usage?.state === "unknown" && usage.callers.length + usage.hidden_callers > 0;
+  const isTypo = isUnknown && Boolean(usage.nearest);
   const shownElsewhere = ["down", "asked_for", ...(hasOutage ? ["dismissed", "gone"] : []), ...(verdict ? ["gone", "expired", "draining"] : ["none_left"])];
   const kept = new URLSearchParams(FIELDS.filter((field) => query.get(field)).map((field) => [field, query.get(field)]));
   return html`
@@ -210,7 +211,8 @@ export function Service({ name, query }) {
     ${verdict && html`<${Sharing} key=${name} name=${name} state=${state} />`}
     <${Callers} usage=${usage} refused=${refused} />
     ${usage?.calls.length > 0 && html`<${Calls} usage=${usage} />`}
-    ${!verdict && html`<${HowToRegister} name=${name} />`}
-    <${History} name=${name} state=${state} />
-    <${Policy} name=${name} />`;
+    ${!isTypo && html`
+      ${!verdict && html`<${HowToRegister} name=${name} />`}
+      <${History} name=${name} state=${state} />
+      <${Policy} name=${name} />`}`;
 }

@@ -4,7 +4,7 @@ import { OBSTACLES } from "./actions.js";
 import { useAnswer } from "./answer.js";
 import { useCatalog } from "./catalog.js";
 import { html, useMemo, useState } from "./dom.js";
-import { DownFor, OutagesTrouble, calledBy } from "./down.js";
+import { DownFor, OutagesTrouble, UnmatchedDown, calledBy } from "./down.js";
 import { Explanation } from "./explanation.js";
 import { FIELDS, choices, filterOf, wordsOf } from "./filter.js";
 import { outages } from "./outages.js";
@@ -35,10 +35,10 @@ export function Filter({ query, services, changed }) {
       </select></label>`;
   return html`
     <div class="filter" role="search">
-      ${services.size > 1 && field("level", "service", Object.entries(STATES))}
+      ${services.size > 1 && field("level", "state", Object.entries(STATES))}
       ${Object.entries(choices(services)).map(([name, { values: known, more }]) => {
         const values = now[name] && !known.includes(now[name]) ? [now[name], ...known] : known;
-        return values.length > 0 && field(name, name, values.map((value) => [value, value]), more);
+        return values.length > 0 && field(name, name === "status" ? "instance status" : name, values.map((value) => [value, value]), more);
       })}
       ${isSet && html`<button type="button" onClick=${() => changed({})}>Clear the filter</button>`}
     </div>`;
@@ -53,7 +53,7 @@ const COLUMNS = [
   { id: "name", title: "Service", width: "minmax(0, 1fr)", sortKey: (row) => row.name, draw: Name },
   { ...STATE, width: "9.5rem", draw: ({ outage, level, word }) => outage
     ? html`<${DownFor} outage=${outage} />` : html`<${Mark} level=${level}>${word ?? SERVICE_WORDS[level]}<//>` },
-  { id: "instances", title: "Instances", width: "10.5rem", isCount: true, sortKey: (row) => row.total, draw: ({ found, listed, total }) => total > 0 && html`
+  { id: "instances", title: "Instances", width: "11.5rem", isCount: true, sortKey: (row) => row.total, draw: ({ found, listed, total }) => total > 0 && html`
     <span>${listed} of ${total} listed${found > 0 && found < total && html`<small class="dim"> ${plural(found, "match", "matches")}</small>`}</span>` },
   listColumn("version", "Versions", "7.5rem", (row) => row.versions),
   listColumn("tag", "Tags", "minmax(0, .75fr)", (row) => row.tags),
@@ -104,7 +104,9 @@ export function Services({ query }) {
   const others = useAllMatching(catalog, query, matches, isFew && !query.get("status"));
   // A row without instances has no status, zone or tag.
   const hasText = (own) => !kept.status && !kept.zone && !kept.tag && wordsOf(kept.text).every((word) => own.toLowerCase().includes(word));
-  const rows = all.filter((row) => row.found || others.has(row.name) || (row.outage && hasText(`${row.name} down ${row.why}`)));
+  const isMatch = (row) => row.found || others.has(row.name) || (row.outage && hasText(`${row.name} down ${row.why}`));
+  const rows = all.filter(isMatch);
+  const unmatched = all.filter((row) => row.outage && (!row.total || row.outage.reason === "ended") && !isMatch(row));
   const unknown = level ? [] : catalog.unknownNames().map(unknownRow).filter((row) => hasText(row.name));
   const shown = [...rows.filter((row) => row.outage), ...unknown, ...rows.filter((row) => !row.outage)];
   const isFiltered = matches || level;
@@ -119,9 +121,10 @@ export function Services({ query }) {
     </div>
     <${Filter} query=${query} services=${services} changed=${(next) => replace(["services"], { ...next, sort })} />
     <${OutagesTrouble} trouble=${outages.trouble || (outages.moreDown > 0 && `${outages.moreDown.toLocaleString("en")} older outages are not shown`)} />
+    <${UnmatchedDown} names=${unmatched.map((row) => row.name)} />
     <${Table} label="Services" columns=${COLUMNS} rows=${shown} linkOf=${(row) => link(["services", row.name], kept)}
       sort=${sort} sorted=${(next) => replace(["services"], { ...kept, level, sort: next })} />
     ${isKnown && !shown.length && (isFiltered
-      ? html`<p>No service matches this filter.</p>${kept.text && html`<${Explanation} query=${kept.text} withMatches />`}`
+      ? html`<p>No ${unmatched.length > 0 && "other "}service matches this filter.</p>${kept.text && html`<${Explanation} query=${kept.text} withMatches />`}`
       : html`<p>Nothing is registered.</p>`)}`;
 }

@@ -51,7 +51,7 @@ export function judgeService(instances) {
 // Why a service is down, for an outage of GET /outages.
 export function outageText({ reason: kind, cause, address: at }) {
   const last = [at, causeText(cause)].filter(Boolean).join(", ");
-  const what = { ended: "its last instance was lost", failing: "no instance is healthy" }[kind] ?? "callers ask for it and get no instance";
+  const what = { ended: "its last instance was lost", failing: "no instance is healthy" }[kind] ?? "callers have asked for it and got no instance";
   return last ? `${what} (${last})` : what;
 }
 

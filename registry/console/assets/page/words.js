@@ -76,6 +76,12 @@ function reworded(cause) {
 
 export const causeText = (cause = "") => cause.split(BEFORE).map(reworded).join(BEFORE);
 
+export const localTime = (time) => new Date(time).toLocaleString();
+
+// A finding of GET /why, "… since TIME: CAUSE", with the time and the cause as the console shows them elsewhere.
+export const findingText = (text) =>
+  text.replace(/ since (\d{4}-[\d-]+T[\d:.]+Z)(: |)(.*)/, (_, time, colon, cause) => ` since ${localTime(time)}${colon}${causeText(cause)}`);
+
 // Advice from the registry. Text between backticks is a command or a setting.
 export const Advice = ({ children }) => html`
   <span class="dim">Try: ${children.split("`").map((part, place) => place % 2 ? html`<code>${part}</code>` : part)}</span>`;
