@@ -92,6 +92,21 @@ async def test_a_finished_job_is_down_only_once_a_caller_misses_it():
         assert await at.down() == {"job": "missed"}
 
 
+async def test_a_drained_service_is_explained_with_its_callers_by_name():
+    async with bed() as at:
+        await at.start("db", service_id="db-1")
+        await at.send("POST", "/instances/db-1/drain")
+        for caller in ("cart", "web", ""):
+            await at.look_up("db", caller)
+
+        (down,) = (await at.get("/why?q=db"))["outages"]
+        found = await at.get("/services/db/callers")
+
+        assert down["advice"].startswith("`registry undrain db-1`")
+        assert [one["name"] for one in found["callers"]] == ["cart", "web", "127.0.0.1"]
+        assert "DNS" not in str(found["notes"])
+
+
 async def test_a_dismissal_holds_until_an_instance_returns():
     async with bed() as at:
         await at.crash("checkout")
@@ -151,8 +166,8 @@ async def test_a_token_learns_no_name_that_it_may_not_discover():
 @pytest.mark.parametrize(
     ("lost", "summary"),
     [
-        ("1a 1a 1a 2b", "3 of 4 failing instances are on the host 10.0.0.1"),
-        ("1a 2a 3a 4b", "3 of 4 failing instances are in the zone a"),
+        ("1a 1a 1a 2b", "3 of 4 failures are on the host 10.0.0.1"),
+        ("1a 2a 3a 4b", "3 of 4 failures are in the zone a"),
         ("1a 1a 2b 3b", None),
     ],
 )
