@@ -42,12 +42,12 @@ class JudgedLookups(Lookups):
         self._taken_ms = 0
         self.open: dict[str, Seen] = {}
 
-    def take(self) -> dict[Seen, int]:
+    def take(self, **options) -> dict[Seen, int]:
         # The reporter reads the clock some microseconds later.
         self._taken_ms = self._wall_ms() + 1
         for seen in self.pending:
             self._tell(seen)
-        return super().take()
+        return super().take(**options)
 
     def watches(self) -> Iterator[Seen]:
         for seen in list(self.open.values()):
