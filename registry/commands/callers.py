@@ -103,12 +103,16 @@ def _number(value: float | None) -> str:
     return f"{value:.0f}" if value >= 10 else f"{value:.2g}"
 
 
+def _latency(ms: float) -> str:
+    return f"{_number(ms)} ms" if ms < 1000 else f"{_number(ms / 1000)} s"
+
+
 def _traffic_text(traffic: Traffic) -> str:
     times = {"p50": traffic.p50_ms, "p95": traffic.p95_ms, "p99": traffic.p99_ms}
     parts = (
         f"{_number(traffic.calls_per_second)} calls/s",
         f"{_number(traffic.error_ratio * 100)}% errors",
-        *(f"{name} {_number(ms)} ms" for name, ms in times.items() if ms is not None),
+        *(f"{name} {_latency(ms)}" for name, ms in times.items() if ms is not None),
     )
     return ", ".join(parts)
 

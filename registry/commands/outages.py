@@ -22,6 +22,8 @@ READ_TIMEOUT_S = 3.0
 # The most that `GET /outages` lists.
 MAX_OUTAGES = 1_000
 MAX_NAMED = 5
+# An outage lists so many callers at most.
+MAX_LISTED_CALLERS = 10
 UNKNOWN = "it is unknown whether a service is down"
 TOO_OLD = "this replica is too old to know outages and callers"
 NOT_FINALIZED = "outages and callers are known only after `registry upgrade finalize`"
@@ -67,7 +69,7 @@ class Outage(Struct, frozen=True):
         """Say since when, why, and which callers it hits; the callers come last."""
         since = f"since {self.since} ({plain(ago(self.since))})"
         where = f"{self.address}: " if self.address else ""
-        missed = ", but callers still ask for it" if self.reason == "missed" else ""
+        missed = ", but callers have asked for it" if self.reason == "missed" else ""
         return [
             f"{self.service_name} is down {since}{', and dismissed' * is_dismissed}",
             f"  cause: {where}{cause_text(self.cause) or 'nothing is listed'}{missed}",
@@ -245,7 +247,9 @@ def caller_names(callers: Sequence[Caller], count: int) -> str:
     if not callers:
         return f"{count} that your token may not discover" if count else "none seen"
     names = ["the token " * (one.named_by == "token") + one.name for one in callers]
-    return some_of(names, count)
+    if count <= len(names) or len(names) == MAX_LISTED_CALLERS:
+        return some_of(names, count)
+    return f"{some_of(names, len(names))}, and {caller_names((), count - len(names))}"
 
 
 def say_trouble(lines: Sequence[str], colour: str = "red", *, err: bool = True) -> None:

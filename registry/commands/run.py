@@ -111,7 +111,13 @@ async def _supervise(
     host = "" if is_wildcard(host) else host
     hosts = await _possible_hosts(host, urls)
     if not await _opens_port(hosts, port, ended):
-        return await ended
+        if _is_crash(code := await ended, received):
+            say(
+                f"registry: {name} was never registered: it ended ({_cause(code)})"
+                f" before port {port} took connections",
+                err=True,
+            )
+        return code
     try:
         async with (
             AsyncRegistry(urls, caller=NO_CALLER) as registry,

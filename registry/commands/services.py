@@ -5,6 +5,7 @@ released, and outages go to stderr; only a terminal gets the tables made for peo
 """
 
 from collections.abc import Mapping
+from contextlib import suppress
 from fnmatch import fnmatchcase
 from functools import partial
 
@@ -136,7 +137,15 @@ def _list_services(
     urls: list[str], pattern: str, output: str, *, troubled: bool
 ) -> None:
     is_wanted = partial(_matches, pattern)
-    listed = [s for s in ask_pages(urls, "services") if is_wanted(_name(s))]
+    limit = MAX_OUTAGES if pattern or troubled else MAX_DESCRIBED
+    try:
+        listed = [s for s in ask_pages(urls, "services") if is_wanted(_name(s))]
+    except CommandFailed as error:
+        # A token for some services may not list all, but it may ask for its outages.
+        if error.problem.get("code") == "not_permitted" and output != "json":
+            with suppress(CommandFailed):
+                _say_outages(outages_of(urls).only(is_wanted), limit)
+        raise
     if troubled:
         breakers = ask_pages(urls, "breakers")
         cut_off = {str(b.get("service")) for b in breakers if b.get("state") in CUT_OFF}
@@ -155,7 +164,6 @@ def _list_services(
         return
     if unknown:
         say(f"registry: {unknown}", err=True)
-    limit = MAX_OUTAGES if pattern or troubled else MAX_DESCRIBED
     _say_outages(outages, limit)
     has_outages = bool(outages.down_count or outages.unknown_count)
     if is_terminal():

@@ -86,7 +86,8 @@ def answer_lines(answer: dict[str, object]) -> list[str]:
         what = f"{plain(answer.get('query'))}{of and f' ({of})'}"
         out = sum(str(one.get("breaker")) in CUT_OFF for one in well)
         cut = f", {out} of them cut off by their breakers" if out else ""
-        lines.append(f"{what}: {healthy} of {total} healthy{cut}")
+        if not first or counts.get("instances"):
+            lines.append(f"{what}: {healthy} of {total} healthy{cut}")
         if instances and len(instances) != counts.get("instances"):
             lines.append(
                 f"only {len(instances)} are shown, those with problems first; ask for"

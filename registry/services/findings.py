@@ -38,6 +38,7 @@ from registry.services.client_troubles import ClientTrouble, findings_about
 from registry.services.machines import Machine
 from registry.services.refusals import Refusal, Warned
 from registry.texts.enumerations import listed
+from registry.texts.wording import cause_text
 
 # Which advice fits an unhealthy instance, by a phrase of its cause. The first match
 # counts. A service's own report comes first, as it ends in the service's free text.
@@ -127,6 +128,8 @@ class Explanation(msgspec.Struct, frozen=True):
     copies: Mapping[ServiceId, Copy] = {}
     # What is wrong with their syncs.
     of_syncs: tuple[Finding, ...] = ()
+    # The last loss of each service on a host that still has other instances.
+    lost: Mapping[str, Finding] = {}
 
 
 def findings_of(known: Explanation, settings: CheckSettings) -> Iterator[Finding]:
@@ -184,10 +187,15 @@ def _of_replica(view: ClusterView) -> Iterator[Finding]:
         yield finding(EVICTIONS_HELD, COMPLAINTS[EVICTIONS_HELD])
 
 
+def gone_text(end: Transition, where: str, ids: str) -> str:
+    """Say when and why a registration has ended."""
+    since = time_of(end.at_ms)
+    return f"{where} is gone since {since}: {cause_text(end.cause)} ({ids})"
+
+
 def _gone(end: Transition, known: Explanation) -> Finding:
     code = "expired" if end.cause.startswith("lease_expired") else "gone"
-    instance = f"{_ids(end.service_id, known)} ({_where(end, known)})"
-    text = f"{instance} is gone since {time_of(end.at_ms)}: {end.cause}"
+    text = gone_text(end, _where(end, known), _ids(end.service_id, known))
     if (copy := known.copies.get(end.service_id)) is not None:
         return Finding(code, f"{text}; it came from {copy.origin}")
     if end.cause.startswith(cause_texts.REPLACED) and end.service_id in known.revivable:
@@ -265,7 +273,7 @@ def _of_instance(
         address += f" ({_ids(r.service_id, known)})"
     # ``since_ms`` is 0 if an older version wrote the status without a time.
     since = f" since {time_of(instance.since_ms)}" if instance.since_ms else ""
-    text = f"{address} is {status.value}{since}: {instance.cause}"
+    text = f"{address} is {status.value}{since}: {cause_text(instance.cause)}"
     troubled = _troubled_checks(instance)
     blamed = next((pair for pair in troubled if _is_cause(instance, *pair)), None)
     machine = next((each for each in known.machines if each.holds(instance)), None)

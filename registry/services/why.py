@@ -32,7 +32,8 @@ from registry.model import (
 from registry.replication.context import ReplicaContext
 from registry.services.advice import Finding, finding
 from registry.services.client_troubles import ENDED_BY_OTHER, ClientTrouble
-from registry.services.findings import Explanation, findings_of, is_well
+from registry.services.failures import LOST_FOR_MS
+from registry.services.findings import Explanation, findings_of, gone_text, is_well
 from registry.services.machines import Machine, Sees, machine_named, machines_known_as
 from registry.services.nearest import nearest_names
 from registry.services.refusals import Refusal, Refusals, Sent, Warned
@@ -164,6 +165,7 @@ class Why:
             _listed_twice(found if copies else ()),
         )
         explanation = Explanation(
+            lost=self._lost(query, sees) if matched == "host" and found else {},
             copies=copies,
             of_syncs=tuple(islice(of_syncs, MAX_OF_SYNCS)),
             query=query,
@@ -263,6 +265,26 @@ class Why:
             if len(found) >= MAX_NAMESAKES:
                 break
         return found
+
+    def _lost(self, host: str, sees: Sees) -> dict[str, Finding]:
+        """Find what a host has lost in the last hour, or what is still down."""
+        catalog, since_ms = self.catalog, self._clock.wall_ms() - LOST_FOR_MS
+        last: dict[Key, Gone] = {}
+        for gone in _seen(catalog.gone_from(host), sees):
+            last.setdefault(key_of(gone.registration), gone)
+        lost: dict[str, Finding] = {}
+        for key, gone in last.items():
+            r = gone.registration
+            if not r.name or r.name in lost or catalog.count_at(key):
+                continue
+            is_recent_loss = gone.at_ms > since_ms and cause_texts.is_loss(gone.cause)
+            if is_recent_loss or r.name in catalog.outages.down:
+                where = f"{r.name} at {host_port(r.host, r.port)}"
+                text = gone_text(line_for(_end_of(gone), sees), where, r.service_id)
+                lost[r.name] = Finding("gone", text)
+            if len(lost) == MAX_NAMES:
+                break
+        return lost
 
     def _is_known_as(self, r: Registration, query: str) -> bool:
         if r.copy is not None:  # Its id is the name of a pod or container, and a hash.

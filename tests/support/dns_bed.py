@@ -71,6 +71,7 @@ class DnsBed:
         self.lookups = Lookups(catalog)
         context = SimpleNamespace(
             config=config,
+            clock=SimpleNamespace(now_s=lambda: 0.0),
             catalog=catalog,
             hosts=self.hosts,
             pacer=pacer,

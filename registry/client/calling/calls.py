@@ -19,7 +19,7 @@ from registry.client.calling.outcomes import (
     outcome_of_status,
 )
 from registry.client.calling.picking import ROUND_ROBIN, key_of
-from registry.client.calling.reporter import Reporter
+from registry.client.calling.reporter import NO_INSTANCE, Reporter
 from registry.client.errors import NoInstance, Refused, Unavailable
 from registry.client.instance import Instance
 from registry.client.options import warn_of_unknown
@@ -203,6 +203,9 @@ class Calls:
             )
         except NoInstance:
             self._source.misses.add(view.name)
+            self._reporter.count(
+                view.name, NO_INSTANCE, "error", took_s=0.0, is_slow=False
+            )
             raise
         slow_s = choice.get("slow_s")
         call = Call(instance)

@@ -18,7 +18,7 @@ from registry.client.asking.asker import Asker
 from registry.client.calling.outcomes import SUCCESS
 from registry.client.errors import RegistryError
 
-# A report is due this long after the first success, or after a failure.
+# A report is due this long after the first call, or after an instance's failure.
 SUCCESS_S = 5.0
 FAILURE_S = 0.25
 # A report may hold 1,000 entries, and an instance needs up to two.
@@ -34,6 +34,9 @@ _FIELDS = {
     "timeout": "timeout",
     "connect_error": "connect_error",
 }
+# Stands for the instance of a call that found none. It is no valid id or address, so
+# it counts for no breaker, and replicas of every version accept it.
+NO_INSTANCE = "(none)"
 # Time limit of the last report, when the client closes.
 CLOSE_S = 2.0
 
@@ -130,7 +133,9 @@ class Tally:
                 return self._is_sooner(now_s + FAILURE_S)  # To make room soon.
             entry = _InstanceCounts(Counts(service, instance))
             self._entries[service, instance] = entry
-        entry.measured(took_s)
+        is_made = instance != NO_INSTANCE
+        if is_made:
+            entry.measured(took_s)
         if name is None:
             entry.last_success = entry.calls
             if entry.since is not None:
@@ -142,7 +147,7 @@ class Tally:
             if entry.since is None:
                 entry.since = Counts(service, instance)
             setattr(entry.since, name, getattr(entry.since, name) + 1)
-        return self._is_sooner(now_s + (SUCCESS_S if name is None else FAILURE_S))
+        return self._is_sooner(now_s + (FAILURE_S if name and is_made else SUCCESS_S))
 
     def _is_sooner(self, due_s: float) -> bool:
         """Set the due time if it is earlier than the present one, and return True."""

@@ -49,6 +49,7 @@ class OutageReport:
     def notes(self) -> Iterator[ServiceNote]:
         """Yield what is known, the worst first."""
         found = self.outages or Outages()
+        place = _place_note(self.summary) if self.summary else None
         if found.down:
             name = shlex.quote(found.names[0])
             advice = (
@@ -56,18 +57,22 @@ class OutageReport:
                 f" `registry dismiss {name}`"
             )
             lines = _described(found.down, found.down_count)
+            if place:
+                lines = (f"{place.text}; try {place.advice}", *lines)
             yield ServiceNote("down", found.count_text, advice, lines)
+        elif place:
+            yield place
         if count := found.unknown_count:
             text = f"callers ask for {count} unknown name{'s' * (count != 1)}"
             advice = "correct the name in the callers, or `registry dismiss NAME`"
             lines = _described(found.unknown_names, count)
             yield ServiceNote("asked_for", text, advice, lines)
-        if self.summary:
-            host = shlex.quote(str(self.summary.get("name")))
-            is_host = self.summary.get("by") == "host"
-            command = f"why {host}" if is_host else "services --troubled"
-            text = str(self.summary.get("text"))
-            yield ServiceNote("failures", text, f"`registry {command}`")
+
+
+def _place_note(summary: dict[str, object]) -> ServiceNote:
+    host = shlex.quote(str(summary.get("name")))
+    command = f"why {host}" if summary.get("by") == "host" else "services --troubled"
+    return ServiceNote("failures", str(summary.get("text")), f"`registry {command}`")
 
 
 def outage_report(state: ClusterState, named: Sequence[str]) -> OutageReport:

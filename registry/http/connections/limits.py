@@ -16,6 +16,8 @@ from registry.telemetry.counters import Counters
 
 # A connection is checked this many times within the time for which it may be stuck.
 CHECKS_PER_LIMIT = 3
+# Connections that are checked in one turn of the event loop: each takes a system call.
+CHECKED_AT_ONCE = 200
 # Operators are warned when this share of the connections is in use.
 NEARLY_ALL = 0.9
 # Connections beyond the limit that get one answer each. Otherwise a probe would fail
@@ -94,6 +96,8 @@ class Connection(asyncio.Protocol):
         """
         if self.is_lost:
             return False
+        if self.has_unsent and sockets.is_peer_dead(self.transport):
+            return True
         unsent_bytes, acked_bytes = self.transport.get_write_buffer_size(), 0
         if unsent_bytes:
             unsent_bytes += sockets.kernel_unsent_bytes(self.transport)
@@ -224,13 +228,19 @@ class Connections:
         """Close stuck connections from now on, until ``close``."""
         if self._timer is not None:
             self._timer.cancel()
-        for connection in list(self._open):
-            if connection.is_stuck():
-                self._counters.observe_cut_off()
-                connection.cut_off()
+        self._cut_off_stuck(list(self._open))
         self._timer = self._loop.call_later(
             self._stuck_s / CHECKS_PER_LIMIT, self.watch
         )
+
+    def _cut_off_stuck(self, left: list[Connection]) -> None:
+        for connection in left[-CHECKED_AT_ONCE:]:
+            if connection in self._open and connection.is_stuck():
+                self._counters.observe_cut_off()
+                connection.cut_off()
+        del left[-CHECKED_AT_ONCE:]
+        if left:
+            self._loop.call_soon(self._cut_off_stuck, left)
 
     def end_soon(self) -> None:
         """Close each connection after its next answer, new ones as well."""

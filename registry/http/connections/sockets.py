@@ -11,6 +11,9 @@ import termios
 LINGER_S = 2.0
 # The place of ``tcpi_bytes_acked`` in Linux' ``tcp_info``.
 _BYTES_ACKED = slice(120, 128)
+# The same for tcpi_retransmits with tcpi_probes, and for tcpi_last_ack_recv.
+_RETRANSMITS_AND_PROBES, _LAST_ACK_MS = slice(2, 4), slice(56, 60)
+DEAD_AFTER_MS = 45_000
 
 
 def hang_up(transport: asyncio.Transport, loop: asyncio.AbstractEventLoop) -> None:
@@ -56,9 +59,23 @@ def has_unread(transport: asyncio.Transport) -> bool:
 
 def acked_bytes(transport: asyncio.Transport) -> int:
     """Return the bytes that the client has acknowledged so far; 0: not known."""
+    return int.from_bytes(_tcp_info(transport)[_BYTES_ACKED], sys.byteorder)
+
+
+def is_peer_dead(transport: asyncio.Transport) -> bool:
+    """True if the client's host has long been silent, despite repeated packets.
+
+    TCP_USER_TIMEOUT would also end a living client that reads slowly.
+    """
+    info = _tcp_info(transport)
+    silent_ms = int.from_bytes(info[_LAST_ACK_MS], sys.byteorder)
+    return silent_ms > DEAD_AFTER_MS and sum(info[_RETRANSMITS_AND_PROBES]) > 1
+
+
+def _tcp_info(transport: asyncio.Transport) -> bytes:
     own = transport.get_extra_info("socket")
     try:
         info = own.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _BYTES_ACKED.stop)
     except (OSError, ValueError, AttributeError):
-        return 0  # Not Linux, or the socket in the data directory.
-    return int.from_bytes(info[_BYTES_ACKED], sys.byteorder)
+        return b""  # Not Linux, or the socket in the data directory.
+    return bytes(info)

@@ -29,7 +29,9 @@ class DnsServer(Listener):
     def __init__(self, context: Context) -> None:
         config, catalog, hosts = context.config, context.catalog, context.hosts
         renderer = Renderer(config.dns.zone, config.dns.ttl_seconds)
-        self._services = services = ServiceNames(catalog, context.pacer)
+        self._services = services = ServiceNames(
+            catalog, context.pacer, context.clock.now_s
+        )
         self._nodes = nodes = NodeNames(catalog, hosts, context.pacer)
         self._listings = Listings(catalog, hosts, renderer)
         zone = Zone(

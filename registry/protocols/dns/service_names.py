@@ -1,6 +1,7 @@
 """Finds services by a DNS name, which has no letter case and may consist of labels."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
+from string import ascii_lowercase, digits
 
 from registry.catalog.views import Catalog
 from registry.pacer import Pacer
@@ -8,11 +9,22 @@ from registry.protocols.catalog_scan import CatalogScan
 from registry.protocols.dns.dotted_names import DottedNames
 from registry.protocols.spellings import Spellings
 
+# A search for similar names takes up to a millisecond or two.
+MAX_SEARCHES_PER_S = 20
+MAX_SEARCHED_CHARS = 40
+_LETTERS = f"{ascii_lowercase}{digits}-_"
+
 
 class ServiceNames:
     """Knows all services while ``scan.is_done``."""
 
-    def __init__(self, catalog: Catalog, pacer: Pacer) -> None:
+    def __init__(
+        self, catalog: Catalog, pacer: Pacer, now_s: Callable[[], float]
+    ) -> None:
+        self._now_s = now_s
+        # The searches of one second.
+        self._second = 0
+        self._similar: dict[str, tuple[str, ...]] = {}
         self._catalog = catalog
         self._spellings = Spellings(catalog)
         self.dotted = DottedNames()
@@ -26,6 +38,16 @@ class ServiceNames:
         """Like ``spellings``, or else the vanished services of this name."""
         return self._spellings.of(name) or tuple(self._catalog.outages.spelled(name))
 
+    def similar_to(self, name: str) -> tuple[str, ...]:
+        """Return the services that are one typo away; none beyond the limits."""
+        if (second := int(self._now_s())) != self._second:
+            self._second, self._similar = second, {}
+        may_search = len(self._similar) < MAX_SEARCHES_PER_S
+        if may_search and name not in self._similar and len(name) <= MAX_SEARCHED_CHARS:
+            found = {one for edit in _edits(name) for one in self.spellings(edit)}
+            self._similar[name] = tuple(sorted(found))
+        return self._similar.get(name, ())
+
     def restored(self) -> None:
         """Begin again with a new catalog."""
         self._spellings = Spellings(self._catalog)
@@ -38,3 +60,14 @@ class ServiceNames:
         if "." in name:
             lower = name.lower()
             self.dotted.update(lower, exists=bool(self.spellings(lower)))
+
+
+def _edits(name: str) -> Iterator[str]:
+    """Yield the name with one letter left out, swapped, added or replaced."""
+    for cut in range(len(name) + 1):
+        head, tail = name[:cut], name[cut:]
+        yield head + tail[1:]
+        yield head + tail[1:2] + tail[:1] + tail[2:]
+        for letter in _LETTERS:
+            yield head + letter + tail
+            yield head + letter + tail[1:]

@@ -118,8 +118,8 @@ class Zone:
     def services_in(self, labels: tuple[str, ...]) -> Sequence[str]:
         """Return the services that a relative name asks for, even if they are gone.
 
-        An unknown name counts only if it is one label. Longer ones come from search
-        paths, such as ``example.com.service.consul``.
+        An unknown name counts only if it is one label, alone or behind a tag of a
+        similar service. Others come from search paths: ``example.com.service.consul``.
         """
         if labels[-1:] == (self._datacenter,):
             labels = labels[:-1]
@@ -132,6 +132,9 @@ class Zone:
         for cut in range(len(labels)):
             if names := self._services.meant_by(".".join(labels[cut:])):
                 return names
+        if len(labels) > 1 and (similar := self._services.similar_to(labels[-1])):
+            has_tag = ".".join(labels[:-1]) in self._listings.tags(similar)
+            labels = labels[-1:] if has_tag else labels
         if len(labels) != 1 or labels[0][:1] == "_" or labels[0] in _NO_TYPOS:
             return ()
         is_parent = self._services.dotted.is_parent(labels[0])

@@ -14,11 +14,12 @@ got its report, whatever has become of its instance, lease or breaker.
 """
 
 from collections import Counter, OrderedDict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass
 
 from registry.addresses import split_host_port
 from registry.catalog.commands import Counts, PickReport
+from registry.catalog.limits import MAX_DEPENDENCIES
 from registry.catalog.policy import BreakerSettings, WindowType
 from registry.catalog.records import key_of
 from registry.model import Breaker, BreakerState, Instance
@@ -106,6 +107,7 @@ class Reports:
         self._gatherer = gatherer
         # The last picks in the traffic. The leases know only those that they ended.
         self._in_traffic: OrderedDict[str, None] = OrderedDict()
+        self._with_successes: OrderedDict[tuple[str, Hashable], None] = OrderedDict()
 
     def report(
         self,
@@ -143,6 +145,16 @@ class Reports:
         knows the service: one of an older version.
         """
         return self._leases.service_of(report.pick) if report.pick else report.service
+
+    def note_success(self, service: str, client: Hashable) -> None:
+        """Remember that a client reports its successful calls of a service."""
+        self._with_successes[service, client] = None
+        if len(self._with_successes) > MAX_DEPENDENCIES:
+            self._with_successes.popitem(last=False)
+
+    def has_successes(self, service: str, client: Hashable) -> bool:
+        """True if the client has reported a successful call to this replica."""
+        return (service, client) in self._with_successes
 
     def _count_traffic(self, report: Report, add: AddTraffic) -> None:
         service = self.service_of(report)

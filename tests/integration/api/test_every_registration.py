@@ -116,7 +116,8 @@ async def test_eurekas_id_finds_its_instance_also_after_the_end() -> None:
         said = (await run(harness, "why", own)).stdout
 
     assert [one["client_id"] for one in present["instances"]] == [own]
-    assert f"shop~{own}, client's id {own} (10.0.0.1:8080) is gone" in said
+    assert "- 10.0.0.1:8080 is gone" in said
+    assert f"client's id {own})" in said
 
 
 @pytest.mark.slow

@@ -145,12 +145,15 @@ async def test_eureka_client_fetches_everything_but_no_hidden_service():
 
 async def test_dns_notes_services_and_typos_but_no_other_names():
     bed = DnsBed()
-    bed.add("10.0.0.1", name="Web")
+    bed.add("10.0.0.1", name="Web", tags=("prod",))
     for name, expected in {
         "web.service": ["Web"],
         "eu.WEB.service.dc1": ["Web"],
         "_web._tcp": ["Web"],
         "wbe.service": ["wbe"],
+        "prod.wbe.service": ["wbe"],
+        "prod.internal.service": [],
+        "example.wbe.service": [],
         "example.com.service": [],
         "web.service.consul.service": [],
         "_tcp.service": [],

@@ -232,3 +232,31 @@ async def test_calls_and_watches_share_a_stream_that_is_noted_for_the_watches():
         async with await client.watch("job"):
             await until(lambda: watches("job", "web"))
         await until(lambda: watches("web"))
+
+
+async def test_why_shows_the_losses_of_a_host_that_has_instances_left():
+    async with bed() as at:
+        await at.start("cart", "10.0.0.2")
+        for port, name in enumerate(("checkout", "cart", "back"), start=1):
+            await at.crash(name, port=port)
+        await at.start("back", port=3)
+        found = await at.get("/why?q=10.0.0.1")
+
+    said = [one["text"].partition(" since")[0] for one in found["outages"]]
+    assert said == ["checkout is down", "cart at 10.0.0.1:2 is gone"]
+    assert found["names"] == ["back"]
+
+
+async def test_calls_without_an_instance_are_errors_of_callers_that_report():
+    async with bed() as at:
+        await at.crash("web")
+        reports = [
+            {"service": "web", "instance": "10.0.0.1:80", "ok": 1},
+            {"service": "web", "instance": "(none)", "error": 2},
+        ]
+        await at.send("POST", "/report", reports, **{"X-Registry-Caller": "shop"})
+        for caller in ("shop", "never-reports", "-"):
+            await at.send("GET", "/route/web", **{"X-Registry-Caller": caller})
+        await at.api.context.traffic.report()
+
+        assert (await at.get("/services/web/callers"))["traffic"]["error_ratio"] == 0.75

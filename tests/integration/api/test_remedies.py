@@ -105,7 +105,7 @@ async def test_a_former_service_does_not_hide_a_clients_id() -> None:
         drain = await run(api, "drain", "i2")
 
     assert why.startswith("i2 (web): 1 of 1 healthy")
-    assert "old (i2 at 10.0.0.5:5432) is gone" in why
+    assert "- i2 at 10.0.0.5:5432 is gone" in why
     assert "`registry why i2` shows our id" in drain.output
 
 

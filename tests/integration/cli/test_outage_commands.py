@@ -50,6 +50,7 @@ ANSWERS = {
         "outage": CHECKOUT,
         "callers": [SHOP | {"traffic": TRAFFIC}, SHOP | {"name": "[red]\x1b"}],
         "hidden_callers": 1,
+        "traffic": TRAFFIC | {"p99_ms": 32_600},
         "fetch_everything": [SHOP | {"name": "spring"}],
         "calls": [{"service_name": "mail", "state": "down"}],
         "notes": ["DNS comes through resolvers."],
@@ -85,7 +86,7 @@ def test_outages_come_first_and_add_no_rows_for_scripts(server: CannedServer) ->
     first, cause, callers, *_ = shown.output.splitlines()
     assert first.startswith(f"checkout is down since {AT}")
     assert cause == "  cause: h:80: lease expired: no heartbeat"
-    assert callers == "  callers: shop and 2 more"
+    assert callers == "  callers: shop, and 2 that your token may not discover"
     assert "shpo is asked for, but unknown; the nearest name is shop" in shown.stderr
     assert (shown.stdout, shown.exit_code) == (too_old.stdout, too_old.exit_code)
     assert "it is unknown whether a service is down" in too_old.stderr
@@ -124,11 +125,11 @@ def test_the_doctor_names_each_down_service_once(server: CannedServer) -> None:
     shown = run(server.url, "doctor")
     said = json.loads(run(server.url, "doctor", "--output", "json").stdout)
 
-    assert [line for line in shown.output.splitlines() if line[0] == "-"][:3] == [
+    assert [line for line in shown.output.splitlines() if line[0] == "-"][:2] == [
         "- 2 services are down",
         "- callers ask for 1 unknown name",
-        f"- {SUMMARY['text']}",
     ]
+    assert f"are down\n    {SUMMARY['text']}; try `registry why h`" in shown.output
     assert shown.output.startswith("the cluster is well, but 2 services are down:")
     assert (shown.output.count("mail"), shown.exit_code) == (1, 0)
     assert [note["code"] for note in said["services"]["notes"]] == ["none_healthy"]
@@ -146,7 +147,7 @@ def test_why_begins_with_the_outage() -> None:
     down = {"code": "down", "text": "web is down"}
     answer = {"matched": "service", "counts": {}, "outages": [down]}
 
-    assert answer_lines(answer)[0] == "web is down"
+    assert answer_lines(answer) == ["web is down"]
 
 
 def test_callers_says_what_is_known_and_what_is_not(server: CannedServer) -> None:
@@ -155,6 +156,7 @@ def test_callers_says_what_is_known_and_what_is_not(server: CannedServer) -> Non
 
     words = " ".join(shown.split())
     assert f"shop itself - watch {AT} 12 0.02% 8.2" in words
+    assert "p95 8.2 ms, p99 33 s" in words
     for part in (r"[red]\x1b", "mail down", "discover: 1", "spring", "resolvers"):
         assert part in words
     assert too_old.exit_code == 1
@@ -187,3 +189,14 @@ def test_completion_knows_down_services(server: CannedServer) -> None:
     assert down_names(context, name, "") == ["checkout", "mail", "shpo"]
     del server.answers[OUTAGES]
     assert service_names(context, name, "") == ["mail", "search", "shop"]
+
+
+def test_a_token_that_may_not_list_sees_its_outages(server: CannedServer) -> None:
+    server.answers["GET /services?limit=1000"] = (403, '{"code": "not_permitted"}')
+    shown = run(server.url, "services")
+    del server.answers[OUTAGES]
+    too_old = run(server.url, "services")
+
+    assert shown.stderr.startswith("checkout is down")
+    assert shown.stderr.endswith(too_old.stderr)
+    assert (shown.stdout, shown.exit_code) == ("", 1)

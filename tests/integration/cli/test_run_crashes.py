@@ -1,6 +1,7 @@
 """`registry run` names its program, and tells the registry how it has ended."""
 
 import signal
+import subprocess
 import sys
 from contextlib import closing
 
@@ -68,3 +69,15 @@ async def test_the_program_may_have_an_empty_argument() -> None:
             program(sys.executable, *run, replica.url, "--", "true", "") as process,
         ):
             assert await process.wait() == 0
+
+
+def test_a_crash_before_the_port_opens_is_explained() -> None:
+    with closing(ReservedPorts()) as ports:
+        run = f"-m registry run --name web --port {ports.take()}"
+        run += f" --url http://127.0.0.1:{ports.take()} -- false"
+        done = subprocess.run(
+            [sys.executable, *run.split()], capture_output=True, timeout=60, check=False
+        )
+
+    assert b"web was never registered: it ended (exit code 1)" in done.stderr
+    assert done.returncode == 1

@@ -6,6 +6,7 @@ import pytest
 
 from registry.client import AsyncRegistry, NoInstance, ServiceRegistryClient
 from registry.client.asking import caller, misses
+from registry.client.calling import reporter
 from registry.client.calling.names import url_name
 from registry.client.watching import source
 from tests.support.fakes.scripted_registry import instance, reset, scripted_registry
@@ -103,6 +104,7 @@ async def test_closed_view_leaves_the_stream() -> None:
 async def test_only_calls_miss_a_service_that_has_ended(
     calls: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr(reporter, "CLOSE_S", 60.0)
     monkeypatch.setattr(misses, "CLOSE_S", 60.0)
     monkeypatch.setattr(misses, "BEFORE_READ_S", 60.0)
     async with (
@@ -116,7 +118,9 @@ async def test_only_calls_miss_a_service_that_has_ended(
         for _ in range(calls):
             await _miss(client)
 
-    assert replica.callers == ["shop", "-"] + ["shop"] * bool(calls)
+    assert replica.callers == ["shop", "-"] + ["shop", "shop"] * bool(calls)
+    report = {"reports": [{"service": "web", "instance": "(none)", "error": calls}]}
+    assert (report in replica.bodies) == bool(calls)
 
 
 async def test_later_misses_are_sent_even_after_a_refusal(

@@ -152,8 +152,10 @@ class ExplainApi(Endpoints):
             permit(request, Right.DISCOVER, _service_of(asked))
         known = Dependencies(self._context, self._context.traffic, _sees(request))
         document = _document(explanation, why)
-        found = filter(None, map(known.finding, explanation.names or [asked]))
-        if outages := list(map(asdict, found)):
+        names = (*explanation.lost, *explanation.names) or (asked,)
+        found = {name: one for name in names if (one := known.finding(name))}
+        lost = (one for name, one in explanation.lost.items() if name not in found)
+        if outages := list(map(asdict, (*found.values(), *lost))):
             document["outages"] = outages
         return json_response(orjson.dumps(document), headers)
 

@@ -91,6 +91,8 @@ class ReportApi(Endpoints):
         def add(service: str, calls: int, errors: int, sample: Sequence[float]) -> None:
             # Of a client that picks from its own list, only the reports are seen.
             self._context.lookups.note_found((service, PICK, *identity), address)
+            if errors < calls:
+                self._context.reports.note_success(service, client)
             traffic.add(
                 service, client, calls=calls, errors=errors, latencies_ms=sample
             )

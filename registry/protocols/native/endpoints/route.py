@@ -14,7 +14,7 @@ from aiohttp import web
 from msgspec.structs import asdict
 
 from registry.cache import Cache
-from registry.errors import RegistryError
+from registry.errors import NoAvailableInstance, RegistryError, UnknownService
 from registry.http.access.grants import Right
 from registry.http.answers import (
     INDEX_HEADER,
@@ -25,7 +25,7 @@ from registry.http.answers import (
     age_headers,
     json_response,
 )
-from registry.http.callers import note
+from registry.http.callers import address_of, identity_of, note
 from registry.http.guard import permit
 from registry.http.problems import problem_document, problem_response
 from registry.http.request import Request
@@ -123,9 +123,19 @@ class RouteApi(Endpoints):
             if picked.failover_from:
                 note(self._context.lookups, request, FOUND + PICK, name)
                 name = picked.service
+        except (NoAvailableInstance, UnknownService):
+            self._count_refusal(request, name)
+            raise
         finally:
             note(self._context.lookups, request, PICK, name)
         return picked
+
+    def _count_refusal(self, request: Request, name: str) -> None:
+        """Count an error, unless the caller's traffic would be nothing but refusals."""
+        if (identity := identity_of(request)) is not None:
+            client = (*identity, address_of(request))
+            if self._context.reports.has_successes(name, client):
+                self._context.traffic.add(name, client, calls=1, errors=1)
 
     def _pick_plainly(self, name: str) -> Reply | None:
         """Return the next instance in turn; None if the picker must decide more."""
