@@ -12,8 +12,6 @@ from registry.http.request import ASKED, PlainRequest, Request, Services, seen_i
 from registry.services.callers.lookups import Lookups, said_name
 
 CALLER_HEADER = "X-Registry-Caller"
-# The headers that ``said_in`` reads.
-NAMING = (CALLER_HEADER, PAGE_HEADER, "User-Agent")
 # The user agents of programs that look at services, but do not depend on them.
 _OBSERVER = re.compile(
     r"registry-(?:cli|import|sync)\b|service-registry-health-check|prometheus|vmagent"

@@ -50,6 +50,8 @@ class Head(msgspec.Struct, frozen=True, gc=False):
     # See ``said_in`` and ``origin_in`` in `callers.py`.
     said: str | None
     origin: str | None
+    # What tells its caller from others; None: the connection's address does.
+    known_as: str | None
 
 
 class Sent(msgspec.Struct, gc=False):

@@ -20,7 +20,7 @@ from registry.http.connections.turn_queue import TurnQueue
 from registry.http.context import ServerContext
 from registry.http.fast.encoding import Encoder
 from registry.http.fast.routes import FastRoute
-from registry.http.request import Asked, Sent, seen_in
+from registry.http.request import Asked, Head, Sent, seen_in
 
 # How often to check whether the period has ended. Only these answers are timed.
 CHECK_EVERY_S = 0.005
@@ -60,7 +60,7 @@ class _Read(msgspec.Struct, gc=False, eq=False):
     is_timed: bool
     # None: the client is no caller.
     asked: Asked | None
-    # The addresses that were noted lately.
+    # The names or addresses of the callers that were noted lately.
     noted: set[str]
 
 
@@ -149,10 +149,9 @@ class CachedAnswers:
             if limit is not None:
                 limit.take_back()  # The guard will count it.
             return None
-        if head.origin is not None:
-            address = head.origin
-        if address not in read.noted and is_new:
-            self._note(read, address)
+        caller = address if head.known_as is None else head.known_as
+        if caller not in read.noted and is_new:
+            self._note(read, caller, head, address)
         if head.condition is not None and is_unchanged(head.condition, answer.etag):
             read.route.statuses[304] += 1
             read.route.latencies.observe(read.route.hit_s, read.is_timed)
@@ -163,13 +162,15 @@ class CachedAnswers:
             read.route.statuses[200] += 1
         return answer.data
 
-    def _note(self, read: _Read, address: str) -> None:
+    def _note(self, read: _Read, caller: str, head: Head, address: str) -> None:
         lookups = self._context.lookups
         if not read.noted:
             lookups.remember(read.answer.noted, read)
-        lookups.remember(read.noted, address)
+        lookups.remember(read.noted, caller)
         if read.asked is not None:
-            for seen in seen_in(read.asked, address):
+            services, way, _, token = read.asked
+            address = address if head.origin is None else head.origin
+            for seen in seen_in((services, way, head.said or "", token), address):
                 lookups.note(*seen)
 
     def _renew(self, answer: _Answer, source: Source, version: Hashable) -> bool:

@@ -23,7 +23,6 @@ from typing import Protocol
 
 from registry.http.answers import Held, Reply
 from registry.http.app import completed, refused
-from registry.http.callers import NAMING
 from registry.http.connections.request_queue import Priority
 from registry.http.connections.turn_queue import Share, TurnQueue
 from registry.http.context import ServerContext
@@ -82,7 +81,7 @@ class FastPath:
         self._encoder = Encoder(context.node_id)
         self.gate = context.gate
         varying = [name for mount in mounts for name in mount.varying]
-        self.parser = Parser(["Authorization", TOKEN_HEADER, *NAMING, *varying])
+        self.parser = Parser(["Authorization", TOKEN_HEADER, "User-Agent", *varying])
         self.queue = TurnQueue(SHARE, context.clock, on_refused=lambda: None)
         self.cached = CachedAnswers(context, self._encoder, self.queue)
         for route in self._router.routes:

@@ -122,6 +122,11 @@ class Parser:
         ):
             return None
         is_forwarded = not names.isdisjoint(_FORWARDED)
+        said = said_in(headers)
+        origin = origin_in(headers) if is_forwarded else None
+        # All callers that name themselves share their cached reads.
+        variant = ["observer" if said is None else "named" if said else ""]
+        variant += [headers.get(name, "\r") for name in self._varying]
         head = Head(
             headers,
             body_bytes=int(length),
@@ -129,9 +134,10 @@ class Parser:
             closes="close" in connection,
             condition=headers.get("If-None-Match"),
             is_forwarded=is_forwarded,
-            variant="\n".join([headers.get(name, "\r") for name in self._varying]),
-            said=said_in(headers),
-            origin=origin_in(headers) if is_forwarded else None,
+            variant="\n".join(variant),
+            said=said,
+            origin=origin,
+            known_as=said or origin,
         )
         if _TRACING("", text) == text:  # Else further ones could be added to it.
             self._count(3 * len(text) + PAIR_BYTES * len(pairs))

@@ -69,6 +69,16 @@ async def test_only_permitted_requests_are_noted_with_their_token():
             assert not await noted(api, f"{path}cafe")
 
 
+async def test_callers_that_share_a_cached_read_are_noted_once_a_round():
+    async with running() as api:
+        await api.register(SHOP)
+        for sent, new in (("aabbc", "abc"), ("abcd", "d")):
+            for name in sent:
+                await api.get("/services/shop", {"X-Registry-Caller": name})
+            taken = api.context.lookups.take(ends_round=False)
+            assert [lookup[2] for lookup, _ in taken] == list(new)
+
+
 async def test_picks_that_find_nothing_are_noted():
     async with running() as api:
         await api.get("/route/a")
