@@ -9,10 +9,11 @@ from registry.commands.answer import objects_in
 from registry.commands.failures import Silence, WrongSetting, all_silent, silence_of
 from registry.commands.findings.clients import findings_in
 from registry.commands.known_names import anything_known
-from registry.commands.output import address_of, plain, print_result
+from registry.commands.output import address_of, is_terminal, plain, print_result
 from registry.commands.replicas import parse_urls, path_of, target_options
 from registry.model import CUT_OFF, REPORTED_KIND
 from registry.services.client_troubles import CODES
+from registry.texts.wording import cause_text
 
 MAX_LINES = 60
 MAX_QUERY_CHARS = 512
@@ -86,7 +87,7 @@ def answer_lines(answer: dict[str, object]) -> list[str]:
         what = f"{plain(answer.get('query'))}{of and f' ({of})'}"
         out = sum(str(one.get("breaker")) in CUT_OFF for one in well)
         cut = f", {out} of them cut off by their breakers" if out else ""
-        if not first or counts.get("instances"):
+        if not first or counts.get("instances") or not is_terminal():
             lines.append(f"{what}: {healthy} of {total} healthy{cut}")
         if instances and len(instances) != counts.get("instances"):
             lines.append(
@@ -125,7 +126,11 @@ def _with_advice(finding: dict[str, object]) -> str:
     """One string, so that merging keeps the advice with its finding."""
     advice = finding.get("advice")
     suffix = f"\n    try: {plain(advice)}" if advice else ""
-    return f"{plain(finding.get('text'))}{suffix}"
+    text = plain(finding.get("text"))
+    if is_terminal():  # Scripts may search a pipe for the codes of causes.
+        what, after_time, cause = text.partition("Z: ")
+        text = what + after_time + cause_text(cause)
+    return text + suffix
 
 
 def machine_line(machine: dict[str, object]) -> str:

@@ -38,7 +38,6 @@ from registry.services.client_troubles import ClientTrouble, findings_about
 from registry.services.machines import Machine
 from registry.services.refusals import Refusal, Warned
 from registry.texts.enumerations import listed
-from registry.texts.wording import cause_text
 
 # Which advice fits an unhealthy instance, by a phrase of its cause. The first match
 # counts. A service's own report comes first, as it ends in the service's free text.
@@ -190,7 +189,7 @@ def _of_replica(view: ClusterView) -> Iterator[Finding]:
 def gone_text(end: Transition, where: str, ids: str) -> str:
     """Say when and why a registration has ended."""
     since = time_of(end.at_ms)
-    return f"{where} is gone since {since}: {cause_text(end.cause)} ({ids})"
+    return f"{where} is gone since {since}: {end.cause} ({ids})"
 
 
 def _gone(end: Transition, known: Explanation) -> Finding:
@@ -273,7 +272,7 @@ def _of_instance(
         address += f" ({_ids(r.service_id, known)})"
     # ``since_ms`` is 0 if an older version wrote the status without a time.
     since = f" since {time_of(instance.since_ms)}" if instance.since_ms else ""
-    text = f"{address} is {status.value}{since}: {cause_text(instance.cause)}"
+    text = f"{address} is {status.value}{since}: {instance.cause}"
     troubled = _troubled_checks(instance)
     blamed = next((pair for pair in troubled if _is_cause(instance, *pair)), None)
     machine = next((each for each in known.machines if each.holds(instance)), None)

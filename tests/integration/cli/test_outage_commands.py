@@ -147,7 +147,7 @@ def test_why_begins_with_the_outage() -> None:
     down = {"code": "down", "text": "web is down"}
     answer = {"matched": "service", "counts": {}, "outages": [down]}
 
-    assert answer_lines(answer) == ["web is down"]
+    assert answer_lines(answer)[0] == "web is down"
 
 
 def test_callers_says_what_is_known_and_what_is_not(server: CannedServer) -> None:

@@ -57,7 +57,7 @@ async def test_each_cause_has_its_advice() -> None:
         asked.driver.set_status("a", Status.UNHEALTHY, cause)
         found = await asked.why.explain("web")
         assert asked.codes(found) == ["none_healthy", "unhealthy"]
-        assert cause.replace("_", " ") in found.findings[1].text
+        assert cause in found.findings[1].text
         assert advice in found.findings[1].advice
 
 
@@ -151,7 +151,7 @@ async def test_a_missing_time_from_an_older_version_is_left_out() -> None:
     asked.driver.checked("b", Status.UNHEALTHY, "check_failed: 503", at_ms=0)
     found = await asked.why.explain("web")
 
-    assert found.findings[0].text == "web-1:81 is unhealthy: check failed: 503"
+    assert found.findings[0].text == "web-1:81 is unhealthy: check_failed: 503"
 
 
 async def test_a_refused_registration_names_the_client_and_the_rule() -> None:
@@ -262,7 +262,7 @@ async def test_one_of_several_registrations_of_an_instance_shows_its_end() -> No
     found = await asked.why.explain("a")
 
     assert asked.codes(found) == ["none_left", "expired"]
-    assert "lease expired: no heartbeat for 300 s" in found.findings[1].text
+    assert "lease_expired: no heartbeat for 300 s" in found.findings[1].text
 
 
 async def test_an_end_long_ago_is_still_known() -> None:

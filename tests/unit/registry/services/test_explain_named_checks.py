@@ -80,7 +80,7 @@ async def test_each_state_of_a_reported_check_has_its_advice() -> None:
     expected = [
         "waiting: alive: no report yet | it is listed when its service reports",
         "warning: alive: slow | a warning does not take it off the list",
-        "check failed: alive: db refused | the service itself reported",
+        "check_failed: alive: db refused | the service itself reported",
         "no report for 15 s | its service must report this check at least every 15 s",
         "failing for 60 s: alive (a) | the registration asked to be removed",
     ]
