@@ -19,6 +19,7 @@ from registry.http import server, watchers
 from registry.http.access import audit, gate, logins, token_file
 from registry.http.connections import connection, open_files
 from registry.http.connections.request_queue import SHARES, Priority
+from registry.http.connections.sockets import DEAD_AFTER_MS
 from registry.http.fast.cached_answers import MAX_ANSWERS_BYTES, MAX_READS_BYTES
 from registry.http.fast.parser import MAX_KNOWN_BYTES
 from registry.http.problems import MAX_BODY_BYTES
@@ -26,6 +27,7 @@ from registry.node import issuer_fetch
 from registry.protocols import host_addresses, writes
 from registry.protocols.consul.missing_features import STRANGERS_WAIT_S
 from registry.protocols.consul.reading import live_query, query_cache
+from registry.protocols.consul.reading.callers import MAX_FOLLOWERS
 from registry.protocols.consul.reading.filtering import expressions
 from registry.protocols.consul.writing.checks import MAX_NOTES_LENGTH
 from registry.protocols.consul.writing.services import (
@@ -153,6 +155,8 @@ BOUNDS = {
     "known callers": f"{limits.MAX_DEPENDENCIES:,}; {limits.MAX_CALLERS};"
     f" {limits.MAX_UNKNOWN_DEPENDENCIES:,}",
     "different look-ups": f"{lookups.MAX_PENDING:,}",
+    "silence of a client's host": f"{DEAD_AFTER_MS // 1000} s",
+    "Consul's clients that count": f"{MAX_FOLLOWERS:,}",
     "new callers": f"{CALLERS_BYTES // 1024} KiB",
     "rows of `/outages`": f"{outages.SHOWN_OUTAGES}; {outages.SHOWN_DEPENDENCIES}",
     "syncs": f"{limits.MAX_SYNCS:,}",

@@ -20,6 +20,7 @@ REPLICAS = {"a": "10.77.0.1", "b": "10.77.0.2", "c": "10.77.0.3"}
 HOSTS = {
     **{name: (host, f"fd77::{name}") for name, host in REPLICAS.items()},
     "d": ("10.77.0.4", "fd77::d"),
+    "e": ("10.77.0.55",),
 }
 # The first line is how some systems begin.
 NAMES = """
@@ -40,7 +41,7 @@ with Registry(sys.argv[1]) as registry:
 
 @dataclass(frozen=True, slots=True)
 class Site:
-    """Four machines; three have a replica."""
+    """Five machines; three have a replica."""
 
     hosts: dict[str, Host]
 
@@ -166,3 +167,28 @@ def test_service_moves_with_the_address_of_its_machine(site: Site) -> None:
         wait_until(
             lambda: site.listed("moved") == ["10.77.0.9"], "the new address alone"
         )
+
+
+WATCHES = """
+import socket, sys
+kept = []
+for path in ("/events?service=none", "/services/none?index=1&wait=600s"):
+    kept.append(socket.create_connection((sys.argv[1], 8100)))
+    kept[-1].sendall(f"GET {path} HTTP/1.1\\r\\nHost: c\\r\\n\\r\\n".encode())
+sys.stdin.read()
+"""
+
+
+@pytest.mark.before_release
+def test_the_watches_of_a_dead_host_end(site: Site) -> None:
+    client, address = site.hosts["e"], HOSTS["e"][0]
+
+    def connections() -> int:
+        return site.hosts["c"].run("ss", "-tn", "state", "established").count(address)
+
+    command = client.command(sys.executable, "-c", WATCHES, REPLICAS["c"])
+    with subprocess.Popen(command, stdin=subprocess.PIPE):
+        wait_until(lambda: connections() == 2, "both watches")
+        client.run("ip", "link", "set", "lan", "down")
+
+        wait_until(lambda: not connections(), "their end", deadline_s=120)
