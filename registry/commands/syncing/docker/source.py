@@ -109,7 +109,7 @@ class DockerSource(Source):
             running = await engine.running()
             await self._find_machine(info, running)
             ours = {one.id for one in running if asks_for_sync(one.labels or {})}
-            # Those that have just ended get a last inspection, which may tell how.
+            # Inspect ended containers once more, to learn how they ended.
             killed = {one for one, run in self._runs.items() if run.is_undecided}
             ours |= (killed | self._containers.keys()) - self._unread.keys()
             for old in [i for i in self._runs if i not in ours][:-MAX_ENDED_RUNS]:

@@ -89,7 +89,7 @@ class ReportApi(Endpoints):
         traffic, client = self._context.traffic, (*identity, address)
 
         def add(service: str, calls: int, errors: int, sample: Sequence[float]) -> None:
-            # Of a client that picks from its own list, only the reports are seen.
+            # A client that picks from its own list sends nothing but reports.
             self._context.lookups.note_found((service, PICK, *identity), address)
             if errors < calls:
                 self._context.reports.note_success(service, client)
