@@ -1,6 +1,6 @@
 """Picks and reports at real replicas: each answers from its own memory.
 
-The same key falls on the same side at every replica, healthy traffic writes nothing,
+The same key falls on the same side at every replica, healthy traffic writes little,
 and what one replica picked may be reported at another.
 """
 
@@ -10,6 +10,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from registry.services.callers.reporter import ROUND_S
 from tests.support.figures import Tell
 from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.duties import register, wait_listed
@@ -116,26 +117,33 @@ def call_healthy_ones(at: Shop) -> list[Call]:
     return [call for caller in (*three, elsewhere) for call in caller.calls]
 
 
-def test_healthy_traffic_writes_nothing(replicas: ProcessCluster, tell: Tell) -> None:
-    seen: list[tuple[list[Call], list[object], list[object]]] = []
+def test_healthy_traffic_writes_only_summaries(
+    replicas: ProcessCluster, tell: Tell
+) -> None:
+    seen = []
     with shop(replicas.urls, "healthy") as at:
 
         def look(_: ReplicaProcess) -> None:
             replicas.wait_caught_up()
-            before = written(replicas)
-            seen.append((call_healthy_ones(at), before, written(replicas)))
+            began_s, before = time.monotonic(), written(replicas)
+            calls, after = call_healthy_ones(at), written(replicas)
+            seen.append((calls, before, after, time.monotonic() - began_s))
 
         replicas.keeps_its_leader(look)  # An election writes as well.
         wait_until(
             lambda: in_flight(at.urls) == 0, "the end of what was reported elsewhere"
         )
 
-    calls, before, after = seen[-1]
+    calls, before, after, took_s = seen[-1]
     tell(f"{len(calls)} healthy calls")
     assert len(calls) > 100
     assert {call.outcome for call in calls} == {"success"}
     assert {call.told.get("accepted") for call in calls} == {1}
-    assert before == after
+    # Each replica notes new callers once, and writes a pulse and its counts each round.
+    max_entries = len(replicas.urls) * (3 + 2 * (1 + took_s // ROUND_S))
+    for (told, index), (told_after, index_after) in zip(before, after, strict=True):
+        assert told == told_after
+        assert index_after - index <= max_entries
 
 
 def test_what_one_replica_picked_may_be_reported_at_another(
