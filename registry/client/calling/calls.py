@@ -1,7 +1,7 @@
 """Calls to other services: picks an instance, measures the call, and counts it.
 
 The list of a called service stays up to date, so a rare call works even while the
-registry is down. The registry does not note that stream, or a finished job would count
+registry is down. The registry does not note that list, or a finished job would count
 as missed. It learns of real calls: by the first read, by reports, and by ``Misses``.
 """
 
