@@ -92,7 +92,7 @@ PLANTED: dict[str, list[tuple[str, str]]] = {
     ],
     "client_stands_alone": [
         ("registry/client/aio.py", "import orjson"),
-        ("registry/client/calling/calls.py", "from registry.model import Status"),
+        ("registry/client/calling/calls.py", "from registry.ports import Clock"),
         ("registry/client/aio.py", "import httpx"),
         ("registry/client/integrations/flask.py", "import click"),
         ("registry/http/x.py", "from registry.client import Registry"),
@@ -133,7 +133,7 @@ def test_every_rule_has_a_planted_violation() -> None:
 ALLOWED = [
     ("registry/catalog/x.py", "import msgspec\nfrom sys import intern"),
     ("registry/catalog/x.py", "import sys\nsys.intern('x')"),
-    ("registry/catalog/x.py", "from registry.model import Status"),
+    ("registry/catalog/x.py", "from registry.ports import Clock"),
     ("registry/services/x.py", "import asyncio\nfrom registry.ports import Consensus"),
     ("registry/health/probes/http.py", "import aiohttp"),
     (

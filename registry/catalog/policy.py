@@ -156,6 +156,12 @@ class Policy(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
 DEFAULT = Policy()
 
 
+def for_callers(policy: Policy) -> Policy | None:
+    """Return the part of a policy that callers follow; None if it has only defaults."""
+    followed = msgspec.structs.replace(policy, breaker=DEFAULT.breaker)
+    return None if followed == DEFAULT else followed
+
+
 def attribute_name(name: str) -> str:
     """Return the name by which attributes of calls are compared.
 

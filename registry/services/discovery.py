@@ -44,6 +44,11 @@ class InstanceFilter:
     # Pairs of key and value. Values that are not strings are compared as JSON.
     metadata: tuple[tuple[str, str], ...] = ()
 
+    @property
+    def is_empty(self) -> bool:
+        """True if every instance matches."""
+        return self == EVERY
+
     def matches(self, instance: Instance) -> bool:
         registration = instance.registration
         if self.status is not None and instance.status is not self.status:

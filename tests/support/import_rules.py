@@ -27,7 +27,7 @@ ROOMS = (
     ("services", "telemetry"),
     ("health",),
     ("replication",),
-    ("cache", "fields", "pacer"),
+    ("cache", "fields", "pacer", "selection"),
     ("catalog",),
     (
         "addresses",
@@ -72,6 +72,7 @@ PROTOCOLS = ("consul", "dns", "eureka", "native", "xds")
 PURE = (
     "registry/catalog/",
     "registry/balancing/",
+    "registry/selection/",
     "registry/labels.py",
     "registry/model.py",
     "registry/addresses.py",
@@ -81,7 +82,7 @@ PURE_LIBRARIES = (
     "functools", "hashlib", "heapq", "ipaddress", "itertools", "math", "msgspec",
     "operator", "re", "string", "struct", "sys.intern", "types", "typing",
     "urllib.parse", "zlib", "registry.addresses", "registry.balancing",
-    "registry.catalog", "registry.model",
+    "registry.catalog", "registry.model", "registry.selection",
 )  # fmt: skip
 
 CLUSTER_USERS = (
@@ -94,14 +95,18 @@ CLIENT = "registry/client/"
 CLIENT_LIBRARIES = (
     "registry.addresses",
     "registry.balancing",
+    "registry.catalog.policy",
+    "registry.catalog.records",
     "registry.client",
     "registry.labels",
+    "registry.model",
+    "registry.selection",
     "registry.texts",
     "aiohttp",
     "msgspec",
 )
 INTEGRATIONS = "registry/client/integrations/"
-INTEGRATED = ("httpx", "multidict", "yarl")
+INTEGRATED = ("httpx", "multidict", "requests", "urllib3", "yarl")
 
 OWNERS = {
     "aiodns": "registry/health/probes/",

@@ -20,7 +20,7 @@ from registry.pacer import Lane
 from registry.protocols.host_addresses import HostAddresses
 from registry.protocols.xds.resources import Client, Document, Kind, Resource
 from registry.protocols.xds.subsets import service_in, subsets_of
-from registry.routing.picks.selection import is_in
+from registry.selection.steps import is_in
 
 # The largest sum of the weights of one priority.
 _MAX_WEIGHT_SUM = 2**32 - 1

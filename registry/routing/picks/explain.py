@@ -10,10 +10,11 @@ from registry.catalog.commands import Key
 from registry.catalog.policy import Subset, ZoneUse
 from registry.catalog.records import key_of
 from registry.model import Instance, Status
-from registry.routing.picks.choosing import Choice, Parts
-from registry.routing.picks.pools import ServicePools, address_of
 from registry.routing.picks.request import PickRequest, Verdict
-from registry.routing.picks.selection import (
+from registry.selection.choosing import Choice
+from registry.selection.pools import ServicePools, address_of
+from registry.selection.routes import Parts, subset_of
+from registry.selection.steps import (
     EXCLUDED,
     FILTER,
     SKIPPED,
@@ -21,7 +22,6 @@ from registry.routing.picks.selection import (
     ZONE,
     is_in,
     reason_of,
-    subset_of,
 )
 from registry.services.discovery import EVERY
 

@@ -1,7 +1,7 @@
 """Picks an instance for a call: on any replica, from memory, without waiting. Hot path.
 
 trial     a half-open instance that may get a trial call comes first  (trial_calls)
-part      of the service, by its routes and splits                    (selection)
+part      of the service, by its routes and splits                    (routes)
 pool      of the part, by status, filters, breakers and weights       (pools)
 side      the caller's zone, or the other zones                       (choosing)
 policy    picks one; again if that one is not allowed                 (balancing)
@@ -16,7 +16,7 @@ import msgspec
 from registry.addresses import split_host_port
 from registry.balancing import POLICIES
 from registry.catalog.commands import Key
-from registry.catalog.policy import ZoneUse
+from registry.catalog.policy import ZoneUse, attribute_name
 from registry.catalog.records import key_of
 from registry.errors import (
     InvalidField,
@@ -26,20 +26,16 @@ from registry.errors import (
 )
 from registry.model import Instance
 from registry.replication.context import ReplicaContext
-from registry.routing.picks.choosing import NEED_KEYS, Choice, Chooser, Parts
 from registry.routing.picks.explain import IN_WORDS, reasons, verdicts
 from registry.routing.picks.leases import PickLease, PickLeases
-from registry.routing.picks.pools import (
-    ROUND_ROBIN,
-    PickPool,
-    Pools,
-    ServicePools,
-    address_of,
-)
+from registry.routing.picks.pools import Pools
 from registry.routing.picks.request import Picked, PickRequest
-from registry.routing.picks.selection import WHOLE, is_in, subset_of
 from registry.routing.picks.slow_start import SlowStart
 from registry.routing.picks.trial_calls import TrialPermits
+from registry.selection.choosing import NEED_KEYS, Choice, Chooser
+from registry.selection.pools import ROUND_ROBIN, PickPool, ServicePools, address_of
+from registry.selection.routes import WHOLE, Parts, subset_of
+from registry.selection.steps import is_in
 from registry.services.discovery import EVERY
 
 # Policies that use the calls in flight. Their answers show the number.
@@ -49,6 +45,12 @@ LOOK_EACH_S = 0.25
 
 _WHOLE: Parts = (WHOLE,)
 _NONE: frozenset[str] = frozenset()
+
+
+class _Trial(Choice, frozen=True, gc=False):
+    """The choice of a half-open instance, with its permit."""
+
+    lease: PickLease
 
 
 class Picker:
@@ -139,7 +141,7 @@ class Picker:
             policy = ROUND_ROBIN  # The caller asked another service, without a key.
         parts, excluded = _WHOLE, _NONE
         if service.policy.routes:
-            parts = self._chooser.parts(service, wanted)
+            parts = _parts(service, wanted)
         if wanted.exclude:
             excluded = self._excluded(name, wanted)
         if name in self._permits and not wanted.is_explained:
@@ -190,7 +192,7 @@ class Picker:
         self._permits.use(deal)
         pool = service.pool(part, wanted.filters, wanted.zone, now_s)
         weight = float(instance.registration.weight or 1)
-        return Choice(
+        return _Trial(
             service, parts, part, pool, pool, policy, instance, weight, False, lease
         )
 
@@ -205,7 +207,7 @@ class Picker:
             self._observer.observe_no_instance(UnknownService.code)
             raise UnknownService(f"no instance of {wanted.name} is registered")
         self._observer.observe_no_instance(NoAvailableInstance.code)
-        parts = self._chooser.parts(service, wanted)
+        parts = _parts(service, wanted)
         counts = reasons(service, parts, wanted, self._excluded(service.name, wanted))
         listed = ", ".join(
             f"{count} {IN_WORDS.get(reason, reason)}"
@@ -233,7 +235,8 @@ class Picker:
         return frozenset(addresses)
 
     def _picked(self, choice: Choice, wanted: PickRequest) -> Picked:
-        service, instance, lease = choice.service, choice.instance, choice.lease
+        service, instance = choice.service, choice.instance
+        lease = choice.lease if type(choice) is _Trial else None
         if wanted.lease_ms and lease is None:
             lease_s, now_s = wanted.lease_ms / 1_000, self._clock.now_s()
             lease = self._lease(instance, lease_s, now_s)
@@ -258,7 +261,9 @@ class Picker:
     def _detailed(self, picked: Picked, choice: Choice, wanted: PickRequest) -> Picked:
         excluded = self._excluded(picked.service, wanted)
         if wanted.count > 1:
-            others = self._chooser.alternates(choice, wanted, excluded)
+            others = self._chooser.alternates(
+                choice, wanted.key, wanted.count - 1, excluded
+            )
             picked = msgspec.structs.replace(picked, alternates=others)
         if wanted.is_explained:
             found = verdicts(choice, wanted, excluded, self._is_skipped)
@@ -281,3 +286,8 @@ class Picker:
             lease_s=lease_s,
             now_s=now_s,
         )
+
+
+def _parts(service: ServicePools, wanted: PickRequest) -> Parts:
+    known = {attribute_name(name): value for name, value in wanted.attributes.items()}
+    return service.routes.parts(known, wanted.key)

@@ -37,8 +37,8 @@ from registry.model import BreakerState, Instance
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options, parameters, route_options
-from registry.routing.picks.pools import ROUND_ROBIN
 from registry.routing.picks.request import Picked, PickRequest, Verdict
+from registry.selection.pools import ROUND_ROBIN
 from registry.services.callers.lookups import FOUND, PICK
 from registry.services.discovery import EVERY, PLAIN, Consistency
 

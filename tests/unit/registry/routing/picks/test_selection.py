@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from registry.catalog.commands import Key
-from registry.catalog.policy import Route, Share, Subset
+from registry.catalog.policy import Route, Share, Subset, attribute_name
 from registry.model import (
     Breaker,
     BreakerState,
@@ -16,19 +16,8 @@ from registry.model import (
     ServiceName,
     Status,
 )
-from registry.routing.picks.selection import (
-    WHOLE,
-    Part,
-    drawn_share,
-    is_in,
-    local_share,
-    parts,
-    point_of,
-    reason_of,
-    sift,
-    subset_of,
-    warmth,
-)
+from registry.selection.routes import WHOLE, Part, RouteTable, point_of, subset_of
+from registry.selection.steps import is_in, local_share, reason_of, sift, warmth
 
 _SPLIT = (Share(Subset(version="v1"), 95.0), Share(Subset(version="v2"), 5.0))
 
@@ -110,6 +99,15 @@ def test_a_subset_needs_all_its_conditions(subset: Subset, is_within: bool) -> N
     instance = _instance(version="v1", tags=("a", "b"), zone="z", metadata={"n": 1})
 
     assert is_in(instance.registration, subset) is is_within
+
+
+def parts(routes, attributes, point):
+    known = {attribute_name(name): value for name, value in attributes.items()}
+    return RouteTable("web", routes, lambda: point() / 100).parts(known, "")
+
+
+def drawn_share(split, point):
+    return parts([Route(split=split)], {}, lambda: point)[0].share
 
 
 def test_names_of_headers_match_in_any_letter_case() -> None:

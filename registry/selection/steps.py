@@ -3,39 +3,20 @@
     status -> subset of the route -> filters of the request -> breaker -> weight -> zone
 
 If none is left, the service is in panic: instances that are cut off are used, too. Each
-step has a name, which the answers show as the reason why an instance was left out. With
-a key, random choices depend on the key alone, so every replica makes the same ones.
+step has a name, which the answers show as the reason why an instance was left out.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from hashlib import blake2b
-from itertools import accumulate
+from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
-from registry.catalog.policy import Route, Share, Subset, attribute_name
+from registry.catalog.policy import Subset
 from registry.model import BreakerState, Instance, MetadataValue, Registration, Status
 
 # The reasons, besides a status and the state of a breaker.
 EXCLUDED, SUBSET, FILTER, WEIGHT = "excluded", "subset", "filter", "weight"
 SKIPPED, ZONE = "skipped", "zone"
 
-# Splits are exact to a thousandth of a percent.
-_POINTS = 100_000
-
 Matches = Callable[[Instance], bool]
-
-
-class Part(NamedTuple):
-    """A part of a service: a route of its policy, or a share of the route's split."""
-
-    # -1: no route, so all instances.
-    route: int
-    # -1: the route has no split.
-    share: int
-
-
-WHOLE = Part(-1, -1)
-_WHOLE = (WHOLE,)
 
 
 class Sifted(NamedTuple):
@@ -46,51 +27,6 @@ class Sifted(NamedTuple):
     is_panic: bool = False
     # Whether there are no others.
     is_last_resort: bool = False
-
-
-def parts(
-    routes: Sequence[Route], attributes: Mapping[str, str], point: Callable[[], float]
-) -> tuple[Part, ...]:
-    """Return the parts of a service that may take a call, the preferred one first.
-
-    ``point()``, in [0, 100), decides a split. The other shares of the split follow, in
-    case the chosen one has no instance.
-    """
-    known = {attribute_name(name): value for name, value in attributes.items()}
-    for number, route in enumerate(routes):
-        if all(known.get(attribute_name(n)) == v for n, v in route.match.items()):
-            if not route.split:
-                return (Part(number, -1),)
-            drawn = drawn_share(route.split, point())
-            others = [i for i in range(len(route.split)) if i != drawn]
-            return tuple([Part(number, share) for share in (drawn, *others)])
-    return _WHOLE
-
-
-def drawn_share(split: Sequence[Share], point: float) -> int:
-    """Return the place of the share that contains a point in [0, 100)."""
-    for place, end in enumerate(accumulate(share.pct for share in split)):
-        if point < end:
-            return place
-    return max(i for i, share in enumerate(split) if share.pct or i == 0)
-
-
-def subset_of(routes: Sequence[Route], part: Part) -> Subset | None:
-    """Return the conditions of a part; None if it is the whole service."""
-    if part.route < 0:
-        return None
-    route = routes[part.route]
-    return route.subset if part.share < 0 else route.split[part.share].subset
-
-
-def point_of(service: str, key: str, purpose: bytes = b"split") -> float:
-    """Return a key's point in [0, 100), which must never change between versions.
-
-    Points for different ``purpose``s (up to 16 bytes) are independent of each other.
-    """
-    text = f"{service}\0{key}".encode("utf-8", "surrogatepass")
-    digest = blake2b(text, digest_size=8, person=purpose).digest()
-    return int.from_bytes(digest) % _POINTS * 100 / _POINTS
 
 
 def is_in(registration: Registration, subset: Subset) -> bool:

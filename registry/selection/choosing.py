@@ -6,6 +6,7 @@ uses one that is derived from it, so that every replica comes to the same next i
 """
 
 from collections.abc import Callable, Iterator
+from typing import Protocol
 
 import msgspec
 
@@ -13,17 +14,29 @@ from registry.balancing import POLICIES
 from registry.balancing.policy import Pool
 from registry.catalog.commands import Key
 from registry.model import Instance
-from registry.routing.picks.leases import PickLease
-from registry.routing.picks.pools import PickPool, ServicePools
-from registry.routing.picks.request import PickRequest
-from registry.routing.picks.selection import Part, parts, point_of
+from registry.selection.pools import Filter, PickPool, ServicePools
+from registry.selection.routes import Part, Parts, point_of
 
 # How often a policy chooses again, before the least loaded instance is taken.
 TRIES = 8
 # Policies that choose by a key.
 NEED_KEYS = frozenset(n for n, make in POLICIES.items() if make(lambda: 0.0).needs_key)
 
-Parts = tuple[Part, ...]
+
+class Wanted(Protocol):
+    """What a caller asks of a pick."""
+
+    @property
+    def key(self) -> str:
+        """The user or session that is served."""
+
+    @property
+    def zone(self) -> str:
+        """The caller's zone."""
+
+    @property
+    def filters(self) -> Filter:
+        """The caller's conditions."""
 
 
 class Choice(msgspec.Struct, frozen=True, gc=False):
@@ -38,7 +51,6 @@ class Choice(msgspec.Struct, frozen=True, gc=False):
     instance: Instance
     weight: float
     is_panic: bool
-    lease: PickLease | None = None
 
 
 class Chooser:
@@ -50,19 +62,11 @@ class Chooser:
         self._random = random
         self._is_skipped = is_skipped
 
-    def parts(self, service: ServicePools, wanted: PickRequest) -> Parts:
-        """Return the parts of a service that may take the call, the best one first."""
-        return parts(
-            service.policy.routes,
-            wanted.attributes,
-            lambda: self._point(service.name, wanted.key, b"split"),
-        )
-
     def choose(
         self,
         service: ServicePools,
         parts: Parts,
-        wanted: PickRequest,
+        wanted: Wanted,
         *,
         policy: str,
         excluded: frozenset[str],
@@ -100,7 +104,7 @@ class Chooser:
         parts: Parts,
         part: Part,
         pool: PickPool,
-        wanted: PickRequest,
+        wanted: Wanted,
         policy: str,
         excluded: frozenset[str],
     ) -> Choice | None:
@@ -135,9 +139,14 @@ class Chooser:
     ) -> tuple[PickPool, ...]:
         assert pool.near is not None
         assert pool.far is not None
-        if self._point(service.name, key, b"zone") < 100 * pool.share:
+        if self.stays_near(service.name, key, pool.share):
             return pool.near, pool.far
         return pool.far, pool.near
+
+    def stays_near(self, service: str, key: str, share: float) -> bool:
+        """Decide whether a call belongs to the share that the caller's zone keeps."""
+        point = point_of(service, key, b"zone") if key else 100 * self._random()
+        return point < 100 * share
 
     def _place(
         self,
@@ -176,7 +185,7 @@ class Chooser:
         return _least_loaded(pool, start, load, is_allowed)
 
     def alternates(
-        self, choice: Choice, wanted: PickRequest, excluded: frozenset[str]
+        self, choice: Choice, key: str, count: int, excluded: frozenset[str]
     ) -> tuple[Instance, ...]:
         """Return other instances that may take the call, first from the same side.
 
@@ -184,8 +193,8 @@ class Chooser:
         """
         taken = {_address_of(choice.instance)}
         found: list[Instance] = []
-        for side, place in self._others(choice, wanted.key):
-            if len(found) >= wanted.count - 1:
+        for side, place in self._others(choice, key):
+            if len(found) >= count:
                 break
             instance = side.instances[place]
             address = _address_of(instance)
@@ -216,9 +225,6 @@ class Chooser:
 
     def _start(self, pool: Pool) -> int:
         return int(self._random() * len(pool.candidates))
-
-    def _point(self, name: str, key: str, purpose: bytes) -> float:
-        return point_of(name, key, purpose) if key else 100 * self._random()
 
 
 def _address_of(instance: Instance) -> tuple[str, int]:

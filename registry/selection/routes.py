@@ -1,0 +1,94 @@
+"""Finds the part of a service that a call belongs to, by routes and splits. Pure.
+
+With a key, random choices depend on the key alone, so every replica and every client
+makes the same ones.
+"""
+
+from bisect import bisect_right
+from collections.abc import Callable, Mapping, Sequence
+from hashlib import blake2b
+from itertools import accumulate
+from typing import NamedTuple
+
+from registry.catalog.policy import Route, Subset, attribute_name
+
+# Splits are exact to a thousandth of a percent.
+_POINTS = 100_000
+
+
+class Part(NamedTuple):
+    """A part of a service: a route of its policy, or a share of the route's split."""
+
+    # -1: no route, so all instances.
+    route: int
+    # -1: the route has no split.
+    share: int
+
+
+Parts = tuple[Part, ...]
+WHOLE = Part(-1, -1)
+_WHOLE = (WHOLE,)
+
+# A route's conditions, the points between its shares, and the parts for each share.
+_Row = tuple[tuple[tuple[str, str], ...], list[float], list[Parts]]
+
+
+class RouteTable:
+    """The routes of one service, prepared for picks."""
+
+    def __init__(
+        self, service: str, routes: Sequence[Route], random: Callable[[], float]
+    ) -> None:
+        self._service = service
+        self._random = random
+        self._rows = [_row(number, route) for number, route in enumerate(routes)]
+        # The attributes that any route looks at.
+        self.names = {name for match, _, _ in self._rows for name, _ in match}
+
+    def parts(self, attributes: Mapping[str, str], key: str) -> Parts:
+        """Return the parts that may take a call, the preferred one first.
+
+        The names in ``attributes`` are those of ``attribute_name``. The other shares of
+        a split follow the drawn one, in case that has no instance. Equal results are
+        the same object.
+        """
+        for match, borders, orders in self._rows:
+            for name, value in match:
+                if attributes.get(name) != value:
+                    break
+            else:
+                if not borders:
+                    return orders[0]
+                point = point_of(self._service, key) if key else 100.0 * self._random()
+                return orders[bisect_right(borders, point)]
+        return _WHOLE
+
+
+def _row(number: int, route: Route) -> _Row:
+    match = tuple([(attribute_name(n), value) for n, value in route.match.items()])
+    if not route.split:
+        return match, [], [(Part(number, -1),)]
+    parts = [Part(number, share) for share in range(len(route.split))]
+    # The last share that gets any calls also gets what rounding leaves over.
+    last = max(i for i, share in enumerate(route.split) if share.pct or i == 0)
+    borders = list(accumulate(share.pct for share in route.split[:last]))
+    orders = [(parts[i], *parts[:i], *parts[i + 1 :]) for i in range(last + 1)]
+    return match, borders, orders
+
+
+def subset_of(routes: Sequence[Route], part: Part) -> Subset | None:
+    """Return the conditions of a part; None if it is the whole service."""
+    if part.route < 0:
+        return None
+    route = routes[part.route]
+    return route.subset if part.share < 0 else route.split[part.share].subset
+
+
+def point_of(service: str, key: str, purpose: bytes = b"split") -> float:
+    """Return a key's point in [0, 100), which must never change between versions.
+
+    Points for different ``purpose``s (up to 16 bytes) are independent of each other.
+    """
+    text = f"{service}\0{key}".encode("utf-8", "surrogatepass")
+    digest = blake2b(text, digest_size=8, person=purpose).digest()
+    return int.from_bytes(digest) % _POINTS * 100 / _POINTS
