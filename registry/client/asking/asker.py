@@ -91,18 +91,21 @@ class Asker:
         # True if the last read was answered by a replica without a leader.
         self._is_old = False
 
-    async def read(self, path: str, *, waits_s: float = 0.0) -> ReplicaResponse:
+    async def read(
+        self, path: str, *, waits_s: float = 0.0, min_index: int = 0
+    ) -> ReplicaResponse:
         """Send a GET, and return an answer that includes this client's own writes.
 
         ``waits_s``: how long the path asks the replica to wait for a change.
+        ``min_index``: the answer must include this index, too.
         """
         timeout_s = self._timeout_s + waits_s
         answer = await self._ask(
-            "GET", path, timeout_s=timeout_s, try_s=TRY_S + waits_s, is_read=True
+            "GET", path, timeout_s=timeout_s, try_s=TRY_S + waits_s, read_at=min_index
         )
         if answer.age_ms >= STALE_MS and self.replicas.mark_stale(answer.url, now_s()):
             with suppress(Unavailable):
-                other = await self._ask("GET", path, timeout_s=TRY_S, is_read=True)
+                other = await self._ask("GET", path, timeout_s=TRY_S, read_at=min_index)
                 answer = min(answer, other, key=lambda one: one.age_ms)
         self._log_age(answer.age_ms)
         return answer
@@ -190,7 +193,7 @@ class Asker:
         *,
         timeout_s: float | None,
         try_s: float = TRY_S,
-        is_read: bool = False,
+        read_at: int | None = None,
     ) -> ReplicaResponse:
         """Return a successful answer. Raises Refused or Unavailable."""
         deadline_s = now_s() + (self._timeout_s if timeout_s is None else timeout_s)
@@ -201,7 +204,7 @@ class Asker:
             left_s = deadline_s - now_s()
             if left_s <= 0:
                 raise self._unavailable()
-            min_index = self.writes.min_index if is_read else 0
+            min_index = 0 if read_at is None else max(read_at, self.writes.min_index)
             began_s = now_s()
             answer = await self._try(
                 url,

@@ -16,8 +16,10 @@ CALLER_SETTING = "SERVICE_REGISTRY_CALLER"
 # The registry does not note a client with this name.
 NO_CALLER = "-"
 MAX_NAME_CHARS = 255
+FOLLOWS_POLICIES = {"X-Registry-Policies": "1"}
 
 _is_unnoted = ContextVar("is_unnoted", default=False)
+_fails_over = ContextVar("fails_over", default=False)
 # Oldest first. Threads share it without a lock, so they iterate over a copy.
 _open: dict[weakref.ref["Caller"], None] = {}
 
@@ -30,6 +32,21 @@ def unnoted(is_unnoted: bool = True) -> Iterator[None]:
         yield
     finally:
         _is_unnoted.reset(before)
+
+
+@contextmanager
+def failing_over(fails_over: bool) -> Iterator[None]:
+    """Say that an empty list in this block is no miss if its service has a failover."""
+    before = _fails_over.set(fails_over)
+    try:
+        yield
+    finally:
+        _fails_over.reset(before)
+
+
+def policies_header() -> dict[str, str]:
+    """Return the header of ``failing_over`` for a request of the running task."""
+    return FOLLOWS_POLICIES if _fails_over.get() else {}
 
 
 class Caller:

@@ -11,7 +11,7 @@ from typing import Protocol
 import aiohttp
 import msgspec
 
-from registry.client.asking.caller import CALLER_HEADER, Caller
+from registry.client.asking.caller import CALLER_HEADER, Caller, policies_header
 from registry.client.credentials import Authorization
 from registry.client.decoding import UNREADABLE, decode
 from registry.client.errors import ClientClosed
@@ -61,6 +61,8 @@ class ReplicaResponse:
     etag: str = ""
     # The ``Date`` header: the time of the replica.
     date: str = ""
+    # True if the service that was read has a policy for callers.
+    has_policy: bool = False
 
 
 class Transport(Protocol):
@@ -121,6 +123,7 @@ class HttpTransport:
                 age_ms=_number(response, "X-Registry-Age-Ms"),
                 etag=response.headers.get("ETag", ""),
                 date=response.headers.get("Date", ""),
+                has_policy="X-Registry-Policy" in response.headers,
             )
 
     @asynccontextmanager
@@ -152,7 +155,7 @@ class HttpTransport:
     def _headers_to(self, url: str) -> dict[str, str]:
         token = self._authorization.header(url) if self._authorization else {}
         name = self._caller.header() if self._caller else {}
-        return {**token, **name, **self._headers}
+        return {**token, **name, **policies_header(), **self._headers}
 
     def _session(self, purpose: str) -> aiohttp.ClientSession:
         """Return the session for reads, writes or streams. Raises ClientClosed."""

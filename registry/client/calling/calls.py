@@ -7,7 +7,7 @@ as missed. It learns of real calls: by the first read, by reports, and by ``Miss
 
 import asyncio
 import time
-from collections.abc import Callable, Collection, Coroutine, Iterator
+from collections.abc import Callable, Collection, Coroutine, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any, TypedDict, TypeVar, Unpack
 
@@ -18,7 +18,7 @@ from registry.client.calling.outcomes import (
     outcome_of,
     outcome_of_status,
 )
-from registry.client.calling.picking import ROUND_ROBIN, key_of
+from registry.client.calling.picking import BY_POLICY, Headers, key_of
 from registry.client.calling.reporter import NO_INSTANCE, Reporter
 from registry.client.errors import NoInstance, Refused, Unavailable
 from registry.client.instance import Instance
@@ -48,6 +48,8 @@ class Choice(TypedDict, total=False):
     key: str
     zone: str
     exclude: Collection[str]
+    headers: Headers
+    attributes: Mapping[str, object]
     # A call that takes longer counts as slow; default: 2 s.
     slow_s: float
 
@@ -55,9 +57,11 @@ class Choice(TypedDict, total=False):
 class Call:
     """One call in progress."""
 
-    __slots__ = ("answered_s", "began_s", "instance", "outcome")
+    __slots__ = ("answered_s", "began_s", "instance", "outcome", "service")
 
-    def __init__(self, instance: Instance) -> None:
+    def __init__(self, instance: Instance, service: str = "") -> None:
+        # After a failover, not the service that was asked for.
+        self.service = service
         self.instance = instance
         self.outcome = ""
         self.began_s = time.monotonic()
@@ -92,7 +96,8 @@ class Calls:
 
         Raises Refused or Unavailable.
         """
-        return self._views.get(name) or await self._once(self._begin, name)
+        view = self._views.get(name) or await self._once(self._begin, name)
+        return await self._source.failovers.loaded(view)
 
     async def find(self, wanted: UrlName) -> View:
         """Return the view of the service that a URL names.
@@ -102,18 +107,23 @@ class Calls:
         refusal, until_s = self._refused.get(wanted, (None, 0.0))
         if refusal is not None and time.monotonic() < until_s:
             raise refusal.with_traceback(None)
-        return self.found(wanted) or await self._once(self._find, wanted)
+        view = self._remembered(wanted) or await self._once(self._find, wanted)
+        return await self._source.failovers.loaded(view)
 
     def found(self, wanted: UrlName) -> View | None:
         """Return what ``find`` has found; None if it must look (again).
 
         It may be called from any thread.
         """
+        view = self._remembered(wanted)
+        return None if view in self._source.failovers.loading else view
+
+    def _remembered(self, wanted: UrlName) -> View | None:
         name, again_s = self._found.get(wanted, ("", 0.0))
         view = self._views.get(name)
-        if view is None or (not view.instances and time.monotonic() >= again_s):
-            return None
-        return view
+        if view is None or view.instances or view.standbys:
+            return view
+        return view if time.monotonic() < again_s else None
 
     async def close(self) -> None:
         """Forget all views; the feed closes them."""
@@ -182,8 +192,9 @@ class Calls:
         return choose(wanted, names)
 
     def known(self, name: str) -> View | None:
-        """Return the view if there is one. It may be called from any thread."""
-        return self._views.get(name)
+        """Return the view if it is ready. It may be called from any thread."""
+        view = self._views.get(name)
+        return None if view in self._source.failovers.loading else view
 
     @contextmanager
     def made(self, view: View, **choice: Unpack[Choice]) -> Iterator[Call]:
@@ -195,11 +206,13 @@ class Calls:
             if option not in Choice.__optional_keys__:
                 warn_of_unknown("call", option)
         try:
-            instance = view.pick(
-                choice.get("policy") or ROUND_ROBIN,
-                key=choice.get("key", ""),
-                zone=choice.get("zone", ""),
-                exclude=choice.get("exclude", ()),
+            view, instance = view.choose(
+                choice.get("policy") or BY_POLICY,
+                choice.get("key", ""),
+                choice.get("zone", ""),
+                choice.get("exclude", ()),
+                choice.get("headers"),
+                choice.get("attributes"),
             )
         except NoInstance:
             self._source.misses.add(view.name)
@@ -208,7 +221,7 @@ class Calls:
             )
             raise
         slow_s = choice.get("slow_s")
-        call = Call(instance)
+        call = Call(instance, view.name)
         view.began(instance)
         try:
             yield call

@@ -4,7 +4,8 @@ Each combination of policy and zone has a lane of its own, so that one does not 
 the turns of another. A lane reads the list only when it has changed.
 """
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
+from typing import Any, Protocol
 
 from registry.addresses import canonical_host, host_port
 from registry.balancing import NAMES, POLICIES
@@ -18,6 +19,21 @@ AVOIDED_S = 10.0
 MAX_AVOIDED = 1_000
 
 Random = Callable[[], float]
+
+
+class _Default(str):
+    """A default value, which ``is`` can tell from the same value given by a caller."""
+
+
+# Round robin, unless the service's policy names another algorithm.
+BY_POLICY: str = _Default(ROUND_ROBIN)
+
+
+class Headers(Protocol):
+    """The headers of a request, in the class of any library."""
+
+    def items(self) -> Iterable[tuple[Any, Any]]:
+        """Return the names and values, as strings or bytes."""
 
 
 class _Lane:
@@ -53,24 +69,24 @@ class Unreachable:
 
     def __init__(self) -> None:
         # Until when each is avoided, and what the list showed; the oldest comes first.
-        self._avoided: dict[str, tuple[float, Instance]] = {}
+        self.avoided: dict[str, tuple[float, Instance]] = {}
         # The last argument of ``others``, its result, and until when that is valid.
         self._last: tuple[Sequence[Instance], Sequence[Instance], float] | None = None
 
     def __bool__(self) -> bool:
-        return bool(self._avoided)
+        return bool(self.avoided)
 
     def add(self, instance: Instance, now_s: float) -> None:
         """Avoid an instance from now on."""
         self._last = None
-        self._avoided.pop(instance.address, None)  # The new time is the latest.
-        if len(self._avoided) >= MAX_AVOIDED:
-            del self._avoided[next(iter(self._avoided))]
-        self._avoided[instance.address] = now_s + AVOIDED_S, instance
+        self.avoided.pop(instance.address, None)  # The new time is the latest.
+        if len(self.avoided) >= MAX_AVOIDED:
+            del self.avoided[next(iter(self.avoided))]
+        self.avoided[instance.address] = now_s + AVOIDED_S, instance
 
     def discard(self, instance: Instance) -> None:
         """Pick an instance again, as a call has reached it."""
-        if self._avoided.pop(instance.address, None) is not None:
+        if self.avoided.pop(instance.address, None) is not None:
             self._last = None
 
     def others(self, instances: Sequence[Instance], now_s: float) -> Sequence[Instance]:
@@ -80,20 +96,28 @@ class Unreachable:
         """
         if self._last and self._last[0] is instances and now_s < self._last[2]:
             return self._last[1]
-        while self._avoided:
-            oldest = next(iter(self._avoided))
-            if now_s < self._avoided[oldest][0]:
-                break
-            del self._avoided[oldest]
+        self._expire(now_s)
         left = [one for one in instances if not self._is_avoided(one)]
         is_choice = 0 < len(left) < len(instances)
         chosen = tuple(left) if is_choice else instances
-        until_s = min((until for until, _ in self._avoided.values()), default=now_s)
+        until_s = min((until for until, _ in self.avoided.values()), default=now_s)
         self._last = instances, chosen, until_s
         return chosen
 
+    def present(self, now_s: float) -> list[Instance]:
+        """Return the avoided instances, as the list showed them when they failed."""
+        self._expire(now_s)
+        return [instance for _, instance in self.avoided.values()]
+
+    def _expire(self, now_s: float) -> None:
+        while self.avoided:
+            oldest = next(iter(self.avoided))
+            if now_s < self.avoided[oldest][0]:
+                break
+            del self.avoided[oldest]
+
     def _is_avoided(self, instance: Instance) -> bool:
-        _, before = self._avoided.get(instance.address, (0.0, None))
+        _, before = self.avoided.get(instance.address, (0.0, None))
         return instance == before
 
 
@@ -105,7 +129,7 @@ class Picker:
         self._random = random
         self._lanes: dict[tuple[str, str], _Lane] = {}
         self._loads: dict[str, int] = {}
-        self._unreachable = Unreachable()
+        self.unreachable = Unreachable()
 
     def pick(
         self,
@@ -123,18 +147,18 @@ class Picker:
         """
         if exclude:
             instances = without(instances, exclude) or instances
-        if self._unreachable:
-            instances = self._unreachable.others(instances, now_s)
+        if self.unreachable:
+            instances = self.unreachable.others(instances, now_s)
         if exclude:
             lane = _Lane(self._policy(policy), zone)
         else:
             lane = self._lanes.get((policy, zone)) or self._lane(policy, zone)
-        if lane.balancing.needs_key and not (key and isinstance(key, str)):
-            raise ValueError(f"{policy} needs a key, a string that is not empty")
+        if lane.balancing.needs_key:
+            check_key(policy, key)
         pool = lane.pool if lane.listed is instances else None
         if pool is None:
             pool = lane.adopt(instances)
-        return lane.choice[lane.balancing.pick(pool, key=key, load=self._load)]
+        return lane.choice[lane.balancing.pick(pool, key=key, load=self.load)]
 
     def began(self, instance: Instance) -> None:
         """Record the start of a call."""
@@ -154,14 +178,15 @@ class Picker:
 
     def reached(self, instance: Instance) -> None:
         """Record that a call got a connection to the instance."""
-        if self._unreachable:
-            self._unreachable.discard(instance)
+        if self.unreachable:
+            self.unreachable.discard(instance)
 
     def not_reached(self, instance: Instance, now_s: float) -> None:
         """Prefer other instances for a moment, as this one could not be reached."""
-        self._unreachable.add(instance, now_s)
+        self.unreachable.add(instance, now_s)
 
-    def _load(self, key: str) -> int:
+    def load(self, key: str) -> int:
+        """Return the number of calls in progress to an instance."""
         return self._loads.get(key, 0)
 
     def _lane(self, policy: str, zone: str) -> _Lane:
@@ -172,17 +197,31 @@ class Picker:
         return lane
 
     def _policy(self, name: str) -> BalancingPolicy:
-        make = POLICIES.get(name)
-        if make is None:
-            raise ValueError(f"policy must be one of {', '.join(NAMES)}, not {name!r}")
-        return make(self._random)
+        check_policy(name)
+        return POLICIES[name](self._random)
+
+
+def check_policy(name: str) -> None:
+    """Raise ValueError unless a balancing policy has this name."""
+    if name not in POLICIES:
+        raise ValueError(f"policy must be one of {', '.join(NAMES)}, not {name!r}")
+
+
+def check_key(policy: str, key: object) -> None:
+    """Raise ValueError unless a policy can hash this key."""
+    if not (key and isinstance(key, str)):
+        raise ValueError(f"{policy} needs a key, a string that is not empty")
 
 
 def without(instances: Sequence[Instance], exclude: Collection[str]) -> list[Instance]:
     """Return the instances that are not at one of these addresses."""
-    addresses = [exclude] if isinstance(exclude, str) else exclude
-    excluded = {_canonical(address) for address in addresses}
+    excluded = addresses_of(exclude)
     return [one for one in instances if one.address not in excluded]
+
+
+def addresses_of(exclude: Collection[str]) -> set[str]:
+    """Return the addresses in the option ``exclude``."""
+    return set(map(_canonical, [exclude] if isinstance(exclude, str) else exclude))
 
 
 def _canonical(address: str) -> str:

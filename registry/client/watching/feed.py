@@ -23,12 +23,12 @@ import aiohttp
 import msgspec
 
 from registry.client.asking.asker import BUSY, STALE_MS, Asker, now_s
-from registry.client.asking.caller import unnoted
+from registry.client.asking.caller import FOLLOWS_POLICIES, unnoted
 from registry.client.asking.reasons import reason
 from registry.client.asking.transport import FAILURES, HttpTransport
 from registry.client.errors import ClientClosed, problem_of
-from registry.client.instance import Instance
 from registry.client.watching.event_stream import Event, EventParser, Garbage
+from registry.client.watching.listing import Listing
 from registry.client.watching.mirror import HELD_S, Mirror
 from registry.client.watching.polling import Polling
 from registry.client.watching.view import SIGN_S, Freshness, View
@@ -91,10 +91,12 @@ class Feed:
         *,
         on_new_cluster: Callable[[], None],
         is_unnoted: Callable[[], bool] = lambda: False,
+        on_forbidden: Callable[[str], None] = lambda _: None,
     ) -> None:
         """``on_new_cluster`` is called if the cluster lost its data and began again.
 
         ``is_unnoted`` tells if the next stream must not make the client a caller.
+        ``on_forbidden`` gets each service that the token may no longer discover.
         """
         self._is_unnoted = is_unnoted
         self._asker = asker
@@ -110,6 +112,7 @@ class Feed:
             listed=self._listed,
             lost=self._freshness.lost,
             on_new_cluster=self._hold,
+            on_forbidden=on_forbidden,
         )
         # A new stream must begin at this index or later, so that no view goes back.
         self._min_index = 0
@@ -122,14 +125,7 @@ class Feed:
         self._task: asyncio.Task[None] | None = None
         self._span: asyncio.Timeout | None = None
 
-    def add(
-        self,
-        name: str,
-        instances: Iterable[Instance],
-        index: int,
-        *,
-        is_cache: bool = False,
-    ) -> View:
+    def add(self, name: str, listing: Listing, *, is_cache: bool = False) -> View:
         """Follow a service, starting with a list just read. Raises ClientClosed."""
         if self._is_closed:
             raise ClientClosed("the client was closed during the call")
@@ -138,12 +134,12 @@ class Feed:
             self._freshness.heard()
         if name not in self._views:
             self._views[name] = set()
-            self._mirror.put(name, instances, index)
-            self._min_index = max(self._min_index, index)
+            self._mirror.put(name, listing)
+            self._min_index = max(self._min_index, listing.index)
             self._reconnect()
-        elif index > max(self._min_index, self._mirror.index):
+        elif listing.index > max(self._min_index, self._mirror.index):
             # The stream has not reached this index yet.
-            self._mirror.put(name, instances, index)
+            self._mirror.put(name, listing)
         if is_cache:
             self._caches.add(view)
         elif self._views[name] <= self._caches:
@@ -244,6 +240,7 @@ class Feed:
         parser, began_s = EventParser(), now_s()
         # Whether the stream is open, and whether it has delivered a whole block.
         is_open = is_heard = False
+        self._mirror.connecting()
         try:
             async with (
                 asyncio.timeout(FIRST_S) as patience,
@@ -311,7 +308,7 @@ class Feed:
         return f"/events?{urlencode(options)}"
 
     def _headers(self) -> dict[str, str]:
-        headers, used = dict(_UNCOMPRESSED), self._used()
+        headers, used = _UNCOMPRESSED | FOLLOWS_POLICIES, self._used()
         if self._mirror.last_id:
             headers["Last-Event-ID"] = self._mirror.last_id
         names = ",".join(used)
@@ -374,13 +371,13 @@ class Feed:
 
     # -- lists
 
-    def _listed(self, name: str, instances: list[Instance], *, is_live: bool) -> None:
+    def _listed(self, name: str, listing: Listing, *, is_live: bool) -> None:
         """See Listed."""
         if name in self._views:
             self._read_s[name] = now_s()
             ago_s = 0.0 if is_live else now_s() - min(self._read_s.values())
             self._freshness.heard(is_live=is_live, ago_s=ago_s)
-            self._mirror.put(name, instances)
+            self._mirror.put(name, msgspec.structs.replace(listing, index=0))
             self._show({name})
 
     def _hold(self, name: str) -> None:
@@ -393,8 +390,9 @@ class Feed:
             views = self._views.get(name)
             if views:
                 instances = self._mirror.instances(name)
-                for view in views:
-                    view.update(instances)
+                routing = self._mirror.routing(name)
+                for view in tuple(views):
+                    view.update(instances, routing)
 
     def _release(self) -> None:
         self._show(self._mirror.release(now_s()))

@@ -1,4 +1,4 @@
-"""The lists of the watched services, updated by events. Pure.
+"""The lists and policies of the watched services, updated by events.
 
     reset ... instance, instance ... id    the whole state, then each change
               instance, gone ... id
@@ -6,30 +6,39 @@
 A block of events is applied when its id has arrived; an incomplete block has no effect.
 So the lists always show the state at one index, and the index only grows.
 
+The first block of each stream, and each one with a ``reset``, has all policies. An
+older replica sends none. Then the client has none, as it would miss their changes.
+
 If the cluster loses its data and begins again, it has no instances until the services
 have registered again. An empty list would be wrong, as the services still run. So the
 former instances are shown for ``HELD_S``, unless an event says that they are gone.
 """
 
-from collections.abc import Iterable
+import time
 
 import msgspec
 
 from registry.addresses import canonical_host
+from registry.catalog.policy import Policy
 from registry.client.instance import Instance
 from registry.client.watching.event_stream import Event, Garbage
+from registry.client.watching.listing import (
+    Entry,
+    InstanceEvent,
+    Listing,
+    PolicyEvent,
+    Routing,
+)
 
 # Services that use this library register again sooner, at their next heartbeat.
 HELD_S = 20.0
 # Enough for a service of half a million instances.
 MAX_BLOCK_BYTES = 256 * 1024 * 1024
 
-KINDS = ("reset", "instance", "gone")
-
-# The kind, the common fields, and the instance, if the event has one.
-ParsedEvent = tuple[str, "_Head", Instance | None]
 Address = tuple[str, int]
-Service = dict[Address, Instance]
+Service = dict[Address, Entry]
+# The kind, the common fields, and the instance or policy, if the event has one.
+ParsedEvent = tuple[str, "_Head", Entry | PolicyEvent | None]
 
 
 class _Head(msgspec.Struct):
@@ -38,11 +47,10 @@ class _Head(msgspec.Struct):
     service_name: str = ""
     host: str = ""
     port: int = 0
-    listed: bool = False
 
 
 class Mirror:
-    """The listed instances of the watched services."""
+    """The instances and policies of the watched services."""
 
     def __init__(self) -> None:
         # Where to continue, on any replica: ``CLUSTER-INDEX``.
@@ -59,6 +67,9 @@ class Mirror:
         self._held_until_s: float | None = None
         self._block: list[Event] = []
         self._block_bytes = 0
+        # Each policy, with the times at which instances began their slow start.
+        self._policies: dict[str, tuple[Policy, dict[str, float]]] = {}
+        self._is_first_block = False
 
     @property
     def index(self) -> int:
@@ -67,14 +78,27 @@ class Mirror:
 
     def instances(self, name: str) -> tuple[Instance, ...]:
         """Return the listed instances, sorted, so that changes keep the order."""
+        return tuple([entry.instance for entry in self._entries(name) if entry.listed])
+
+    def routing(self, name: str) -> Routing | None:
+        """Return what picks by the service's policy need; None if it has no policy."""
+        if name not in self._policies:
+            return None
+        policy, since_s = self._policies[name]
+        return Routing(policy, self._entries(name), dict(since_s))
+
+    def _entries(self, name: str) -> list[Entry]:
         shown = self._held.get(name, {}) | self._services.get(name, {})
         in_order = sorted(shown)
         if name in self._respelled:
-            places = {_place(address): address for address in in_order}
             # An address in its canonical form is the newer registration.
-            places |= {address: address for address in in_order if address in places}
-            in_order = sorted(places.values())
-        return tuple([shown[address] for address in in_order])
+            in_order.sort(key=lambda one: (shown[one].listed, _place(one) == one))
+            in_order = sorted({_place(one): one for one in in_order}.values())
+        return [shown[address] for address in in_order]
+
+    def connecting(self) -> None:
+        """Expect the first block of a stream."""
+        self._is_first_block = True
 
     def take(self, event: Event, now_s: float) -> set[str]:
         """Handle one event; return the names of the services that changed.
@@ -90,30 +114,38 @@ class Mirror:
             return set()
         # The whole block is parsed before any of it is applied.
         block = [_read(event) for event in self._block]
+        is_first = self._is_first_block
         self.discard_block()
         before, self.cluster = self.cluster, event.id.partition("-")[0]
         is_other = before not in ("", self.cluster)
         at = _index_of(event.id)
         changed = self._apply(block, at, now_s if is_other else None)
+        is_reset = any(kind == "reset" for kind, _, _ in block)
+        changed |= self._apply_policies(block, at, has_all=is_first or is_reset)
         # Otherwise the block comes from a former stream, which lacks some of the
         # services.
-        if self.last_id or any(kind == "reset" for kind, _, _ in block):
+        if self.last_id or is_reset:
             self.last_id = event.id
         return changed
 
     def discard_block(self) -> None:
         """Forget an incomplete block."""
         self._block, self._block_bytes = [], 0
+        self._is_first_block = False
 
     def restart(self) -> None:
         """Get the whole state with the next stream; the lists stay until then."""
         self.last_id = ""
         self.discard_block()
 
-    def put(self, name: str, instances: Iterable[Instance], index: int = 0) -> None:
-        """Set a whole list; ``index`` is that of its last change."""
-        self._read_at[name] = index
-        self._services[name] = {(i.host, i.port): _lasting(i) for i in instances}
+    def put(self, name: str, listing: Listing) -> None:
+        """Set a whole list, and the policy."""
+        self._read_at[name] = listing.index
+        self._services[name] = {
+            (entry.instance.host, entry.instance.port): entry
+            for entry in listing.entries
+        }
+        self._set_policy(name, listing.policy)
         if any(_place(address) != address for address in self._services[name]):
             self._respelled.add(name)
 
@@ -122,6 +154,7 @@ class Mirror:
         self._services.pop(name, None)
         self._read_at.pop(name, None)
         self._held.pop(name, None)
+        self._policies.pop(name, None)
         self._respelled.discard(name)
 
     def hold(self, name: str, now_s: float) -> bool:
@@ -148,13 +181,33 @@ class Mirror:
     ) -> set[str]:
         """``new_cluster_s``: the time, if this block is the first of a new cluster."""
         changed: set[str] = set()
-        for kind, head, instance in block:
+        for kind, head, entry in block:
             if kind == "reset":
                 changed |= self._reset(new_cluster_s)
-            elif self._read_at.get(head.service_name, at) < at:
-                self._set(head, instance if head.listed else None)
+            elif kind != "policy" and self._read_at.get(head.service_name, at) < at:
+                self._set(head, entry if isinstance(entry, Entry) else None)
                 changed.add(head.service_name)
         return changed
+
+    def _apply_policies(
+        self, block: list[ParsedEvent], at: int, *, has_all: bool
+    ) -> set[str]:
+        events = dict.fromkeys(self._policies if has_all else (), PolicyEvent())
+        for _, head, event in block:
+            if isinstance(event, PolicyEvent):
+                events[head.service_name] = event
+        changed = {name for name in events if self._read_at.get(name, at + 1) <= at}
+        for name in changed:
+            self._set_policy(name, events[name])
+        return changed
+
+    def _set_policy(self, name: str, event: PolicyEvent) -> None:
+        if event.policy is None:
+            self._policies.pop(name, None)
+            return
+        now_s = time.monotonic()
+        since_s = {key: now_s - ms / 1000 for key, ms in event.starting.items()}
+        self._policies[name] = event.policy, since_s
 
     def _reset(self, new_cluster_s: float | None) -> set[str]:
         if new_cluster_s is not None:
@@ -163,14 +216,20 @@ class Mirror:
         self._read_at = dict.fromkeys(self._services, 0)
         return set(self._services)
 
-    def _set(self, head: _Head, instance: Instance | None) -> None:
+    def _set(self, head: _Head, entry: Entry | None) -> None:
         address = (head.host, head.port)
         self._held.get(head.service_name, {}).pop(address, None)
         service = self._services[head.service_name]
-        if instance is None:
-            service.pop(address, None)
-        else:
-            service[address] = instance
+        before = service.pop(address, None)
+        if head.service_name in self._policies:
+            _, since_s = self._policies[head.service_name]
+            key = f"{head.host}:{head.port}"
+            if not (entry and entry.is_available):
+                since_s.pop(key, None)
+            elif not (before and before.is_available):
+                since_s[key] = time.monotonic()
+        if entry is not None:
+            service[address] = entry
             if _place(address) != address:
                 self._respelled.add(head.service_name)
 
@@ -189,13 +248,15 @@ def _index_of(id: str) -> int:
 
 def _read(event: Event) -> ParsedEvent:
     """Parse one event. Kinds of later versions are ignored. Raises Garbage."""
-    if event.kind not in KINDS:
-        return event.kind, _Head(), None
-    head = event.decoded(_Head)
-    instance = _lasting(event.decoded(Instance)) if event.kind == "instance" else None
-    return event.kind, head, instance
-
-
-def _lasting(instance: Instance) -> Instance:
-    """Clear the fields that events lack, so that both sources give equal lists."""
-    return msgspec.structs.replace(instance, last_heartbeat="", cause="")
+    match event.kind:
+        case "instance":
+            return (
+                event.kind,
+                event.decoded(_Head),
+                event.decoded(InstanceEvent).entry(),
+            )
+        case "policy":
+            return event.kind, event.decoded(_Head), event.decoded(PolicyEvent)
+        case "reset" | "gone":
+            return event.kind, event.decoded(_Head), None
+    return event.kind, _Head(), None

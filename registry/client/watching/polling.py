@@ -8,17 +8,20 @@ occupy connections, so many services are read one after another instead.
 import asyncio
 import random
 from collections.abc import Callable, Collection
+from http import HTTPStatus
 from typing import Protocol
 from urllib.parse import quote
 
 import msgspec
 
-from registry.client.asking.asker import TRY_S, Asker, now_s
+from registry.client.asking.asker import TRY_S, Asker, decoded, now_s
 from registry.client.asking.caller import unnoted
+from registry.client.asking.queries import service_path
 from registry.client.asking.transport import MAX_CONNECTIONS, ReplicaResponse
 from registry.client.decoding import UNREADABLE, decode
 from registry.client.errors import Refused, RegistryError
 from registry.client.instance import Instance
+from registry.client.watching.listing import Listing, RoutingAnswer
 
 WAIT_S = 15
 # Shorter waits are no better than plain reads.
@@ -37,7 +40,7 @@ UNKNOWN_HISTORY = "index_unknown_history"
 class Listed(Protocol):
     """Receives the answers to the queries."""
 
-    def __call__(self, name: str, instances: list[Instance], *, is_live: bool) -> None:
+    def __call__(self, name: str, listing: Listing, *, is_live: bool) -> None:
         """Take the list of a service; ``is_live``: its next change arrives at once."""
 
 
@@ -45,6 +48,31 @@ class InstanceList(msgspec.Struct):
     """The answer to ``GET /services/NAME``."""
 
     instances: list[Instance]
+
+
+async def listing_of(
+    asker: Asker,
+    name: str,
+    answer: ReplicaResponse,
+    instances: list[Instance],
+    min_index: int = 0,
+) -> Listing:
+    """Complete a list that was just read by the service's policy, if it has one.
+
+    Raises Refused or Unavailable.
+    """
+    if answer.has_policy:
+        try:
+            routing = await asker.read(
+                f"{service_path(name)}/routing", min_index=max(min_index, answer.index)
+            )
+        except Refused as error:
+            # During an upgrade, an older replica may get this second read.
+            if error.status != HTTPStatus.NOT_FOUND:
+                raise
+        else:
+            return decoded(routing, RoutingAnswer).listing(routing.index)
+    return Listing.of(instances, answer.index)
 
 
 class Polling:
@@ -57,6 +85,7 @@ class Polling:
         listed: Listed,
         lost: Callable[[], None],
         on_new_cluster: Callable[[str], None],
+        on_forbidden: Callable[[str], None] = lambda _: None,
     ) -> None:
         """``listed`` is called for each answer, and ``lost`` if there is none.
 
@@ -67,6 +96,7 @@ class Polling:
         self._listed = listed
         self._lost = lost
         self._on_new_cluster = on_new_cluster
+        self._on_forbidden = on_forbidden
         self._wait_s = WAIT_S
         self._pause_s = PAUSE_S
 
@@ -90,12 +120,15 @@ class Polling:
             has_changed = False
             try:
                 answer = await self._ask(name, index, wait_s)
-                found = decode(answer.body, InstanceList)
+                found = decode(answer.body, InstanceList).instances
+                listing = await listing_of(self._asker, name, answer, found, index)
             except Refused as error:
                 if error.code == UNKNOWN_HISTORY and index:
                     self._on_new_cluster(name)
                     index = 0
                     continue
+                if error.status == HTTPStatus.FORBIDDEN:
+                    self._on_forbidden(name)
                 self._lost()
             except (RegistryError, TimeoutError, *UNREADABLE):
                 if wait_s:
@@ -107,10 +140,10 @@ class Polling:
                 if failed_s:
                     self._wait_s = min(self._wait_s, _shorter(failed_s))
                     failed_s = 0
-                has_changed, index = answer.index > index, max(index, answer.index)
+                has_changed, index = answer.index > index, max(index, listing.index)
                 is_waiting = has_changed or now_s() - asked_s >= PAUSE_S
                 is_live = bool(self._wait_s) and is_waiting
-                self._listed(name, found.instances, is_live=is_live)
+                self._listed(name, listing, is_live=is_live)
             if has_changed and self._wait_s:
                 await asyncio.sleep(CHANGED_PAUSE_S)
             elif now_s() - asked_s < PAUSE_S:

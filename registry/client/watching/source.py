@@ -8,13 +8,14 @@ from urllib.parse import quote
 import msgspec
 
 from registry.client.asking.asker import Asker, decoded
-from registry.client.asking.caller import Caller, unnoted
+from registry.client.asking.caller import Caller, failing_over, unnoted
 from registry.client.asking.misses import Misses
 from registry.client.asking.queries import service_path
 from registry.client.asking.transport import HttpTransport
 from registry.client.instance import Instance, ServiceSummary
+from registry.client.watching.failovers import Failovers
 from registry.client.watching.feed import Feed
-from registry.client.watching.polling import InstanceList
+from registry.client.watching.polling import InstanceList, listing_of
 from registry.client.watching.view import View
 
 # Many services watch others first, and then register. So the stream of a client without
@@ -44,11 +45,15 @@ class ViewSource:
         self._caller = caller
         self._awaits_name = True
         self._name_timer: asyncio.TimerHandle | None = None
+        self.failovers = Failovers(
+            lambda name: self._follow(name, is_cache=True, is_unnoted=True)
+        )
         self._feed = Feed(
             asker,
             transport,
             on_new_cluster=on_new_cluster,
             is_unnoted=lambda: self._awaits_name and not caller.name,
+            on_forbidden=self.failovers.forbidden,
         )
         self.misses = Misses(asker)
         caller.on_change = self._feed.renamed
@@ -63,17 +68,25 @@ class ViewSource:
         if self._name_timer is None:
             loop = asyncio.get_running_loop()
             self._name_timer = loop.call_later(NAME_WAIT_S, self._stop_awaiting_name)
-        return view
+        self.failovers.follow(view)
+        try:
+            return await self.failovers.loaded(view)
+        except asyncio.CancelledError:
+            view.close()
+            raise
 
     async def cache(self, name: str) -> View:
         """Follow a service. The registry notes only the first read."""
-        return await self._follow(name, is_cache=True, is_unnoted=False)
+        view = await self._follow(name, is_cache=True, is_unnoted=False)
+        self.failovers.follow(view)
+        return view
 
     async def _follow(self, name: str, *, is_cache: bool, is_unnoted: bool) -> View:
-        with unnoted(is_unnoted):
+        with unnoted(is_unnoted), failing_over(is_cache):
             answer = await self._asker.read(service_path(name))
         instances = decoded(answer, InstanceList).instances
-        view = self._feed.add(name, instances, answer.index, is_cache=is_cache)
+        listing = await listing_of(self._asker, name, answer, instances)
+        view = self._feed.add(name, listing, is_cache=is_cache)
         self.misses.start()
         return view
 
@@ -100,4 +113,5 @@ class ViewSource:
             self._name_timer.cancel()
         async with AsyncExitStack() as steps:
             steps.push_async_callback(self.misses.close)
+            steps.push_async_callback(self.failovers.close)
             await self._feed.close()

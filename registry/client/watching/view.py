@@ -5,13 +5,22 @@ import logging
 import random
 import threading
 import time
-from collections.abc import AsyncIterator, Callable, Collection
+from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from dataclasses import dataclass
 from typing import Self
 
-from registry.client.calling.picking import ROUND_ROBIN, Picker
+from registry.catalog.policy import DEFAULT, Policy, Retry
+from registry.client.calling.picking import (
+    BY_POLICY,
+    Headers,
+    Picker,
+    without,
+)
+from registry.client.calling.retry_budget import RetryBudget
+from registry.client.calling.router import Router
 from registry.client.errors import NoInstance
 from registry.client.instance import Instance
+from registry.client.watching.listing import Routing
 
 # A replica sends a sign of life every 15 s.
 SIGN_S = 20.0
@@ -115,10 +124,22 @@ class View:
         self.instances: tuple[Instance, ...] = ()
         self._freshness = freshness
         self._close = close
-        self._is_closed = False
+        self.is_closed = False
         self._changed = asyncio.Event()
         self._picker = Picker(random.random)
+        self._router: Router | None = None
         self._lock = threading.Lock()
+        # The rest is for other modules of the library.
+        self.policy: Policy | None = None
+        # The policy's retries, unless they are the defaults.
+        self.retry: Retry | None = None
+        self.retry_budget = RetryBudget()
+        # The views of the policy's failover services; ``Failovers`` keeps them.
+        self.standbys: tuple[View, ...] = ()
+        # Set by each pick that finds no instance, or only one that it should avoid.
+        self.has_run_out = False
+        # Called when the names of the failover services change, and at the end.
+        self.on_failover: Callable[[], None] = lambda: None
 
     def __repr__(self) -> str:
         listed = ", ".join(one.address for one in self.instances[:3])
@@ -133,10 +154,11 @@ class View:
 
     def close(self) -> None:
         """Stop following the service. Loops over its changes end."""
-        if not self._is_closed:
-            self._is_closed = True
+        if not self.is_closed:
+            self.is_closed = True
             self._close(self)
             self._changed.set()
+            self.on_failover()
 
     @property
     def age_s(self) -> float:
@@ -145,30 +167,96 @@ class View:
 
     def pick(
         self,
-        policy: str = ROUND_ROBIN,
+        policy: str = BY_POLICY,
         *,
         key: str = "",
         zone: str = "",
         exclude: Collection[str] = (),
+        headers: Headers | None = None,
+        attributes: Mapping[str, object] | None = None,
     ) -> Instance:
-        """Return the instance for the next call.
+        """Return the instance for the next call, by the policy of the service.
 
         - ``policy``: ``round_robin``, ``weighted``, ``least_connections``, ``p2c`` or
-          ``consistent_hash``.
-        - ``key``: for ``consistent_hash``: the same key gets the same instance.
-        - ``zone``: the caller's zone. Instances in other zones are picked only if it
-          has none.
+          ``consistent_hash``, instead of the service's own.
+        - ``key``: the same key gets the same side of a split, and the same instance
+          with ``consistent_hash``.
+        - ``zone``: the caller's zone. By default, instances in other zones are picked
+          only if it has none.
+        - ``headers``, ``attributes``: those of the call, for the policy's routes.
         - ``exclude``: addresses to leave out, for example after a failed try.
 
         Raises NoInstance, and ValueError for an unknown policy.
         """
-        instances = self.instances
-        if not instances:
-            raise NoInstance(f"{self.name} has no healthy instance", code="no_instance")
+        return self.choose(policy, key, zone, exclude, headers, attributes)[1]
+
+    def choose(
+        self,
+        policy: str,
+        key: str,
+        zone: str,
+        exclude: Collection[str],
+        headers: Headers | None,
+        attributes: Mapping[str, object] | None,
+    ) -> tuple["View", Instance]:
+        """Like ``pick``, but also return the view that has the instance."""
         with self._lock:
-            return self._picker.pick(
-                instances, policy, key, zone, exclude, time.monotonic()
-            )
+            if self.policy is not None:
+                router = self._router or self._new_router()
+                found = router.pick(policy, key, zone, exclude, headers, attributes)
+                if found is not None:
+                    return self, found
+            elif self.instances:
+                return self, self._picker.pick(
+                    self.instances, policy, key, zone, exclude, time.monotonic()
+                )
+        # An instance that has failed, and then an excluded one, is better than none.
+        views = self.standbys
+        for left_out in (exclude, ()) if exclude else ((),):
+            for avoids in (True, False):
+                for view in views:
+                    with view._lock:
+                        found = (view._router or view._new_router()).pick(
+                            policy, key, zone, left_out, headers, attributes, avoids
+                        )
+                    if found is not None:
+                        return view, found
+                views, self.has_run_out = (self, *self.standbys), True
+        raise NoInstance(self._why_none(zone), code="no_instance")
+
+    def count_left(
+        self,
+        *,
+        zone: str = "",
+        exclude: Collection[str] = (),
+        headers: Headers | None = None,
+        attributes: Mapping[str, object] | None = None,
+    ) -> int:
+        """Return how many instances could take such a call, failover included."""
+        if self.policy is None:
+            return len(without(self.instances, exclude) if exclude else self.instances)
+        count = 0
+        for view in (self, *self.standbys):
+            with view._lock:
+                router = view._router or view._new_router()
+                count += router.count(zone, exclude, headers, attributes)
+        return count
+
+    def _new_router(self) -> Router:
+        routing = Routing.of(self.instances)
+        self._router = Router(self.name, routing, self._picker, random.random)
+        return self._router
+
+    def _why_none(self, zone: str) -> str:
+        text, policy = f"{self.name} has no healthy instance", self.policy or DEFAULT
+        if self.instances:
+            call = f"this call from the zone {zone}" if zone else "this call"
+            text += f" that its policy allows for {call}"
+        known = {view.name for view in self.standbys}
+        for name in policy.failover:
+            why = "has none either" if name in known else "cannot be read; see the log"
+            text += f"; its failover {name} {why}"
+        return text
 
     def began(self, instance: Instance) -> None:
         """Record the start of a call, as some policies count calls in progress."""
@@ -183,21 +271,36 @@ class View:
         """
         with self._lock:
             self._picker.ended(instance)
+            if self._router is not None:
+                self._router.released(instance)
             if is_reached:
                 self._picker.reached(instance)
             elif is_reached is not None:
                 self._picker.not_reached(instance, time.monotonic())
 
-    def update(self, instances: tuple[Instance, ...]) -> None:
-        """Replace the list by a newer one."""
-        if instances != self.instances:
-            self.instances = instances
+    def update(
+        self, instances: tuple[Instance, ...], routing: Routing | None = None
+    ) -> None:
+        """Replace the list by a newer one; ``routing``: if the service has a policy."""
+        is_changed, before = instances != self.instances, self.policy or DEFAULT
+        policy = DEFAULT if routing is None else routing.policy
+        with self._lock:
+            if routing is not None or self._router is not None:
+                router = self._router or self._new_router()
+                router.update(routing or Routing.of(instances))
+            self.policy = None if routing is None else policy
+            self.retry = None if policy.retry == DEFAULT.retry else policy.retry
+            if is_changed:
+                self.instances = instances
+        if policy.failover != before.failover:
+            self.on_failover()
+        if is_changed:
             former, self._changed = self._changed, asyncio.Event()
             former.set()
 
     async def __aiter__(self) -> AsyncIterator[Change]:
         seen: tuple[Instance, ...] | None = None
-        while not self._is_closed:
+        while not self.is_closed:
             instances, changed = self.instances, self._changed
             if instances != seen:
                 yield change(seen or (), instances)

@@ -68,7 +68,7 @@ def test_memory_is_bounded() -> None:
     for port in range(1, 2 * MAX_AVOIDED):
         unreachable.add(instance("10.0.0.1", port), 100.0)
 
-    assert len(unreachable._avoided) == MAX_AVOIDED
+    assert len(unreachable.avoided) == MAX_AVOIDED
 
 
 class Silent(Reporter):

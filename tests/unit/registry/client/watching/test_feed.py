@@ -14,6 +14,7 @@ from registry.client.asking.asker import Asker
 from registry.client.asking.transport import HttpTransport, ReplicaResponse
 from registry.client.errors import ClientClosed
 from registry.client.watching.feed import Feed
+from registry.client.watching.listing import Listing
 from tests.support.simulation.virtual import virtually
 
 URL = "http://registry"
@@ -62,7 +63,7 @@ async def test_replica_with_too_many_watchers_is_paused() -> None:
     transport = Full()
     asker = Asker([URL], cast(HttpTransport, transport), timeout_s=1.0)
     feed = Feed(asker, cast(HttpTransport, transport), on_new_cluster=lambda: None)
-    feed.add("web", [], 1)
+    feed.add("web", Listing((), 1))
     await asyncio.sleep(60.0)
     await feed.close()
 
@@ -75,10 +76,10 @@ async def test_watching_another_service_does_not_reset_the_age_of_lists() -> Non
     transport = cast(HttpTransport, Full())
     asker = Asker([URL], transport, timeout_s=1.0)
     feed = Feed(asker, transport, on_new_cluster=lambda: None)
-    web = feed.add("web", [], 1)
+    web = feed.add("web", Listing((), 1))
     assert web.age_s == 0.0
     await asyncio.sleep(5.0)
-    feed.add("api", [], 1)
+    feed.add("api", Listing((), 1))
 
     assert web.age_s > 0.0
     await feed.close()
@@ -90,7 +91,7 @@ async def test_names_that_are_too_long_for_a_request_line_are_left_out() -> None
     asker = Asker([URL], cast(HttpTransport, transport), timeout_s=1.0)
     feed = Feed(asker, cast(HttpTransport, transport), on_new_cluster=lambda: None)
     for number in range(60):
-        feed.add(f"{number}-" + "x" * 200, [], 7)
+        feed.add(f"{number}-" + "x" * 200, Listing((), 7))
     await asyncio.sleep(0.1)
     await feed.close()
 
@@ -105,7 +106,7 @@ async def test_view_cannot_be_added_to_a_closed_client() -> None:
     await feed.close()
 
     with pytest.raises(ClientClosed):
-        feed.add("web", [], 1)
+        feed.add("web", Listing((), 1))
 
 
 class Rebuilt:
@@ -141,7 +142,7 @@ async def test_queries_to_a_new_cluster_empty_no_list() -> None:
     transport = cast(HttpTransport, rebuilt)
     asker = Asker([URL], transport, timeout_s=1.0)
     feed = Feed(asker, transport, on_new_cluster=lambda: heard.append("new cluster"))
-    view = feed.add("web", [], 1)
+    view = feed.add("web", Listing((), 1))
     await asyncio.sleep(5.0)
     rebuilt.index, rebuilt.ports = 3, []
     await asyncio.sleep(5.0)
@@ -163,13 +164,13 @@ async def test_stream_that_ends_late_does_not_disturb_the_next_one() -> None:
     transport = cast(HttpTransport, SlowToLetGo())
     asker = Asker([URL], transport, timeout_s=1.0)
     feed = Feed(asker, transport, on_new_cluster=lambda: None)
-    first = feed.add("first", [], 1)
+    first = feed.add("first", Listing((), 1))
     await asyncio.sleep(0.001)
 
     first.close()
-    feed.add("second", [], 1)
+    feed.add("second", Listing((), 1))
     await asyncio.sleep(0.1)
-    feed.add("third", [], 1)
+    feed.add("third", Listing((), 1))
     await asyncio.sleep(0.1)
 
     asked = cast(SlowToLetGo, transport).paths
@@ -234,7 +235,7 @@ async def test_stream_is_tried_again_after_growing_pauses() -> None:
     transport = cast(HttpTransport, proxied)
     asker = Asker([URL], transport, timeout_s=1.0)
     feed = Feed(asker, transport, on_new_cluster=lambda: None)
-    feed.add("web", [], 1)
+    feed.add("web", Listing((), 1))
     await asyncio.sleep(1_000.0)
     await feed.close()
 
@@ -248,7 +249,7 @@ async def test_age_counts_while_a_proxy_holds_back_the_events() -> None:
     transport = cast(HttpTransport, Proxied(begins=b"retry: 100\n\nevent: reset\n"))
     asker = Asker([URL], transport, timeout_s=1.0)
     feed = Feed(asker, transport, on_new_cluster=lambda: None)
-    view = feed.add("web", [], 1)
+    view = feed.add("web", Listing((), 1))
     await asyncio.sleep(30.0)
     assert view.age_s > 0.0
     await asyncio.sleep(15.0)
@@ -262,7 +263,7 @@ async def test_proxy_that_ends_each_stream_before_an_event_is_noticed() -> None:
     transport = cast(HttpTransport, proxied)
     asker = Asker([URL], transport, timeout_s=1.0)
     feed = Feed(asker, transport, on_new_cluster=lambda: None)
-    view = feed.add("web", [], 1)
+    view = feed.add("web", Listing((), 1))
     await asyncio.sleep(7.0)
     await feed.close()
 
@@ -276,7 +277,7 @@ async def test_many_services_are_read_one_after_another() -> None:
     transport = cast(HttpTransport, proxied)
     asker = Asker([URL], transport, timeout_s=1.0)
     feed = Feed(asker, transport, on_new_cluster=lambda: None)
-    views = [feed.add(f"web-{number}", [], 1) for number in range(500)]
+    views = [feed.add(f"web-{number}", Listing((), 1)) for number in range(500)]
     await asyncio.sleep(10.0)
     assert all(view.instances for view in views)
     before = len(proxied.waits_s)
@@ -293,7 +294,7 @@ async def test_queries_wait_no_longer_than_a_proxy_does() -> None:
     transport = cast(HttpTransport, proxied)
     asker = Asker([URL], transport, timeout_s=1.0)
     feed = Feed(asker, transport, on_new_cluster=lambda: None)
-    view = feed.add("web", [], 1)
+    view = feed.add("web", Listing((), 1))
     await asyncio.sleep(45.0)
     proxied.port = 80
     await asyncio.sleep(5.0)

@@ -10,6 +10,7 @@ from registry.client.watching.event_stream import (
     EventParser,
     Garbage,
 )
+from registry.client.watching.listing import Listing
 from registry.client.watching.mirror import HELD_S, Mirror
 from tests.support.fakes.scripted_registry import gone, instance, reset
 
@@ -20,7 +21,7 @@ def following(*names: str) -> Mirror:
     """Return a mirror of services."""
     mirror = Mirror()
     for name in names or ("web",):
-        mirror.put(name, ())
+        mirror.put(name, Listing((), 0))
     return mirror
 
 

@@ -1,0 +1,27 @@
+"""Limits the retries to a service, so that they do not multiply its overload."""
+
+import threading
+
+# The retries that a caller may make before it has earned any, and the most it can save.
+RESERVE, MAX_SAVED = 10, 100
+
+
+class RetryBudget:
+    """A token bucket that requests fill, as in gRPC's retry throttling. Thread-safe."""
+
+    def __init__(self) -> None:
+        self._saved_pct = 100 * RESERVE
+        self._lock = threading.Lock()
+
+    def deposit(self, pct: int) -> None:
+        """Count a request, which earns this share of a retry."""
+        with self._lock:
+            self._saved_pct = min(self._saved_pct + pct, 100 * MAX_SAVED)
+
+    def withdraw(self, pct: int) -> bool:
+        """Take one retry; return False if none is left, or the budget is 0."""
+        with self._lock:
+            if not pct or self._saved_pct < 100:
+                return False
+            self._saved_pct -= 100
+            return True

@@ -1,0 +1,111 @@
+"""Keeps a standby view of each failover service that the policy of a view names.
+
+Standbys are read in advance, so a failover also works while the registry is down. As
+in a replica, the failover of a failover service does not count.
+"""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+from functools import partial
+
+from registry.client.errors import ClientClosed, Refused, RegistryError
+from registry.client.watching.view import View
+
+# How long calls wait for new standbys. The new policy may leave them nothing else.
+LOADING_S = 1.0
+# The pause before a service is read again that could not be read.
+AGAIN_S = 5.0
+
+_log = logging.getLogger("registry.client")
+
+
+class Failovers:
+    """Invariant: each open view whose policy has a failover is in ``_loaders``."""
+
+    def __init__(self, open_view: Callable[[str], Awaitable[View]]) -> None:
+        self._open_view = open_view
+        self._loaders: dict[View, asyncio.Task[None]] = {}
+        # Also the cancelled tasks, until they have ended.
+        self._running: set[asyncio.Task[None]] = set()
+        # The views whose calls should wait. Any thread may look into it.
+        self.loading: dict[View, asyncio.Event] = {}
+
+    def follow(self, view: View) -> None:
+        """Keep the standbys of a view until it is closed."""
+        view.on_failover = partial(self._adjust, view)
+        self._adjust(view)
+
+    async def loaded(self, view: View) -> View:
+        """Return the view when it has its standbys, or after ``LOADING_S``."""
+        if view in self.loading:
+            await self.loading[view].wait()
+        return view
+
+    def forbidden(self, name: str) -> None:
+        """Give up the standbys of a service that the token may no longer discover."""
+        for view in list(self._loaders):
+            if any(standby.name == name for standby in view.standbys):
+                self._adjust(view, dropped=name)
+
+    async def close(self) -> None:
+        """Wait for the end of all tasks. The views must be closed first."""
+        await asyncio.gather(*self._running, return_exceptions=True)
+
+    def _adjust(self, view: View, dropped: str = "") -> None:
+        names = () if view.is_closed or view.policy is None else view.policy.failover
+        if view in self._loaders:
+            self._loaders.pop(view).cancel()
+        if names:
+            self.loading.setdefault(view, asyncio.Event())
+            task = asyncio.create_task(
+                self._load(view, names), name="registry failover"
+            )
+            self._loaders[view] = task
+            self._running.add(task)
+            task.add_done_callback(self._running.discard)
+        else:
+            self._release(view)
+        former = {standby.name: standby for standby in view.standbys}
+        view.standbys = tuple(former[n] for n in names if n in former and n != dropped)
+        for standby in former.values():
+            if standby not in view.standbys:
+                standby.close()
+
+    async def _load(self, view: View, names: tuple[str, ...]) -> None:
+        timer = asyncio.get_running_loop().call_later(LOADING_S, self._release, view)
+        try:
+            errors = await self._open_missing(view, names)
+        finally:
+            timer.cancel()
+        self._release(view)
+        for name, error in errors.items():
+            _log.warning(
+                "Calls to %s cannot fail over to %s: %s", view.name, name, error
+            )
+        while errors:
+            view.has_run_out = False
+            await asyncio.sleep(AGAIN_S)
+            # Refusals show in the registry's log, so ask again only for a call in need.
+            is_refused = all(isinstance(error, Refused) for error in errors.values())
+            if view.has_run_out or not is_refused:
+                errors = await self._open_missing(view, names)
+
+    async def _open_missing(
+        self, view: View, names: tuple[str, ...]
+    ) -> dict[str, RegistryError]:
+        errors: dict[str, RegistryError] = {}
+        found = {standby.name: standby for standby in view.standbys}
+        for name in names:
+            try:
+                found[name] = found.get(name) or await self._open_view(name)
+            except ClientClosed:
+                return {}
+            except RegistryError as error:
+                errors[name] = error
+            view.standbys = tuple(found[one] for one in names if one in found)
+        return errors
+
+    def _release(self, view: View) -> None:
+        if view in self.loading:
+            self.loading.pop(view).set()

@@ -1,0 +1,92 @@
+"""What reads and events say about a service: its instances, and its policy. Pure."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Self
+
+import msgspec
+
+from registry.catalog.policy import DEFAULT, Policy
+from registry.client.instance import Instance
+from registry.model import CUT_OFF
+
+# Events lack the other fields, and both sources must give equal lists.
+_LASTING = [
+    n for n in Instance.__struct_fields__ if n not in ("last_heartbeat", "cause")
+]
+
+
+class Entry(msgspec.Struct, frozen=True):
+    """One address of a service. Policies also count those that are not listed."""
+
+    instance: Instance
+    listed: bool = True
+    breaker: str = ""
+    # Separate instances at this address, which a route may select.
+    others: tuple[Instance, ...] = ()
+
+    @property
+    def is_available(self) -> bool:
+        """True if it is healthy, and not cut off."""
+        return self.listed and self.breaker not in CUT_OFF
+
+
+class InstanceEvent(Instance, frozen=True, kw_only=True):
+    """The data of the event ``instance``."""
+
+    listed: bool = False
+    breaker: str = ""
+    others: tuple[Instance, ...] = ()
+
+    def entry(self) -> Entry:
+        """Return what a client keeps of it."""
+        others = tuple(map(_lasting, self.others))
+        return Entry(_lasting(self), self.listed, self.breaker, others)
+
+
+class PolicyEvent(msgspec.Struct, frozen=True, kw_only=True):
+    """The data of the event ``policy``."""
+
+    policy: Policy | None = None
+    # For how many milliseconds each instance in slow start has been available.
+    starting: dict[str, float] = {}
+
+
+class Listing(msgspec.Struct, frozen=True):
+    """A service as a read shows it, with all changes up to ``index``."""
+
+    entries: Sequence[Entry]
+    index: int
+    policy: PolicyEvent = PolicyEvent()
+
+    @classmethod
+    def of(cls, instances: Iterable[Instance], index: int = 0) -> Self:
+        """Return a plain list, without a policy."""
+        return cls([Entry(_lasting(instance)) for instance in instances], index)
+
+
+class RoutingAnswer(PolicyEvent, frozen=True, kw_only=True):
+    """The answer to ``GET /services/NAME/routing``."""
+
+    instances: list[InstanceEvent]
+
+    def listing(self, index: int) -> Listing:
+        """Return what a client keeps of it."""
+        return Listing([one.entry() for one in self.instances], index, self)
+
+
+class Routing(msgspec.Struct, frozen=True):
+    """Everything that picks by a policy need."""
+
+    policy: Policy
+    entries: Sequence[Entry]
+    # When instances became available, by ``key_of``, in monotonic time.
+    since_s: Mapping[str, float] = {}
+
+    @classmethod
+    def of(cls, instances: Iterable[Instance], policy: Policy = DEFAULT) -> Self:
+        """Return the routing of a service whose instances are all listed."""
+        return cls(policy, [Entry(instance) for instance in instances])
+
+
+def _lasting(instance: Instance) -> Instance:
+    return Instance(**{name: getattr(instance, name) for name in _LASTING})
