@@ -7,13 +7,12 @@
 An aiohttp session accepts only http URLs, so this class wraps one.
 """
 
-import re
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from copy import copy
 from dataclasses import dataclass
 from http import HTTPStatus
-from typing import Any, Self, TypeVar
+from typing import Any, Self, TypeVar, Unpack
 from weakref import finalize
 
 import aiohttp
@@ -28,20 +27,24 @@ from registry.client.calling.outcomes import CANCELLED, outcome_of
 from registry.client.instance import Instance
 from registry.client.integrations.aiohttp_bodies import Body
 from registry.client.integrations.aiohttp_hops import HOP, TRACE, Hop
-from registry.client.integrations.target import SCHEME, Attempts, host_header, refuse
+from registry.client.integrations.target import (
+    SERVICE_URL,
+    Attempts,
+    Options,
+    checked,
+    host_header,
+    refuse,
+)
 
 _T = TypeVar("_T", aiohttp.ClientResponse, aiohttp.ClientWebSocketResponse)
 
 _Request = AbstractAsyncContextManager[aiohttp.ClientResponse]
 
-_SERVICE_URL = re.compile(rf"{SCHEME}://([^/?#]*@)?([^/?#]*)(.*)", re.DOTALL | re.I)
-
 
 class ServiceSession:
     """Sends each request to an instance of the service, and reports the outcome.
 
-    If an instance cannot be reached, the request goes to another one, up to three in
-    all. URLs with other schemes are passed to the session unchanged.
+    URLs with other schemes are passed to the session unchanged.
     """
 
     def __init__(
@@ -50,6 +53,7 @@ class ServiceSession:
         session: aiohttp.ClientSession | None = None,
         *,
         base_url: str = "",
+        **options: Unpack[Options],
     ) -> None:
         """Make a session for services.
 
@@ -58,6 +62,7 @@ class ServiceSession:
         """
         refuse(registry, Registry, "use an AsyncRegistry")
         self._registry = registry
+        self._options = checked(options)
         self._is_own = session is None
         if session is None:
             # Send cookies back as they came, without added quotes, to other hosts too.
@@ -161,7 +166,7 @@ class ServiceSession:
         text = str(url)
         if self._base_url and "://" not in text.partition("?")[0]:
             text = f"{self._base_url}/{text.removeprefix('/')}"
-        found = _SERVICE_URL.fullmatch(text)
+        found = SERVICE_URL.fullmatch(text)
         if found is None:
             return None
         # yarl has written the name in lower case.
@@ -182,17 +187,24 @@ class ServiceSession:
         """Send to one instance after the other; yield the answer of the first."""
         calls, timeout = self._registry.calls, self._timeout(options)
         view = calls.found(target.name) or await calls.find(target.name)
+        given = CIMultiDict(options.get("headers") or ())
+        effective = CIMultiDict(self._session.headers)
+        effective.update(given)
         attempts = Attempts(
-            method,
+            calls,
             view,
+            self._options,
+            method,
+            effective,
             connect_s=_least(timeout.total, timeout.connect, timeout.sock_connect),
             answer_s=_least(timeout.total, timeout.sock_read),
             has_stream=has_stream,
         )
-        while True:
-            with calls.made(view, exclude=attempts.tried) as call:
+        with attempts:
+            while True:
+                call = attempts.call
                 there = target.at(call.instance)
-                headers = CIMultiDict(options.get("headers") or ())
+                headers = given.copy()
                 own = headers.get("Cookie") or self._session.headers.get("Cookie") or ""
                 hop = Hop(self._session.cookie_jar, view.name, there, own)
                 if cookies := hop.cookies_for(there):
@@ -204,20 +216,18 @@ class ServiceSession:
                 try:
                     answer = await send(there, headers=headers, timeout=limits)
                 except Exception as error:
-                    if hop.is_queued:  # The caller's own pool is full.
-                        call.outcome = CANCELLED
-                        raise
-                    if hop.is_redirected:  # The instance has answered.
-                        call.answered(hop.status_of(error))
-                        raise
-                    if attempts.failed(call, error):
+                    if _is_retried(error, hop, attempts):
                         continue
                     raise
                 finally:
                     HOP.reset(token)
                 if isinstance(answer, aiohttp.ClientResponse):
                     hop.keep_cookies(answer)
-                    call.answered(hop.status_of(answer))
+                    if hop.is_redirected:
+                        call.answered(hop.status_of(answer))
+                    elif attempts.answered(answer.status):
+                        answer.close()
+                        continue
                 else:
                     call.answered(HTTPStatus.SWITCHING_PROTOCOLS)
                 yield answer, call
@@ -246,6 +256,19 @@ class _Target:
         return URL(text, encoded=self.is_encoded)
 
 
+def _is_retried(error: Exception, hop: Hop, attempts: Attempts) -> bool:
+    """Record a try that has raised; return True if another one has begun."""
+    if hop.is_queued:  # The caller's own pool is full.
+        return attempts.failed(CANCELLED)
+    if hop.is_redirected:  # The instance has handled the request.
+        attempts.call.answered(hop.status_of(error))
+        return False
+    # From ``raise_for_status``, or from the handshake of a WebSocket.
+    if isinstance(error, aiohttp.ClientResponseError) and 100 <= error.status < 600:
+        return attempts.answered(error.status)
+    return attempts.failed(outcome_of(error))
+
+
 def _least(*limits: float | None) -> float | None:
     return min((one for one in limits if one), default=None)
 
@@ -254,14 +277,9 @@ def _limits(
     timeout: aiohttp.ClientTimeout, attempts: Attempts
 ) -> aiohttp.ClientTimeout:
     """Return what is left of the caller's time limits."""
-
-    def left(limit_s: float | None) -> float | None:
-        # aiohttp takes 0 for no limit.
-        return max(limit_s - attempts.took_s, 0.001) if limit_s else limit_s
-
     return aiohttp.ClientTimeout(
-        total=left(timeout.total),
-        connect=left(timeout.connect),
+        total=attempts.total_s(timeout.total),
+        connect=attempts.total_s(timeout.connect),
         sock_connect=attempts.connect_s,
         sock_read=attempts.answer_s(timeout.sock_read),
         ceil_threshold=timeout.ceil_threshold,

@@ -5,23 +5,30 @@
         response = await client.get("registry://billing/invoices")
 
 Without asyncio, use ``RegistryTransport``, ``httpx.Client`` and ``Registry``. An
-instance is picked for each request, and the outcome is reported. If it cannot be
-reached, the request goes to another one, up to three in all.
+instance is picked for each request, and the outcome is reported.
 """
 
 from collections.abc import AsyncIterator, Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass
+from typing import Unpack
 
 import httpx
 
 from registry.client.aio import AsyncRegistry
 from registry.client.blocking import Registry
-from registry.client.calling.calls import Call
+from registry.client.calling.calls import Call, Calls
 from registry.client.calling.names import UrlName, url_name
 from registry.client.calling.outcomes import outcome_of
-from registry.client.integrations.httpx_cookies import ServiceCookies
-from registry.client.integrations.target import SCHEME, Attempts, host_header, refuse
+from registry.client.integrations.cookies import ServiceCookies
+from registry.client.integrations.target import (
+    SCHEME,
+    Attempts,
+    Options,
+    checked,
+    host_header,
+    refuse,
+)
 from registry.client.watching.view import View
 
 
@@ -29,11 +36,15 @@ class AsyncRegistryTransport(httpx.AsyncBaseTransport):
     """A transport for ``httpx.AsyncClient``."""
 
     def __init__(
-        self, registry: AsyncRegistry, transport: httpx.AsyncBaseTransport | None = None
+        self,
+        registry: AsyncRegistry,
+        transport: httpx.AsyncBaseTransport | None = None,
+        **options: Unpack[Options],
     ) -> None:
         """``transport`` sends the requests; default: that of httpx."""
         refuse(registry, Registry, "use RegistryTransport and httpx.Client")
         self._registry = registry
+        self._options = checked(options)
         self._transport = transport or httpx.AsyncHTTPTransport()
         self._cookies = ServiceCookies()
 
@@ -43,20 +54,22 @@ class AsyncRegistryTransport(httpx.AsyncBaseTransport):
             return await self._transport.handle_async_request(request)
         calls, name = self._registry.calls, _name(request)
         view = calls.found(name) or await calls.find(name)
-        attempts = _attempts(request, view)
-        while True:
-            with ExitStack() as stack:
-                call = stack.enter_context(calls.made(view, exclude=attempts.tried))
+        with _attempts(request, calls, view, self._options) as attempts:
+            while True:
+                call = attempts.call
                 there = _addressed(request, call, attempts, self._cookies)
                 try:
                     response = await self._transport.handle_async_request(there)
                 except httpx.TransportError as error:
-                    if attempts.failed(call, error):
+                    if attempts.failed(outcome_of(error)):
                         continue
                     raise
+                if attempts.answered(response.status_code):
+                    await response.aclose()
+                    continue
                 _answered(request, there, response, call, self._cookies)
                 assert isinstance(response.stream, httpx.AsyncByteStream)
-                response.stream = _AsyncBody(response.stream, call, stack.pop_all())
+                response.stream = _AsyncBody(response.stream, call, attempts.detach())
                 return response
 
     async def aclose(self) -> None:
@@ -68,12 +81,16 @@ class RegistryTransport(httpx.BaseTransport):
     """A transport for ``httpx.Client``."""
 
     def __init__(
-        self, registry: Registry, transport: httpx.BaseTransport | None = None
+        self,
+        registry: Registry,
+        transport: httpx.BaseTransport | None = None,
+        **options: Unpack[Options],
     ) -> None:
         """``transport`` sends the requests; default: that of httpx."""
         advice = "use AsyncRegistryTransport and httpx.AsyncClient"
         refuse(registry, AsyncRegistry, advice)
         self._registry = registry
+        self._options = checked(options)
         self._transport = transport or httpx.HTTPTransport()
         self._cookies = ServiceCookies()
 
@@ -82,20 +99,22 @@ class RegistryTransport(httpx.BaseTransport):
         if request.url.scheme != SCHEME:
             return self._transport.handle_request(request)
         calls, view = self._registry.found(_name(request))
-        attempts = _attempts(request, view)
-        while True:
-            with ExitStack() as stack:
-                call = stack.enter_context(calls.made(view, exclude=attempts.tried))
+        with _attempts(request, calls, view, self._options) as attempts:
+            while True:
+                call = attempts.call
                 there = _addressed(request, call, attempts, self._cookies)
                 try:
                     response = self._transport.handle_request(there)
                 except httpx.TransportError as error:
-                    if attempts.failed(call, error):
+                    if attempts.failed(outcome_of(error)):
                         continue
                     raise
+                if attempts.answered(response.status_code):
+                    response.close()
+                    continue
                 _answered(request, there, response, call, self._cookies)
                 assert isinstance(response.stream, httpx.SyncByteStream)
-                response.stream = _Body(response.stream, call, stack.pop_all())
+                response.stream = _Body(response.stream, call, attempts.detach())
                 return response
 
     def close(self) -> None:
@@ -149,11 +168,16 @@ def _name(request: httpx.Request) -> UrlName:
     return url_name(request.url.netloc.decode("ascii"))
 
 
-def _attempts(request: httpx.Request, view: View) -> Attempts:
+def _attempts(
+    request: httpx.Request, calls: Calls, view: View, options: Options
+) -> Attempts:
     timeout = request.extensions.get("timeout", {})
     return Attempts(
-        request.method,
+        calls,
         view,
+        options,
+        request.method,
+        request.headers,
         connect_s=timeout.get("connect"),
         answer_s=timeout.get("read"),
         has_stream=not isinstance(request.stream, httpx.ByteStream),
@@ -205,10 +229,14 @@ def _answered(
     cookies: ServiceCookies,
 ) -> None:
     """Let redirects and cookies of the instance belong to the service."""
-    call.answered(response.status_code)
     response.extensions["instance"] = call.instance
     service = request.url.netloc.decode("ascii")
-    cookies.received(service, response)
+    if "Set-Cookie" in response.headers:
+        headers = [
+            (name, cookies.received(service, value) if name == "set-cookie" else value)
+            for name, value in response.headers.multi_items()
+        ]
+        response.headers = httpx.Headers(headers, response.headers.encoding)
     if response.has_redirect_location:
         try:
             to = there.url.join(response.headers["Location"])

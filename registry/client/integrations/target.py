@@ -3,29 +3,64 @@
 All integrations treat a request to such a URL in the same way:
 
 - The instance gets its own address as the ``Host`` header, unless the caller gives one.
-- If no connection can be made, the request goes to another instance. If the connection
-  breaks later, the instance may have handled the request, so only ``GET``, ``HEAD`` and
-  ``OPTIONS`` are sent again.
+- The policy of the service picks the instance, by the headers of the request.
+- ``Attempts`` decides whether the request is sent again.
 - Redirects to the instance's own address, and cookies, belong to the service.
 """
 
 import re
 import time
+from collections.abc import Mapping
+from contextlib import ExitStack
+from typing import Any, Self, TypedDict, cast
 
-from registry.client.calling.calls import Call
-from registry.client.calling.outcomes import NOT_CONNECTED, RESET, outcome_of
-from registry.client.calling.picking import without
-from registry.client.instance import Instance
+from registry.catalog.policy import Retry
+from registry.client.calling.calls import Call, Calls, Choice
+from registry.client.calling.outcomes import NOT_CONNECTED, RESET
+from registry.client.calling.picking import check_policy
+from registry.client.errors import NoInstance
 from registry.client.watching.view import View
 
 SCHEME = "registry"
-# How many instances get a request, if the former ones fail.
+# The user with its @, the name, and the rest.
+SERVICE_URL = re.compile(rf"{SCHEME}://([^/?#]*@)?([^/?#]*)(.*)", re.DOTALL | re.I)
+# The ``key`` of one request. Envoy and gRPC hash the same header.
+KEY_HEADER = "X-Registry-Key"
+# The tries of a request, unless the policy or the caller sets their number.
 MAX_ATTEMPTS = 3
 # Time limit of a connection if there are other instances to try.
 CONNECT_S = 3.0
 SAFE_METHODS = ("GET", "HEAD", "OPTIONS")
+IDEMPOTENT_METHODS = (*SAFE_METHODS, "PUT", "DELETE", "TRACE")
+TIMEOUT, REJECTED = "timeout", "rejected"
 
 _ZONE = re.compile(r"%[^]]*")
+
+
+class Options(TypedDict, total=False):
+    """Options for all requests of a transport or session; see ``call``."""
+
+    policy: str
+    key: str
+    zone: str
+    attributes: Mapping[str, object]
+    slow_s: float
+    # The most tries of a request, instead of the policy's number; 1: no retries.
+    attempts: int
+
+
+def checked(options: Options) -> Options:
+    """Return the options. Raises TypeError or ValueError if one is wrong."""
+    for name in options:
+        if name not in Options.__annotations__:
+            known = ", ".join(Options.__annotations__)
+            raise TypeError(f"there is no option {name!r}; the options are {known}")
+    if policy := options.get("policy"):
+        check_policy(policy)
+    attempts = options.get("attempts", 1)
+    if type(attempts) is not int or attempts < 1:
+        raise ValueError(f"attempts must be a whole number from 1, not {attempts!r}")
+    return options
 
 
 def refuse(registry: object, wrong: type, advice: str) -> None:
@@ -35,31 +70,67 @@ def refuse(registry: object, wrong: type, advice: str) -> None:
 
 
 class Attempts:
-    """The tries of one request. Together they keep the caller's time limits."""
+    """The tries of one request. Together they keep the caller's time limits.
+
+    ``with`` picks the first instance, or raises NoInstance, and ends the last try.
+    ``failed`` and ``answered`` return True only after they have picked the next
+    instance, so the caller never gives up an answer for a retry that cannot be made.
+    """
+
+    # The present try.
+    call: Call
 
     def __init__(
         self,
-        method: str,
+        calls: Calls,
         view: View,
+        options: Options,
+        method: str,
+        headers: Mapping[str, Any],
         *,
         connect_s: float | None,
         answer_s: float | None,
         has_stream: bool = False,
     ) -> None:
-        """``has_stream``: the body can be read only once."""
-        self.tried: list[str] = []
+        """``headers`` ignore letter case. ``has_stream``: the body is readable once."""
+        self._calls = calls
         self._view = view
-        self._is_repeatable = method.upper() in SAFE_METHODS and not has_stream
+        self._retry = retry = view.retry
+        self._tried: list[str] = []
+        choice: dict[str, Any] = {**options, "headers": headers, "exclude": self._tried}
+        if key := headers.get(KEY_HEADER):
+            choice["key"] = key.decode("latin-1") if isinstance(key, bytes) else key
+        self._most: int = choice.pop(
+            "attempts", retry.attempts if retry else MAX_ATTEMPTS
+        )
+        self._choice = cast("Choice", choice)
+        self._retried = _retried(retry, method.upper())
+        if has_stream:
+            self._retried &= {NOT_CONNECTED}
         self._connect_s = connect_s
         self._answer_s = answer_s
         self._began_s = time.monotonic()
         self._connecting_s = 0.0
         self._waited_s = 0.0
+        self._end = ExitStack()
+
+    def __enter__(self) -> Self:
+        self._pick()
+        if self._retry:
+            self._view.retry_budget.deposit(self._retry.budget_pct)
+        return self
+
+    def __exit__(self, *error: Any) -> None:
+        self._end.__exit__(*error)
+
+    def detach(self) -> ExitStack:
+        """Let the present try outlast the block; closing the result ends it."""
+        return self._end.pop_all()
 
     @property
-    def took_s(self) -> float:
-        """The time since the first try began."""
-        return time.monotonic() - self._began_s
+    def connect_left_s(self) -> float | None:
+        """What is left of the time limit for connections."""
+        return _left(self._connect_s, self._connecting_s)
 
     @property
     def connect_s(self) -> float | None:
@@ -67,35 +138,98 @@ class Attempts:
 
         It leaves time for the other instances that may have to be tried.
         """
-        left_s = _left(self._connect_s, self._connecting_s)
-        tries = min(MAX_ATTEMPTS - len(self.tried), len(self._others()))
+        left_s, tries = self.connect_left_s, self._tries_left(NOT_CONNECTED)
         if tries <= 1:
             return left_s
         return CONNECT_S if left_s is None else min(CONNECT_S, left_s / tries)
 
     def answer_s(self, limit_s: float | None) -> float | None:
-        """Return what is left of a time limit for reading or writing."""
-        return _left(limit_s, self._waited_s)
+        """Return what is left of a time limit for reading or writing.
 
-    def failed(self, call: Call, error: BaseException) -> bool:
-        """Record a failed try; return True if another one may follow."""
-        call.outcome = outcome_of(error)
-        self.tried.append(call.instance.address)
-        if call.outcome == NOT_CONNECTED:
-            self._connecting_s += call.took_s
-            may_repeat = bool(self._others())
-        else:
+        If a time-out would be retried, it leaves time for the other instances.
+        """
+        left_s = _left(limit_s, self._waited_s)
+        shared_s = _left(self._answer_s, self._waited_s)
+        tries = self._tries_left(TIMEOUT)
+        if shared_s is None or tries <= 1 or not self._withdraw():
+            return left_s
+        self._view.retry_budget.deposit(100)  # The retry is not needed yet.
+        return (left_s or shared_s) / tries
+
+    def total_s(self, limit_s: float | None) -> float | None:
+        """Return what is left of a limit that began with the first try; never 0."""
+        took_s = time.monotonic() - self._began_s
+        return max(limit_s - took_s, 0.001) if limit_s else limit_s
+
+    def failed(self, outcome: str) -> bool:
+        """Record a try without an answer; return True if another one has begun."""
+        self.call.outcome = outcome
+        return outcome in self._retried and self._try_again()
+
+    def answered(self, status: int) -> bool:
+        """Record an answer; return True if another try has begun: close the answer."""
+        self.call.answered(status)
+        names = self.call.outcome, str(status), f"{status // 100}xx"
+        return not self._retried.isdisjoint(names) and self._try_again()
+
+    def _try_again(self) -> bool:
+        call = self.call
+        self._tried.append(call.instance.address)
+        is_reached = call.outcome != NOT_CONNECTED
+        if is_reached:
             self._waited_s += call.took_s
-            may_repeat = self._is_repeatable and call.outcome == RESET
-        has_time = (
-            _left(self._connect_s, self._connecting_s) != 0
-            and _left(self._answer_s, self._waited_s) != 0
-        )
-        return may_repeat and has_time and len(self.tried) < MAX_ATTEMPTS
+        else:
+            self._connecting_s += call.took_s
+        if (
+            len(self._tried) >= self._most
+            or 0 in (self.connect_left_s, _left(self._answer_s, self._waited_s))
+            # An instance that was reached may get the retry if there is no other.
+            or not self._count_left([] if is_reached else self._tried)
+            # A failed connection has loaded no instance.
+            or (is_reached and not self._withdraw())
+        ):
+            return False
+        try:
+            self._pick()
+        except NoInstance:  # Another thread has just changed the list.
+            return False
+        return True
 
-    def _others(self) -> list[Instance] | tuple[Instance, ...]:
-        instances = self._view.instances
-        return without(instances, self.tried) if self.tried else instances
+    def _pick(self) -> None:
+        """Begin the next try, and end the former one."""
+        former, end = self._end, ExitStack()
+        self.call = end.enter_context(self._calls.made(self._view, **self._choice))
+        self._end = end
+        former.close()
+
+    def _withdraw(self) -> bool:
+        retry = self._retry
+        return retry is None or self._view.retry_budget.withdraw(retry.budget_pct)
+
+    def _tries_left(self, outcome: str) -> int:
+        """Return how many instances may still be tried if each has this outcome."""
+        if outcome not in self._retried:
+            return 1
+        return min(self._most - len(self._tried), self._count_left(self._tried))
+
+    def _count_left(self, exclude: list[str]) -> int:
+        return self._view.count_left(
+            zone=self._choice.get("zone", ""),
+            headers=self._choice["headers"],
+            attributes=self._choice.get("attributes"),
+            exclude=exclude,
+        )
+
+
+def _retried(retry: Retry | None, method: str) -> set[str]:
+    """Return the outcomes and statuses after which a request is sent again."""
+    if retry is None:
+        return {NOT_CONNECTED, RESET} if method in SAFE_METHODS else {NOT_CONNECTED}
+    on = set(retry.on)
+    if retry.idempotent_only and method not in IDEMPOTENT_METHODS:
+        return on & {NOT_CONNECTED, REJECTED}  # The instance has not begun with it.
+    # In Envoy, each of these two covers every connection that fails or breaks.
+    return on | {NOT_CONNECTED, RESET} if on & {"5xx", RESET} else on
 
 
 def _left(limit_s: float | None, spent_s: float) -> float | None:

@@ -16,7 +16,14 @@ from registry.client.calling.names import quoted
 from tests.integration.links.certificates import Authority
 from tests.support.fakes.scripted_registry import ScriptedRegistry, scripted_registry
 from tests.support.processes.ports import LOOPBACK
-from tests.support.services.calling import CALLERS, Caller, Service, lists, service
+from tests.support.services.calling import (
+    CALLERS,
+    Caller,
+    Service,
+    lists,
+    reported,
+    service,
+)
 from tests.support.until import until
 
 DEAD = {"service_id": "dead", "host": LOOPBACK, "port": 1}
@@ -38,18 +45,6 @@ async def stage(
         CALLERS[name](registry.url, tls) as call,
     ):
         yield registry, call
-
-
-def reported(registry: ScriptedRegistry, at: Service) -> dict[str, int]:
-    """Return the sums of what was reported of an instance."""
-    sums: dict[str, int] = {}
-    for body in registry.bodies:
-        for report in body.get("reports", ()) if isinstance(body, dict) else ():
-            if report["instance"] == at.address:
-                for name in ("ok", "slow", "error", "timeout", "connect_error"):
-                    if name in report:
-                        sums[name] = sums.get(name, 0) + report[name]
-    return sums
 
 
 async def test_a_block_of_made_reports_its_status() -> None:

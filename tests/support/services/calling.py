@@ -9,15 +9,17 @@ import ssl
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
-from typing import IO, Protocol
+from typing import IO, Any, Protocol
 
 import aiohttp
 import httpx
 from aiohttp import web
+from requests.adapters import HTTPAdapter
 
 from registry.client import AsyncRegistry, Registry
 from registry.client.integrations.aiohttp import ServiceSession
 from registry.client.integrations.httpx import AsyncRegistryTransport, RegistryTransport
+from registry.client.integrations.requests import ServiceSession as RequestsSession
 from tests.support.fakes.scripted_registry import ScriptedRegistry
 from tests.support.processes.ports import LOOPBACK
 
@@ -93,6 +95,18 @@ async def service(
         await runner.cleanup()
 
 
+def reported(registry: ScriptedRegistry, at: Service) -> dict[str, int]:
+    """Return the sums of what was reported of an instance."""
+    sums: dict[str, int] = {}
+    for body in registry.bodies:
+        for report in body.get("reports", ()) if isinstance(body, dict) else ():
+            if report["instance"] == at.address:
+                for name in ("ok", "slow", "error", "timeout", "connect_error"):
+                    if name in report:
+                        sums[name] = sums.get(name, 0) + report[name]
+    return sums
+
+
 def lists(
     registry: ScriptedRegistry, services: Mapping[str, list[dict[str, object]]]
 ) -> None:
@@ -124,12 +138,22 @@ class Caller(Protocol):
         headers: Mapping[str, str] | None = None,
         body: Body | None = None,
         connect_s: float = 10.0,
+        read_s: float = 60.0,
     ) -> Reply: ...
 
 
 @asynccontextmanager
-async def with_aiohttp(url: str, tls: ssl.SSLContext | None) -> AsyncIterator[Caller]:
-    async with AsyncRegistry(url) as registry, ServiceSession(registry) as services:
+async def with_aiohttp(
+    url: str,
+    tls: ssl.SSLContext | None,
+    defaults: Mapping[str, str] | None = None,
+    **options: Any,
+) -> AsyncIterator[Caller]:
+    async with (
+        AsyncRegistry(url) as registry,
+        ServiceSession(registry, **options) as services,
+    ):
+        services._session.headers.update(defaults or {})
 
         async def call(
             method: str,
@@ -138,8 +162,9 @@ async def with_aiohttp(url: str, tls: ssl.SSLContext | None) -> AsyncIterator[Ca
             headers: Mapping[str, str] | None = None,
             body: Body | None = None,
             connect_s: float = 10.0,
+            read_s: float = 60.0,
         ) -> Reply:
-            timeout = aiohttp.ClientTimeout(sock_connect=connect_s, total=60)
+            timeout = aiohttp.ClientTimeout(sock_connect=connect_s, total=read_s)
             async with services.request(
                 method,
                 url,
@@ -154,13 +179,18 @@ async def with_aiohttp(url: str, tls: ssl.SSLContext | None) -> AsyncIterator[Ca
 
 
 @asynccontextmanager
-async def with_httpx(url: str, tls: ssl.SSLContext | None) -> AsyncIterator[Caller]:
+async def with_httpx(
+    url: str,
+    tls: ssl.SSLContext | None,
+    defaults: Mapping[str, str] | None = None,
+    **options: Any,
+) -> AsyncIterator[Caller]:
     tls = tls or NO_AUTHORITIES
     inner = httpx.AsyncHTTPTransport(verify=tls)
     async with AsyncRegistry(url) as registry:
-        mounts = {"registry://": AsyncRegistryTransport(registry, inner)}
+        mounts = {"registry://": AsyncRegistryTransport(registry, inner, **options)}
         async with httpx.AsyncClient(
-            mounts=mounts, follow_redirects=True, verify=tls
+            mounts=mounts, follow_redirects=True, verify=tls, headers=defaults
         ) as client:
 
             async def call(
@@ -170,8 +200,9 @@ async def with_httpx(url: str, tls: ssl.SSLContext | None) -> AsyncIterator[Call
                 headers: Mapping[str, str] | None = None,
                 body: Body | None = None,
                 connect_s: float = 10.0,
+                read_s: float = 60.0,
             ) -> Reply:
-                timeout = httpx.Timeout(60, connect=connect_s)
+                timeout = httpx.Timeout(read_s, connect=connect_s)
                 content = None if body is None else _read_later(body)
                 response = await client.request(
                     method, url, headers=headers, content=content, timeout=timeout
@@ -183,13 +214,18 @@ async def with_httpx(url: str, tls: ssl.SSLContext | None) -> AsyncIterator[Call
 
 @asynccontextmanager
 async def with_blocking_httpx(
-    url: str, tls: ssl.SSLContext | None
+    url: str,
+    tls: ssl.SSLContext | None,
+    defaults: Mapping[str, str] | None = None,
+    **options: Any,
 ) -> AsyncIterator[Caller]:
     tls = tls or NO_AUTHORITIES
     inner = httpx.HTTPTransport(verify=tls)
     registry = Registry(url)
-    mounts = {"registry://": RegistryTransport(registry, inner)}
-    client = httpx.Client(mounts=mounts, follow_redirects=True, verify=tls)
+    mounts = {"registry://": RegistryTransport(registry, inner, **options)}
+    client = httpx.Client(
+        mounts=mounts, follow_redirects=True, verify=tls, headers=defaults
+    )
 
     async def call(
         method: str,
@@ -198,8 +234,9 @@ async def with_blocking_httpx(
         headers: Mapping[str, str] | None = None,
         body: Body | None = None,
         connect_s: float = 10.0,
+        read_s: float = 60.0,
     ) -> Reply:
-        timeout = httpx.Timeout(60, connect=connect_s)
+        timeout = httpx.Timeout(read_s, connect=connect_s)
         response = await asyncio.to_thread(
             client.request, method, url, headers=headers, content=body, timeout=timeout
         )
@@ -209,6 +246,41 @@ async def with_blocking_httpx(
         yield call
     finally:
         await asyncio.to_thread(client.close)
+        await asyncio.to_thread(registry.close)
+
+
+@asynccontextmanager
+async def with_requests(
+    url: str,
+    tls: ssl.SSLContext | None,
+    defaults: Mapping[str, str] | None = None,
+    **options: Any,
+) -> AsyncIterator[Caller]:
+    inner = HTTPAdapter()
+    inner.init_poolmanager(10, 10, ssl_context=tls)
+    registry = Registry(url)
+    session = RequestsSession(registry, inner, **options)
+    session.headers.update(defaults or {})
+
+    async def call(
+        method: str,
+        url: str,
+        *,
+        headers: Mapping[str, str] | None = None,
+        body: Body | None = None,
+        connect_s: float = 10.0,
+        read_s: float = 60.0,
+    ) -> Reply:
+        timeout = connect_s, read_s
+        response = await asyncio.to_thread(
+            session.request, method, url, headers=headers, data=body, timeout=timeout
+        )
+        return Reply(response.status_code, response.text)
+
+    try:
+        yield call
+    finally:
+        session.close()
         await asyncio.to_thread(registry.close)
 
 
@@ -226,4 +298,5 @@ CALLERS = {
     "aiohttp": with_aiohttp,
     "httpx": with_httpx,
     "blocking-httpx": with_blocking_httpx,
+    "requests": with_requests,
 }

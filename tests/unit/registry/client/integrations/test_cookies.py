@@ -1,15 +1,11 @@
-"""Cookies of services in the jar of an httpx client."""
+"""Cookies of services in the jar of httpx or requests."""
 
-import httpx
-
-from registry.client.integrations.httpx_cookies import MAX_COOKIES, ServiceCookies
+from registry.client.integrations.cookies import MAX_COOKIES, ServiceCookies
 
 
 def answered(cookies: ServiceCookies, service: str, *set_cookies: str) -> list[str]:
-    """Return the Set-Cookie headers that httpx sees."""
-    response = httpx.Response(200, headers=[("Set-Cookie", one) for one in set_cookies])
-    cookies.received(service, response)
-    return response.headers.get_list("Set-Cookie")
+    """Return the Set-Cookie headers that the jar sees."""
+    return [cookies.received(service, one) for one in set_cookies]
 
 
 def test_httpx_can_keep_every_cookie_of_a_service() -> None:

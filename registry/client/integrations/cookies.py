@@ -1,6 +1,6 @@
-"""Cookies of services in the cookies of an httpx client.
+"""Cookies of services in the jar of httpx or requests.
 
-httpx keeps them by the host in the URL, which is the name of the service. Three rules
+These keep them by the host in the URL, which is the name of the service. Three rules
 for hosts are wrong for services:
 
 - Cookies of ``shop`` would also go to the service ``eu.shop``.
@@ -9,8 +9,6 @@ for hosts are wrong for services:
 """
 
 import threading
-
-import httpx
 
 # The latest ones are remembered, of all services together.
 MAX_COOKIES = 1_000
@@ -24,17 +22,6 @@ class ServiceCookies:
         # For each ``name=value`` the services that set it, and whether it is Secure.
         self._owners: dict[str, dict[str, bool]] = {}
 
-    def received(self, service: str, response: httpx.Response) -> None:
-        """Remember the cookies of an answer, and let httpx keep them."""
-        if "Set-Cookie" not in response.headers:
-            return
-        headers = []
-        for name, value in response.headers.multi_items():
-            if name.lower() == "set-cookie":
-                value = self._kept(service, value)
-            headers.append((name, value))
-        response.headers = httpx.Headers(headers, response.headers.encoding)
-
     def sent(self, service: str, header: str, *, is_https: bool) -> str:
         """Return the Cookie header without the cookies that are not for the service."""
         with self._lock:
@@ -47,7 +34,8 @@ class ServiceCookies:
             return True
         return service in owners and (is_https or not owners[service])
 
-    def _kept(self, service: str, set_cookie: str) -> str:
+    def received(self, service: str, set_cookie: str) -> str:
+        """Remember a Set-Cookie header; return it in a form that the jar accepts."""
         cookie, *attributes = set_cookie.split(";")
         names = [one.partition("=")[0].strip().lower() for one in attributes]
         with self._lock:

@@ -1,0 +1,286 @@
+"""Requests to services by name, with requests.
+
+    with Registry() as registry, ServiceSession(registry) as services:
+        response = services.get("registry://billing/invoices", timeout=10)
+
+For a session of your own: ``session.mount("registry://", RegistryAdapter(registry))``.
+
+requests prepares only http URLs. For other schemes it drops ``params`` before an
+adapter can see them. So importing this module extends ``PreparedRequest.prepare_url``
+to URLs of services. It treats all other URLs as before.
+"""
+
+import os
+import sys
+import weakref
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack
+from traceback import walk_tb
+from typing import Any, Unpack
+from urllib.parse import urljoin, urlsplit
+
+import requests
+from requests import PreparedRequest, Response
+from requests.adapters import BaseAdapter, HTTPAdapter
+from requests.utils import requote_uri
+from urllib3 import Timeout
+from urllib3.exceptions import ProtocolError, ReadTimeoutError, SSLError
+
+from registry.client.aio import AsyncRegistry
+from registry.client.blocking import Registry
+from registry.client.calling.calls import Call
+from registry.client.calling.names import url_name
+from registry.client.calling.outcomes import CANCELLED, NOT_CONNECTED, RESET, outcome_of
+from registry.client.integrations.cookies import ServiceCookies
+from registry.client.integrations.target import (
+    SCHEME,
+    SERVICE_URL,
+    TIMEOUT,
+    Attempts,
+    Options,
+    checked,
+    host_header,
+    refuse,
+)
+
+# A body of this size fits into a socket's buffer, so sending it does not wait.
+SMALL_BODY_BYTES = 16_384
+
+_PORTS = {"http": 80, "https": 443}
+
+
+class ServiceSession(requests.Session):
+    """A session that also takes URLs of services. A forked child may go on using it."""
+
+    def __init__(
+        self,
+        registry: Registry,
+        adapter: BaseAdapter | None = None,
+        **options: Unpack[Options],
+    ) -> None:
+        """The arguments are those of RegistryAdapter."""
+        super().__init__()
+        self._pid = os.getpid()
+        self.mount(f"{SCHEME}://", RegistryAdapter(registry, adapter, **options))
+
+    def get_adapter(self, url: str) -> BaseAdapter:
+        """Return the adapter for a URL, without the connections of a parent process."""
+        if self._pid != os.getpid():
+            self.close()
+            self._pid = os.getpid()
+        return super().get_adapter(url)
+
+
+class RegistryAdapter(BaseAdapter):
+    """Sends each request to an instance of the service, and reports the outcome."""
+
+    def __init__(
+        self,
+        registry: Registry,
+        adapter: BaseAdapter | None = None,
+        **options: Unpack[Options],
+    ) -> None:
+        """``adapter`` sends the requests; default: that of requests."""
+        refuse(registry, AsyncRegistry, "use a Registry")
+        super().__init__()
+        self._registry = registry
+        self._options = checked(options)
+        # By default it keeps connections to 10 hosts: with 11 in turn, none is reused.
+        self._adapter = adapter or HTTPAdapter(pool_connections=100)
+        self._cookies = ServiceCookies()
+        self._pid = os.getpid()
+
+    def send(
+        self,
+        request: PreparedRequest,
+        stream: bool = False,
+        timeout: Any = None,
+        verify: bool | str = True,
+        cert: Any = None,
+        proxies: Mapping[str, str] | None = None,
+    ) -> Response:
+        """Send the request to an instance of the service. Raises NoInstance.
+
+        It ignores ``proxies``, as the session has added those of the environment.
+        """
+        if self._pid != os.getpid():
+            self.close()  # Only this process's copies of the sockets.
+            self._pid = os.getpid()
+        url = SERVICE_URL.fullmatch(request.url or "")
+        if url is None:
+            raise requests.exceptions.InvalidSchema(
+                f'mount a RegistryAdapter only at "{SCHEME}://"'
+            )
+        calls, view = self._registry.found(url_name(url[2], keeps_case=True))
+        connect_s, read_s, total_s = _seconds(timeout)
+        body = b"" if request.body is None else request.body
+        has_stream = not isinstance(body, str | bytes)
+        # urllib3 also sends the body within the time limit of the connection.
+        is_upload = has_stream or len(body) > SMALL_BODY_BYTES  # type: ignore[arg-type]
+        with Attempts(
+            calls,
+            view,
+            self._options,
+            request.method or "",
+            request.headers,
+            connect_s=connect_s,
+            answer_s=read_s,
+            has_stream=has_stream,
+        ) as attempts:
+            while True:
+                there = self._addressed(request, view.name, attempts.call)
+                limits: Any = Timeout(
+                    connect=attempts.connect_left_s
+                    if is_upload
+                    else attempts.connect_s,
+                    read=attempts.answer_s(read_s),
+                    total=attempts.total_s(total_s),
+                )
+                try:
+                    response = self._adapter.send(
+                        there,
+                        stream=stream,
+                        timeout=limits,
+                        verify=verify,
+                        cert=cert,
+                        proxies={},
+                    )
+                except OSError as error:
+                    if attempts.failed(_outcome_of(error)):
+                        continue
+                    raise
+                if attempts.answered(response.status_code):
+                    response.close()
+                    continue
+                self._keep_cookies(response, view.name)
+                _redirect(response, there.url or "", url[2])
+                response.url, response.request = url[0], request
+                # Digest authentication sends the request again through ``connection``.
+                vars(response).update(connection=self, instance=attempts.call.instance)
+                if getattr(response.raw, "connection", None) is not None:
+                    _end_with_body(response.raw, attempts.call, attempts.detach())
+                return response
+
+    def close(self) -> None:
+        """Close the connections."""
+        self._adapter.close()
+
+    def _addressed(
+        self, request: PreparedRequest, service: str, call: Call
+    ) -> PreparedRequest:
+        """Return the request for an instance."""
+        there, instance = request.copy(), call.instance
+        there.url = f"{instance.scheme}://{instance.netloc}{request.path_url}"
+        there.headers.setdefault("Host", host_header(instance.netloc))
+        # After a redirect, requests adds the password in ALL_PROXY.
+        there.headers.pop("Proxy-Authorization", None)
+        if given := there.headers.pop("Cookie", ""):
+            text = given if isinstance(given, str) else given.decode("latin-1")
+            is_https = instance.scheme == "https"
+            if chosen := self._cookies.sent(service, text, is_https=is_https):
+                there.headers["Cookie"] = chosen
+        return there
+
+    def _keep_cookies(self, response: Response, service: str) -> None:
+        # The session reads cookies from the answer of http.client.
+        original = getattr(response.raw, "_original_response", None)
+        if original is not None and (cookies := original.msg.get_all("Set-Cookie")):
+            del original.msg["Set-Cookie"]
+            for cookie in cookies:
+                original.msg["Set-Cookie"] = self._cookies.received(service, cookie)
+
+
+def _seconds(timeout: Any) -> list[float | None]:
+    """Return the time limits for the connection, for each read, and in total."""
+    if not isinstance(timeout, Timeout):
+        connect, read = timeout if isinstance(timeout, tuple) else (timeout, timeout)
+        timeout = Timeout(connect=connect, read=read)
+    timeout = timeout.clone()
+    timeout.start_connect()
+    limits = timeout.connect_timeout, timeout.read_timeout, timeout.total
+    return [one if isinstance(one, int | float) else None for one in limits]
+
+
+def _outcome_of(error: OSError) -> str:
+    """Return the outcome of a try that got no answer.
+
+    requests raises the same errors in a TLS handshake as after it has sent the request.
+    Only the traceback tells whether the instance may have handled the request.
+    """
+    if not isinstance(error, requests.RequestException):
+        return CANCELLED  # For example, the file in ``verify`` is missing.
+    causes = list(_causes(error))
+    if any(
+        frame.f_code.co_name in ("connect", "_new_conn")
+        and frame.f_globals.get("__name__") == "urllib3.connection"
+        for cause in causes
+        for frame, _ in walk_tb(cause.__traceback__)
+    ):
+        return NOT_CONNECTED
+    if any(isinstance(cause, TimeoutError) for cause in causes):
+        return TIMEOUT
+    is_tls = isinstance(error, requests.exceptions.SSLError)
+    return RESET if is_tls else outcome_of(error)
+
+
+def _causes(error: object, depth: int = 5) -> Iterator[BaseException]:
+    """Yield an error and those that it wraps. ``__context__`` may be another call's."""
+    if depth and isinstance(error, BaseException):
+        yield error
+        for inner in (error.__cause__, *error.args):
+            yield from _causes(inner, depth - 1)
+
+
+def _redirect(response: Response, there: str, service: str) -> None:
+    """Make ``Location`` absolute; the instance's own address becomes the service."""
+    if not response.is_redirect:
+        return
+    try:
+        to = urljoin(there, response.headers["Location"])
+        if _origin(to) == _origin(there):
+            to = urlsplit(to)._replace(scheme=SCHEME, netloc=service).geturl()
+    except ValueError:
+        return  # requests reports it.
+    response.headers["Location"] = to
+
+
+def _origin(url: str) -> tuple[object, ...]:
+    parts = urlsplit(url)
+    return parts.scheme, parts.hostname, parts.port or _PORTS.get(parts.scheme)
+
+
+def _end_with_body(raw: Any, call: Call, end: ExitStack) -> None:
+    """End the call when the body has been read, has broken off, or is closed.
+
+    In each case urllib3 releases the connection; after a break, while it raises.
+    """
+    # Weak, so that an answer that the caller drops is freed at once, and ends its call.
+    release = weakref.WeakMethod(raw.release_conn)
+
+    def release_conn() -> None:
+        error = sys.exception()
+        if isinstance(error, ReadTimeoutError):
+            call.outcome = TIMEOUT
+        elif isinstance(error, ProtocolError | SSLError):
+            call.outcome = RESET
+        with end:
+            if method := release():
+                method()
+
+    raw.release_conn = release_conn
+
+
+def _prepare_url(self: PreparedRequest, url: Any, params: Any) -> None:
+    text = url.decode() if isinstance(url, bytes) else str(url)
+    found = SERVICE_URL.fullmatch(text.lstrip())
+    if found is None:
+        _prepare_http_url(self, url, params)
+        return
+    _prepare_http_url(self, f"http://service{found[3]}", params)
+    rest = (self.url or "").removeprefix("http://service")
+    # Spell the name as requests does in a redirect, or it would count as another host.
+    self.url = f"{SCHEME}://{found[1] or ''}{requote_uri(found[2])}{rest}"
+
+
+_prepare_http_url = PreparedRequest.prepare_url
+PreparedRequest.prepare_url = _prepare_url  # type: ignore[method-assign]
