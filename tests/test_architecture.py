@@ -133,7 +133,7 @@ def test_every_rule_has_a_planted_violation() -> None:
 ALLOWED = [
     ("registry/catalog/x.py", "import msgspec\nfrom sys import intern"),
     ("registry/catalog/x.py", "import sys\nsys.intern('x')"),
-    ("registry/catalog/x.py", "from registry.ports import Clock"),
+    ("registry/catalog/x.py", "from registry.model import Status"),
     ("registry/services/x.py", "import asyncio\nfrom registry.ports import Consensus"),
     ("registry/health/probes/http.py", "import aiohttp"),
     (

@@ -69,6 +69,8 @@ def _fitted(value: object, kind: Any) -> Any:
     if isinstance(kind, type) and issubclass(kind, msgspec.Struct):
         return _struct(value, kind)
     container, inner = get_origin(kind), get_args(kind)
+    if inner[1:] == (type(None),) and value is not None:
+        return _fitted(value, inner[0])
     if container in (list, tuple) and isinstance(value, list):
         found = list(_each(value, inner[0]))
         if value and not found:

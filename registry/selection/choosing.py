@@ -15,7 +15,7 @@ from registry.balancing.policy import Pool
 from registry.catalog.commands import Key
 from registry.model import Instance
 from registry.selection.pools import Filter, PickPool, ServicePools
-from registry.selection.routes import Part, Parts, point_of
+from registry.selection.routes import Part, Parts
 
 # How often a policy chooses again, before the least loaded instance is taken.
 TRIES = 8
@@ -139,14 +139,9 @@ class Chooser:
     ) -> tuple[PickPool, ...]:
         assert pool.near is not None
         assert pool.far is not None
-        if self.stays_near(service.name, key, pool.share):
+        if service.routes.stays_near(key, pool.share):
             return pool.near, pool.far
         return pool.far, pool.near
-
-    def stays_near(self, service: str, key: str, share: float) -> bool:
-        """Decide whether a call belongs to the share that the caller's zone keeps."""
-        point = point_of(service, key, b"zone") if key else 100 * self._random()
-        return point < 100 * share
 
     def _place(
         self,

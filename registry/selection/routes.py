@@ -8,12 +8,14 @@ from bisect import bisect_right
 from collections.abc import Callable, Mapping, Sequence
 from hashlib import blake2b
 from itertools import accumulate
+from struct import Struct
 from typing import NamedTuple
 
 from registry.catalog.policy import Route, Subset, attribute_name
 
 # Splits are exact to a thousandth of a percent.
 _POINTS = 100_000
+_unpack = Struct(">Q").unpack
 
 
 class Part(NamedTuple):
@@ -39,7 +41,8 @@ class RouteTable:
     def __init__(
         self, service: str, routes: Sequence[Route], random: Callable[[], float]
     ) -> None:
-        self._service = service
+        self._point_of = points_of(service, b"split")
+        self._zone_point_of = points_of(service, b"zone")
         self._random = random
         self._rows = [_row(number, route) for number, route in enumerate(routes)]
         # The attributes that any route looks at.
@@ -59,9 +62,13 @@ class RouteTable:
             else:
                 if not borders:
                     return orders[0]
-                point = point_of(self._service, key) if key else 100.0 * self._random()
+                point = self._point_of(key) if key else 100.0 * self._random()
                 return orders[bisect_right(borders, point)]
         return _WHOLE
+
+    def stays_near(self, key: str, share: float) -> bool:
+        """Decide whether a call belongs to the share that the caller's zone keeps."""
+        return (self._zone_point_of(key) if key else 100 * self._random()) < 100 * share
 
 
 def _row(number: int, route: Route) -> _Row:
@@ -84,11 +91,17 @@ def subset_of(routes: Sequence[Route], part: Part) -> Subset | None:
     return route.subset if part.share < 0 else route.split[part.share].subset
 
 
-def point_of(service: str, key: str, purpose: bytes = b"split") -> float:
-    """Return a key's point in [0, 100), which must never change between versions.
+def points_of(service: str, purpose: bytes) -> Callable[[str], float]:
+    """Return a function from keys to points in [0, 100). It must never change.
 
     Points for different ``purpose``s (up to 16 bytes) are independent of each other.
     """
-    text = f"{service}\0{key}".encode("utf-8", "surrogatepass")
-    digest = blake2b(text, digest_size=8, person=purpose).digest()
-    return int.from_bytes(digest) % _POINTS * 100 / _POINTS
+    begun = blake2b(f"{service}\0".encode(), digest_size=8, person=purpose)
+
+    def point_of(key: str) -> float:
+        hashed = begun.copy()
+        hashed.update(key.encode("utf-8", "surrogatepass"))
+        number: int = _unpack(hashed.digest())[0]
+        return number % _POINTS * 100 / _POINTS
+
+    return point_of

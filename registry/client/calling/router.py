@@ -120,6 +120,7 @@ class Router:
         if policy is not BY_POLICY:
             if policy in NEED_KEYS:
                 check_key(policy, key)
+            key = str(key or "")
         elif key:
             policy, key = self._with_key, str(key)
         else:
@@ -144,7 +145,7 @@ class Router:
         side = lane.near
         if side is None:
             return None
-        if lane.far and not self._chooser.stays_near(self._name, key, lane.share):
+        if lane.far and not self._pools.routes.stays_near(key, lane.share):
             side = lane.far
         balancer, candidates, instances = side
         return instances[balancer.pick(candidates, key=key, load=self._load)]

@@ -158,3 +158,28 @@ def test_null_in_an_event_means_the_default() -> None:
 
     [one] = mirror.instances("web")
     assert (one.port, one.zone, one.metadata) == (1, "", {})
+
+
+def policy(**fields: object) -> Told:
+    return "policy", {"service_name": "web", "policy": fields}
+
+
+def test_a_policy_holds_until_a_stream_begins_without_it() -> None:
+    mirror = following()
+    mirror.connecting()
+    tell(mirror, reset(), policy(failover=["dr"]), at="c-1")
+    mirror.take(Event("", b"", "c-2"), 0.0)
+    assert mirror.routing("web").policy.failover == ("dr",)
+
+    mirror.connecting()  # To an older replica, which would not send its changes.
+
+    assert mirror.take(Event("", b"", "c-2"), 0.0) == {"web"}
+    assert mirror.routing("web") is None
+
+
+def test_what_a_later_version_adds_to_a_policy_does_not_cost_the_rest() -> None:
+    mirror = following()
+    later = policy(failover=["dr"], balancing={"zone": "nearest"}, hedging=True)
+    tell(mirror, reset(), later, at="c-1")
+
+    assert mirror.routing("web").policy.failover == ("dr",)

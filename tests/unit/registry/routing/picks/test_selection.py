@@ -16,7 +16,7 @@ from registry.model import (
     ServiceName,
     Status,
 )
-from registry.selection.routes import WHOLE, Part, RouteTable, point_of, subset_of
+from registry.selection.routes import WHOLE, Part, RouteTable, points_of, subset_of
 from registry.selection.steps import is_in, local_share, reason_of, sift, warmth
 
 _SPLIT = (Share(Subset(version="v1"), 95.0), Share(Subset(version="v2"), 5.0))
@@ -104,6 +104,10 @@ def test_a_subset_needs_all_its_conditions(subset: Subset, is_within: bool) -> N
 def parts(routes, attributes, point):
     known = {attribute_name(name): value for name, value in attributes.items()}
     return RouteTable("web", routes, lambda: point() / 100).parts(known, "")
+
+
+def point_of(service, key, purpose=b"split"):
+    return points_of(service, purpose)(key)
 
 
 def drawn_share(split, point):
