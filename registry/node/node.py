@@ -394,6 +394,7 @@ class RegistryNode:
             hosts=hosts,
             drains=Drains(shared),
             picker=self.routing.picker,
+            slow_start=self.routing.slow_start,
             reports=self.routing.reports,
             policies=self.routing.policies,
             breakers=self.routing.breakers,

@@ -42,11 +42,12 @@ class Routing:
         """
         self.leases = leases = PickLeases(context.view().node_id, incarnation)
         self._gatherer = OutcomeGatherer(context, leases, is_enabled=has_breakers)
+        self.slow_start = SlowStart(context)
         self.picker = Picker(
             context,
             leases=leases,
             permits=TrialPermits(context, steady_s),
-            slow_start=SlowStart(context),
+            slow_start=self.slow_start,
             strategy=strategy,
             is_skipped=self._gatherer.is_skipped,
         )

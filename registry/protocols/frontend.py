@@ -11,6 +11,7 @@ from registry.protocols.host_addresses import HostAddresses
 from registry.routing.breakers.control import BreakerControl
 from registry.routing.outcomes.reports import Reports
 from registry.routing.picks.picker import Picker
+from registry.routing.picks.slow_start import SlowStart
 from registry.routing.policies.policies import Policies
 from registry.services.callers.traffic import TrafficMeter
 from registry.services.drains import Drains
@@ -27,6 +28,7 @@ class Context(ServerContext):
     hosts: HostAddresses
     drains: Drains
     picker: Picker
+    slow_start: SlowStart
     reports: Reports
     policies: Policies
     breakers: BreakerControl

@@ -16,6 +16,7 @@ import orjson
 
 from registry.catalog.commands import Key
 from registry.catalog.machine import CatalogMachine
+from registry.catalog.policy import Policy, for_callers
 from registry.catalog.records import key_of
 from registry.errors import IndexNotReached
 from registry.model import Drain, Instance, MetadataValue, Status
@@ -125,6 +126,7 @@ class Discovery:
         self._catalog = machine.catalog
         # The index of a service's last change. Not a method: each read calls it.
         self.service_index = machine.catalog.service_index
+        self.policy_in_force = machine.catalog.policy_in_force
 
     async def reach(self, wanted: Consistency, *, deadline_s: float) -> Provenance:
         """Wait until this replica may answer with the wanted consistency.
@@ -234,6 +236,26 @@ class Discovery:
     def instance(self, key: Key) -> Instance | None:
         """Return an instance in any status."""
         return self._catalog.shown(key)
+
+    def crowd(self, key: Key) -> Sequence[Instance]:
+        """Return all instances at an address if it has several, or else none."""
+        catalog = self._catalog
+        return catalog.instances_at(key) if catalog.count_at(key) > 1 else ()
+
+    def crowds(self, name: str) -> Mapping[Key, Sequence[Instance]]:
+        """Like ``crowd``, for a whole service. The result does not change later."""
+        view = self._catalog.service(name)
+        return {} if view is None else view.crowds
+
+    def policy(self, name: str) -> Policy | None:
+        """Return the policy that the callers of a service follow, if it has one."""
+        record = self._catalog.policy(name)
+        return None if record is None else for_callers(record.policy)
+
+    def policy_position(self, name: str) -> int:
+        """Return the position at which that policy was set; 0 if there is none."""
+        record = self._catalog.policy(name)
+        return record.position if record and for_callers(record.policy) else 0
 
     def is_panic(self, name: str) -> bool:
         """Return whether all healthy instances are cut off, and listed anyway."""

@@ -28,8 +28,13 @@ MAX_WOKEN = 1_000
 # before the end, but should not be back at once.
 LATE_WAIT_S = 1.0
 
-# The log index of the change, and the instance.
+# The log index of the change, and the instance or the policy.
 Change = tuple[int, Key]
+
+
+def is_policy(key: Key) -> bool:
+    """True if a change is that of a service's policy: its key has no host."""
+    return not key[1]
 
 
 class Watch(Listener):
@@ -51,7 +56,7 @@ class Watch(Listener):
         self._clock = clock
         self._max_remembered = max_remembered
         self._changes: deque[Change] = deque()
-        self._newest: dict[ServiceName, int] = {}
+        self._newest: dict[str, int] = {}
         # Changes up to this index are forgotten.
         self.floor = 0
         # The index of the last change of any service.
@@ -62,6 +67,9 @@ class Watch(Listener):
         self._due: deque[asyncio.Future[None]] = deque()
         self._is_closed = False
         machine.listen(self)
+
+    def policy_changed(self, name: ServiceName) -> None:
+        self.changed([(name, "", 0)])
 
     def changed(self, keys: list[Key]) -> None:
         """Remember the changes, and wake the watchers. This runs for every write."""
@@ -93,7 +101,7 @@ class Watch(Listener):
         """
         if index < self.floor:
             return None
-        if names is not None and not any(self.has_changed(n, index) for n in names):
+        if names is not None and all(self._newest.get(n, 0) <= index for n in names):
             return []  # The usual case of a watcher that connects again.
         found: list[Change] = []
         for change in reversed(self._changes):
@@ -112,7 +120,7 @@ class Watch(Listener):
         if self._catalog.service_index(name) <= index:
             # For example, a drain of an address without an instance has ended.
             return False
-        return index < self.floor or self._newest.get(ServiceName(name), 0) > index
+        return index < self.floor or self._newest.get(name, 0) > index
 
     async def confirm(self, index: int, *, deadline_s: float) -> None:
         """Wait until this replica has reached an ``index`` that a client knows.

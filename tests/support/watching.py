@@ -73,7 +73,9 @@ class Replica:
         self.watch = Watch(
             self.log.machine, self.consensus, LoopClock(), max_remembered
         )
-        context = SimpleNamespace(clock=LoopClock(), pacer=stepping_pacer())
+        context = SimpleNamespace(
+            clock=LoopClock(), pacer=stepping_pacer(), catalog=self.log.machine.catalog
+        )
         self.feed = Feed(context, self.watch, self.discovery)
         self._tasks: list[asyncio.Task[None]] = []
 
@@ -86,7 +88,12 @@ class Replica:
     ) -> Client:
         """Let a client watch services, or all; ``since``: it was told up to there."""
         client = client or Client()
-        stream = Stream(client, frozenset(names) or None, since or 0)
+        stream = Stream(
+            client,
+            frozenset(names) or None,
+            since or 0,
+            wants_policies=client.picture.wants_policies,
+        )
         reset = "start" if since is None else ""
 
         async def run() -> None:

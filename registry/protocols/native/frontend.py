@@ -29,6 +29,7 @@ from registry.protocols.native.hints.nearly_right import (
     corrected,
     leave_out_wrong_values,
 )
+from registry.protocols.native.messages import options
 from registry.protocols.native.openapi.serving import DocsApi
 from registry.protocols.native.rules import (
     FAST,
@@ -83,6 +84,7 @@ class NativeFrontend(Frontend):
             before_guard=leave_out_wrong_values,
             before_handler=advise,
             needs_hints=needs_hints,
+            varying=(options.POLICIES.name,),
         )
 
     def _route(self, operation: str, handler: Handler) -> Route:

@@ -76,6 +76,7 @@ RULES: dict[str, Rule] = {
     "GET /services/{service_name}/history": READ,
     "GET /services/{service_name}/registrations": READ,
     "GET /services/{service_name}/policy": READ,
+    "GET /services/{service_name}/routing": READ,
     "PUT /services/{service_name}/policy": SET_POLICY,
     "DELETE /services/{service_name}/policy": SET_POLICY,
     "GET /route/{service_name}": READ,

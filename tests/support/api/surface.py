@@ -50,6 +50,7 @@ def context_of(
         "hosts": HostAddresses(cases.machine.catalog, cases.pacer),
         "drains": cases.drains,
         "picker": cases.routing.picker,
+        "slow_start": cases.routing.slow_start,
         "reports": cases.routing.reports,
         "policies": cases.routing.policies,
         "breakers": cases.routing.breakers,

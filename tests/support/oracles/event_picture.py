@@ -23,7 +23,10 @@ class Event:
 class EventPicture:
     """What a client knows: blocks are taken whole, when their id comes."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, wants_policies: bool = False) -> None:
+        self.wants_policies = wants_policies
+        self.policies: dict[str, object] = {}
+        self._is_first_block = True
         self.instances: dict[Address, dict[str, object]] = {}
         # To resume from.
         self.last_id = ""
@@ -59,6 +62,7 @@ class EventPicture:
     def reconnect(self) -> None:
         """Forget what broke off: it will be told again."""
         self._text, self._block, self.end = b"", [], ""
+        self._is_first_block = True
 
     def _take_event(self, text: str) -> None:
         if self.end:
@@ -80,7 +84,9 @@ class EventPicture:
             self.end = str(event.data["reason"])
         elif event.kind == "age":
             self.age_ms = int(str(event.data["age_ms"]))
-        elif event.kind in ("reset", "instance", "gone"):
+        elif event.kind in ("reset", "instance", "gone") or (
+            event.kind == "policy" and self.wants_policies
+        ):
             self._block.append(event)
         else:
             raise BrokenStream(f"what is {event}?")
@@ -94,6 +100,9 @@ class EventPicture:
             raise BrokenStream(f"back from {before} to {last_id}")
         if block:
             self.ids.append(last_id)
+        if begins_anew or self._is_first_block:
+            self.policies.clear()
+        self._is_first_block = False
         for event in block:
             self._apply(event)
 
@@ -102,6 +111,11 @@ class EventPicture:
         if event.kind == "reset":
             self.resets.append(str(data["reason"]))
             self.instances.clear()
+            return
+        if event.kind == "policy":
+            self.policies[str(data["service_name"])] = data["policy"]
+            if data["policy"] is None:
+                del self.policies[str(data["service_name"])]
             return
         key = (str(data["service_name"]), str(data["host"]), int(str(data["port"])))
         if event.kind == "gone":

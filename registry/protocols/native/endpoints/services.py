@@ -5,6 +5,7 @@ import zlib
 from functools import partial
 from typing import Any
 
+from registry.catalog.records import POSITION_BITS
 from registry.errors import Overloaded
 from registry.fields import SERVICE_ID
 from registry.http.access.grants import EVERY, Right
@@ -48,6 +49,8 @@ from registry.protocols.writes import Rights
 from registry.services.callers.lookups import FOUND, READ, WATCH
 from registry.services.discovery import EVERY as EVERY_INSTANCE
 from registry.services.discovery import HEALTHY, PLAIN, InstanceFilter
+
+POLICY_HEADER = "X-Registry-Policy"
 
 
 class ServicesApi(Endpoints):
@@ -137,20 +140,30 @@ class ServicesApi(Endpoints):
         way = WATCH if blocking and blocking.index else READ
         if way == READ and wanted.status is not HEALTHY.status:
             way = FOUND + READ  # It asks for the state, not for an instance to call.
+        follows = options.follows_policies(request.headers)
+        if (
+            follows
+            and way == READ
+            and self._context.catalog.policy_in_force(name).failover
+        ):
+            way = FOUND + READ
         note(self._context.lookups, request, way, name)
         index = self._context.discovery.service_index(name)
-        headers = self._headers(wanted, index, blocking)
+        headers = self._headers(name, wanted, index, blocking)
         headers |= age_headers(provenance)
         if url.raw_query_string:
             known = self._context.discovery.candidates(name, EVERY_INSTANCE).instances
             options.doubt_filters(url.query, known, partial(warn, request))
-        source = self._source(name, wanted, blocking) if consistency is PLAIN else None
+        # A cached read would keep its way after a change of the failover.
+        is_cached = consistency is PLAIN and not follows
+        source = self._source(name, wanted, blocking) if is_cached else None
         condition = request.headers.get("If-None-Match")
         if is_unchanged(condition, headers.get("ETag")):
             return Reply(304, tuple(headers.items()), b"", source)
         body = await self._service_body(name, wanted, deadline_s)
         if body.index != index:
-            headers |= self._headers(wanted, body.index, blocking)
+            headers = self._headers(name, wanted, body.index, blocking)
+            headers |= age_headers(provenance)
         return Reply(200, (*headers.items(), JSON_TYPE), body_of(body.pieces), source)
 
     def _source(
@@ -167,7 +180,7 @@ class ServicesApi(Endpoints):
     def _list_now(self, name: str, wanted: InstanceFilter) -> Reply | None:
         if (body := self._bodies.at_once(name, wanted)) is None:
             return None
-        headers = self._headers(wanted, body.index)
+        headers = self._headers(name, wanted, body.index)
         return Reply(200, (*headers.items(), JSON_TYPE), body.pieces[0])
 
     @handles("GET /services")
@@ -201,7 +214,13 @@ class ServicesApi(Endpoints):
         await watch.confirm(asked.index, deadline_s=deadline_s)
         if watch.has_changed(name, asked.index):
             return None
+        if name is not None and self._policy_index(name) > asked.index:
+            return None
         return Held((watch, name), partial(watch.next_change, name), asked.wait_s)
+
+    def _policy_index(self, name: str) -> int:
+        """A new policy raises the index of a service only if it has instances."""
+        return self._context.discovery.policy_position(name) >> POSITION_BITS
 
     def _former(self, service_id: str | None) -> tuple[str, ...]:
         """Return the service that holds an id: the client needs rights for it too."""
@@ -214,6 +233,7 @@ class ServicesApi(Endpoints):
 
     def _headers(
         self,
+        name: str,
         wanted: InstanceFilter,
         index: int,
         asked: options.Blocking | None = None,
@@ -229,10 +249,14 @@ class ServicesApi(Endpoints):
         if asked is not None:
             known = asked.index if asked.index <= self._context.discovery.index else 0
             returned = max(index, known, 1)
+            if index == self._context.discovery.service_index(name):  # Not outdated.
+                returned = max(returned, self._policy_index(name))
         headers = {INDEX_HEADER: str(returned)}
         cluster_id = self._context.discovery.cluster_id()
         if cluster_id:
             headers["ETag"] = etag(cluster_id, index, wanted)
+        if position := self._context.discovery.policy_position(name):
+            headers[POLICY_HEADER] = str(position)
         return headers
 
     async def _service_body(

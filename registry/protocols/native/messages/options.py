@@ -325,6 +325,12 @@ USES = Header(
     STRING,
     "The services that the client is a caller of, with commas. Default: all it watches",
 )
+POLICIES = Header(
+    "X-Registry-Policies",
+    STRING,
+    "`1`: the client follows policies. A stream sends them, and an empty list is no"
+    " miss if its service has a failover",
+)
 RESUMED = (_LAST_ID, _LAST_ID_HEADER)
 # What JavaScript makes of a variable that has no id yet.
 _NO_ID = ("null", "undefined")
@@ -336,6 +342,11 @@ def watched_options(url: URL) -> tuple[frozenset[str] | None, Consistency]:
     if wanted.stale:
         raise invalid("stale", "is only possible for plain reads")
     return names, wanted
+
+
+def follows_policies(headers: Mapping[str, str]) -> bool:
+    """True if the client says that it picks instances by their services' policies."""
+    return headers.get(POLICIES.name) == "1"
 
 
 def last_event_id(headers: Mapping[str, str], url: URL) -> str:

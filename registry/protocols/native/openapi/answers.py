@@ -134,6 +134,34 @@ class Service(Struct):
     instances: list[Instance]
 
 
+class OtherInstance(Instance, kw_only=True):
+    """An instance as events show it: without `last_heartbeat`."""
+
+    last_heartbeat: datetime | UnsetType = UNSET  # type: ignore[assignment]
+
+
+class RoutedInstance(OtherInstance, kw_only=True):
+    """An address. `others` has its further instances that a route may select."""
+
+    service_name: str
+    index: int
+    listed: bool
+    protocol: str | UnsetType = UNSET
+    others: list[OtherInstance] | UnsetType = UNSET
+
+
+class Routing(Struct):
+    """The policy has neither `breaker` nor defaults, and is null if nothing is left.
+
+    `starting` has the milliseconds since each address in slow start became available.
+    """
+
+    service_name: str
+    policy: dict[str, Any] | None
+    starting: dict[str, int]
+    instances: list[RoutedInstance]
+
+
 class ServiceCounts(Struct):
     """The number of a service's instances."""
 

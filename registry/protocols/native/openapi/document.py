@@ -22,7 +22,12 @@ from registry.http.guard import TOKEN_HEADER
 from registry.protocols.native.messages import options, report_rules
 from registry.protocols.native.messages.parameters import PATH, Header, InPath, Option
 from registry.protocols.native.openapi import problems
-from registry.protocols.native.openapi.answers import TEMPLATE, Problem, reference
+from registry.protocols.native.openapi.answers import (
+    TEMPLATE,
+    Problem,
+    Service,
+    reference,
+)
 from registry.protocols.native.openapi.operations import (
     OPERATIONS,
     POLICY,
@@ -60,6 +65,7 @@ SECURITY = {
 }
 _HEADERS = {
     "X-Registry-Index": "The index of this write, or of the last change to the list",
+    "X-Registry-Policy": "The position of the policy, if callers have one to follow",
     "ETag": "For `If-None-Match`",
 }
 _WARNINGS = {
@@ -177,6 +183,8 @@ def _responses(operation: Operation, kinds: Problems) -> Iterator[tuple[str, Sch
     headers = []
     if NotCaughtUp in operation.refused:
         headers.append("X-Registry-Index")
+    if operation.answer is Service:
+        headers.append("X-Registry-Policy")
     if options.UNCHANGED in operation.takes:
         headers.append("ETag")
         yield "304", {"description": "Not changed since the `ETag` in `If-None-Match`"}

@@ -126,13 +126,25 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             "The healthy instances of a service. With `index`: once it has changed",
             answers.Service,
             problems.WATCH,
-            (*options.FILTERS, *_READ, *options.BLOCKING, options.UNCHANGED),
+            (
+                *options.FILTERS,
+                *_READ,
+                *options.BLOCKING,
+                options.UNCHANGED,
+                options.POLICIES,
+            ),
         ),
         "GET /events": Operation(
             "A stream of changes as server-sent events. It resumes after the last id",
             "text/event-stream",
             problems.WATCH,
-            (options.WATCHED, options.USES, *options.RESUMED, *_NEVER_STALE),
+            (
+                options.WATCHED,
+                options.USES,
+                options.POLICIES,
+                *options.RESUMED,
+                *_NEVER_STALE,
+            ),
         ),
         "GET /sd/prometheus": Operation(
             "All instances as targets for Prometheus, of every status by default",
@@ -173,6 +185,12 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             POLICY,
             problems.READ,
             (*_READ, options.UNCHANGED),
+        ),
+        "GET /services/{service_name}/routing": Operation(
+            "The policy and all instances, for a client that picks by itself",
+            answers.Routing,
+            problems.READ,
+            _READ,
         ),
         "PUT /services/{service_name}/policy": Operation(
             "Set the policy of a service",

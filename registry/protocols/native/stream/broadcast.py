@@ -19,9 +19,10 @@ from registry.protocols.native.stream.event_text import (
     event_id,
     keep_alive,
 )
+from registry.protocols.native.stream.policy_source import PolicySource
 from registry.replication.context import ReplicaContext
 from registry.services.discovery import Discovery
-from registry.services.watch import Watch
+from registry.services.watch import Change, Watch, is_policy
 
 KEEP_ALIVE_S = 15.0
 # How often to check whether the leader is silent.
@@ -45,12 +46,14 @@ class Broadcast:
         watch: Watch,
         discovery: Discovery,
         source: EventSource,
+        policies: PolicySource,
     ) -> None:
         self._watch = watch
         self._discovery = discovery
         self._clock = context.clock
         self._lane = context.pacer.lane("broadcast")
         self._source = source
+        self._policies = policies
         # Each stream with a future that is done when the stream must leave.
         self._present: dict[Stream, asyncio.Future[None]] = {}
         # The streams that want a service; under None, those that want all.
@@ -124,9 +127,9 @@ class Broadcast:
         wanted = self._by_name
         if None not in wanted:
             changes = [change for change in changes if change[1][0] in wanted]
-        events = await self._source.changed(changes)
+        plain, with_policies = await self._render(changes)
         blocks: dict[object, Block | None] = {}
-        async for stream in self._lane.paced(self._wanting(events)):
+        async for stream in self._lane.paced(self._wanting(with_policies)):
             if stream not in self._present or stream.at >= self.at:
                 continue  # It has left, or caught up by itself.
             after = max(stream.at, began)
@@ -134,15 +137,29 @@ class Broadcast:
                 stream.at = after
                 self._leave(stream)
                 continue
+            events = with_policies if stream.wants_policies else plain
             names = None
             if stream.names is not None:
                 names = tuple([name for name in events if name in stream.names])
-            if (after, names) not in blocks:
-                blocks[after, names] = self._block(events, names, after)
-            found = blocks[after, names]
-            if found is not None:
+            key = (after, names, events is plain)
+            if key not in blocks:
+                blocks[key] = self._block(events, names, after)
+            if (found := blocks[key]) is not None:
                 stream.write(found)
             stream.at = self.at
+
+    async def _render(self, changes: list[Change]) -> tuple[Events, Events]:
+        """Return the events without and with those of policies; usually one object."""
+        indexes: dict[str, int] = {key[0]: at for at, key in changes if is_policy(key)}
+        policies = self._policies.of(indexes)
+        plain = await self._source.changed(changes)
+        if not policies:
+            return plain, plain
+        events = dict(plain)
+        async for name, policy in self._lane.paced(policies.items()):
+            event = await self._policies.render(name, policy)
+            events[name] = [*plain.get(name, ()), (indexes[name], event)]
+        return plain, events
 
     def _wanting(self, events: Events) -> list[Stream]:
         found: dict[Stream, None] = {}

@@ -11,9 +11,13 @@ connection's buffer and of one block.
 A block shows the state at its id. Only after a ``reset`` services may be newer: a whole
 list takes several turns of the event loop, and the next block repeats what has changed
 meanwhile.
+
+A stream that wants policies gets all of them in its first block and with each
+``reset``, as its last replica may have been an older version that sent none.
 """
 
 import asyncio
+from collections.abc import AsyncIterator, Sequence
 
 from registry.errors import IndexUnknownHistory
 from registry.protocols.native.stream.broadcast import Broadcast
@@ -23,16 +27,22 @@ from registry.protocols.native.stream.event_text import (
     ID_PREFIX,
     Block,
     block,
+    data_of,
     event_id,
     joined,
     keep_alive,
     parse_id,
     reset_event,
 )
+from registry.protocols.native.stream.policy_source import (
+    PolicyMap,
+    PolicySource,
+    SinceOf,
+)
 from registry.replication.context import ReplicaContext
 from registry.services.discovery import Discovery
 from registry.services.machines import Sees
-from registry.services.watch import Change, Watch
+from registry.services.watch import Change, Watch, is_policy
 from registry.services.why import sees_all
 
 START = "start"
@@ -42,6 +52,9 @@ OTHER_HISTORY = "other_history"
 SLOW_S = 10.0
 # A stream that has missed no more changes than these never gets a whole list instead.
 FEW_CHANGES = 250
+
+# A block to send: its index, and its events in pieces.
+Pending = tuple[int, AsyncIterator[bytes]]
 
 
 class Feed:
@@ -53,11 +66,15 @@ class Feed:
         watch: Watch,
         discovery: Discovery,
         sees: Sees = sees_all,
+        since_s: SinceOf = lambda _: None,
     ) -> None:
         self._watch = watch
         self._discovery = discovery
         self._source = EventSource(discovery, context.pacer, sees)
-        self._broadcast = Broadcast(context, watch, discovery, self._source)
+        self._policies = PolicySource(context, since_s)
+        self._broadcast = Broadcast(
+            context, watch, discovery, self._source, self._policies
+        )
         self._streams: dict[Stream, None] = {}
         self._is_stopping = False
         self._lane = context.pacer.lane("whole lists for streams")
@@ -101,10 +118,11 @@ class Feed:
         to ``stream.at``.
         """
         self._streams[stream] = None
+        is_first = True
         try:
             while not self._is_stopping:
-                await self._catch_up(stream, reset)
-                reset = ""
+                await self._catch_up(stream, reset, is_first)
+                reset, is_first = "", False
                 await self._broadcast.join(stream)
                 await self._drained(stream)
             return STOPPING
@@ -115,6 +133,13 @@ class Feed:
             del self._streams[stream]
             self._events += stream.events
 
+    async def routing(self, name: str) -> tuple[int, Sequence[bytes]]:
+        """Return what a new stream would say of a service: an index, and JSON."""
+        found = await self._source.routed(name)
+        event = await self._policies.event(name, found.policy)
+        head = data_of(event).removesuffix(b"}") + b',"instances":['
+        return found.index, [head, *found.instances, b"]}"]
+
     def stop(self) -> None:
         """End all streams. Their clients continue at other replicas."""
         self._is_stopping = True
@@ -122,27 +147,20 @@ class Feed:
         for stream in list(self._streams):
             stream.end(STOPPING)
 
-    async def _catch_up(self, stream: Stream, reset: str) -> None:
+    async def _catch_up(self, stream: Stream, reset: str, is_first: bool) -> None:
         """Send a stream what the other streams already have."""
         while True:
-            to, missed = self._discovery.index, None
-            if not reset:
-                to, missed = await self._missed(stream)
-            if missed is None:
-                await self._send_all(stream, reset or TOO_OLD, to)
-                reset = ""
-            elif missed:
-                stream.write(block(missed, self._id(to)))
-            else:  # The client learns that it is up to date.
-                stream.write(keep_alive(self._id(to)))
-            stream.at = to
+            missed = None if reset else await self._missed(stream, is_first)
+            to, pieces = missed or await self._everything(stream, reset or TOO_OLD)
+            await self._send(stream, pieces, to)
+            stream.at, reset, is_first = to, "", False
             if to >= self._broadcast.at:
                 return
 
-    async def _missed(self, stream: Stream) -> tuple[int, list[bytes] | None]:
-        """Return the present index, and the missed changes as events.
+    async def _missed(self, stream: Stream, is_first: bool) -> Pending | None:
+        """Return the missed changes.
 
-        None instead of events: the changes are forgotten, or they are as many as there
+        The result is None if the changes are forgotten, or they are as many as there
         are instances. Then a whole list is better, which is rendered once for all
         streams. One stream at a time, because thousands return together after a network
         failure, and each needs memory for its events.
@@ -151,36 +169,70 @@ class Feed:
             to = self._discovery.index
             changes = self._watch.since(stream.at, stream.names)
             if changes is None or self._is_whole_list_shorter(changes, stream.names):
-                return to, None
+                return None
             # In the same turn, so that this is the state at ``to``.
+            policies: PolicyMap = {}
+            if stream.wants_policies and is_first:
+                policies = self._policies.of(stream.names)
+            elif stream.wants_policies:
+                policies = self._policies.changed(changes)
             found = await self._source.changed(changes)
-            if changes:  # Finding and rendering them may have taken milliseconds.
+            if changes or policies:  # This may have taken milliseconds.
                 await self._missed_lane.pause()
-            return to, [event for some in found.values() for _, event in some]
+
+        async def pieces() -> AsyncIterator[bytes]:
+            async for event in self._policies.events(policies, skips_defaults=is_first):
+                yield event
+            if found:
+                yield joined([event for some in found.values() for _, event in some])
+
+        return to, pieces()
 
     def _is_whole_list_shorter(
         self, changes: list[Change], names: frozenset[str] | None
     ) -> bool:
         if len(changes) <= FEW_CHANGES:
             return False
-        return len({key for _, key in changes}) >= self._discovery.size(names)
+        keys = {key for _, key in changes if not is_policy(key)}
+        return bool(keys) and len(keys) >= self._discovery.size(names)
 
-    async def _send_all(self, stream: Stream, reason: str, to: int) -> None:
-        """Send the state of everything that the stream wants, in pieces."""
+    async def _everything(self, stream: Stream, reason: str) -> Pending:
+        """Return the state of everything that the stream wants."""
         self.resets += 1
+        policies: PolicyMap = {}
+        if stream.wants_policies:
+            await self._lane.pause()  # There may be thousands, for each stream.
+            policies = self._policies.of(stream.names)
         names = self._discovery.names() if stream.names is None else stream.names
-        # The last event is held back, as it gets the id.
-        waiting, size = [reset_event(reason)], 0
-        for name in sorted(names):
-            for piece in await self._source.whole(name):
-                if size >= PIECE_BYTES:
-                    stream.write(Block(joined([*waiting, b""])))
-                    waiting, size = [], 0
-                    await self._lane.pause()
-                    await self._drained(stream)
-                waiting.append(piece)
-                size += len(piece)
-        stream.write(block(waiting, self._id(to)))
+
+        async def pieces() -> AsyncIterator[bytes]:
+            yield reset_event(reason)
+            async for event in self._policies.events(policies, skips_defaults=True):
+                yield event
+            for name in sorted(names):
+                for piece in await self._source.whole(name):
+                    yield piece
+
+        return self._discovery.index, pieces()
+
+    async def _send(
+        self, stream: Stream, pieces: AsyncIterator[bytes], to: int
+    ) -> None:
+        """Send a block no faster than the client reads it."""
+        # The last piece is held back, as it gets the id.
+        waiting: list[bytes] = []
+        size = 0
+        async for piece in pieces:
+            if size >= PIECE_BYTES:
+                stream.write(Block(joined([*waiting, b""])))
+                waiting, size = [], 0
+                await self._lane.pause()
+                await self._drained(stream)
+            waiting.append(piece)
+            size += len(piece)
+        # Without events, the client learns that it is up to date.
+        at = self._id(to)
+        stream.write(block(waiting, at) if waiting else keep_alive(at))
 
     async def _drained(self, stream: Stream) -> None:
         """Wait for the client to read. Raises TimeoutError."""

@@ -36,13 +36,30 @@ class Wire(Protocol):
 class Stream:
     """Invariant: ``wire`` was given all changes of ``names`` up to ``at``."""
 
-    __slots__ = ("_span", "at", "events", "knows_silence", "names", "reason", "wire")
+    __slots__ = (
+        "_span",
+        "at",
+        "events",
+        "knows_silence",
+        "names",
+        "reason",
+        "wants_policies",
+        "wire",
+    )
 
-    def __init__(self, wire: Wire, names: frozenset[str] | None, at: int) -> None:
+    def __init__(
+        self,
+        wire: Wire,
+        names: frozenset[str] | None,
+        at: int,
+        *,
+        wants_policies: bool = False,
+    ) -> None:
         """``names`` is None for all services. ``at`` is 0 before the first event."""
         self.wire = wire
         self.names = names
         self.at = at
+        self.wants_policies = wants_policies
         # The number of events sent so far.
         self.events = 0
         # Whether the client knows that the leader is silent.

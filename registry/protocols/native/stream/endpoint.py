@@ -2,6 +2,8 @@
 
 Every replica serves it. A client that reconnects, here or elsewhere, sends the last id
 that it has seen. It gets what has changed since, or a ``reset`` and everything.
+
+`GET /services/{name}/routing` has the data of one service's events as a single answer.
 """
 
 import asyncio
@@ -13,18 +15,18 @@ from aiohttp import web
 from aiohttp.http import HttpVersion11
 
 from registry.catalog.callers import EVERYTHING
-from registry.errors import RegistryError
+from registry.errors import Overloaded, RegistryError
 from registry.http.access.gate import Gate, demand
 from registry.http.access.grants import Right
 from registry.http.access.token_file import Tokens
-from registry.http.answers import NODE_HEADER
+from registry.http.answers import NODE_HEADER, pieces_response, read_headers
 from registry.http.callers import note
 from registry.http.guard import grant_of, judged_grant
 from registry.http.problems import unexpected
 from registry.http.warnings import header_of, warnings_of
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
-from registry.protocols.native.messages import options
+from registry.protocols.native.messages import options, parameters
 from registry.protocols.native.rules import watched
 from registry.protocols.native.stream.catch_up import Feed
 from registry.protocols.native.stream.client_stream import FAILED, LOST, Stream
@@ -94,13 +96,17 @@ class HttpWire:
 
 
 class EventsApi(Endpoints):
-    """The handler, and its place in the URL space."""
+    """The handlers, and their places in the URL space."""
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         # All streams get the same events, so they name only what every client may know.
         self._feed = Feed(
-            context, context.watch, context.discovery, lambda _: context.gate.is_open
+            context,
+            context.watch,
+            context.discovery,
+            lambda _: context.gate.is_open,
+            context.slow_start.since_s,
         )
         context.metrics.register_source(self.counters)
 
@@ -125,7 +131,8 @@ class EventsApi(Endpoints):
         last_id = options.last_event_id(request.headers, request.rel_url)
         reset, at = await self._feed.resume(last_id, deadline_s=deadline_s)
         wire = HttpWire(request, self._context.gate)
-        wire.stream = stream = Stream(wire, names, at)
+        follows = options.follows_policies(request.headers)
+        wire.stream = stream = Stream(wire, names, at, wants_policies=follows)
         with self._context.watchers.admitted(request, wire):
             services = _used(request, names)
             note(self._context.lookups, request, WATCH, lambda _: services)
@@ -146,6 +153,19 @@ class EventsApi(Endpoints):
                     stream.end(FAILED)
             stream.write(end_event(stream.reason))
         return response
+
+    @handles("GET /services/{service_name}/routing")
+    async def routing(self, request: web.Request) -> web.Response:
+        """It follows a read of the list, so it does not note the caller again."""
+        context, name = self._context, parameters.NAME.read(request)
+        wanted, deadline_s = options.consistency(request.rel_url), context.deadline_s()
+        provenance = await context.discovery.reach(wanted, deadline_s=deadline_s)
+        try:
+            async with asyncio.timeout(deadline_s - context.clock.now_s()):
+                index, pieces = await self._feed.routing(name)
+        except TimeoutError as error:
+            raise Overloaded("the list could not be built in time") from error
+        return pieces_response(pieces, read_headers(index, provenance))
 
     def _headers(self) -> dict[str, str]:
         return {

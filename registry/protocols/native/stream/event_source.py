@@ -7,28 +7,45 @@ clients need the same ones.
 
 import asyncio
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 
 from registry.cache import Cache
+from registry.catalog.policy import Policy
+from registry.catalog.records import key_of
 from registry.catalog.views import is_listed
-from registry.model import Instance
+from registry.model import Instance, Status
 from registry.pacer import Pacer
 from registry.protocols.native.stream.event_text import (
+    data_of,
     gone_event,
     instance_event,
     joined,
 )
+from registry.selection.steps import is_in
 from registry.services.discovery import EVERY, Discovery
 from registry.services.machines import Sees
-from registry.services.watch import Change
+from registry.services.watch import Change, is_policy
 from registry.services.why import cause_for, sees_all
 
 MAX_CACHED_BYTES = 64 * 1024 * 1024
 # What a cached service costs in addition to its text, about.
 ENTRY_BYTES = 500
 PIECE_BYTES = 32 * 1024
+# The further instances of an address in one event.
+MAX_OTHERS = 100
 
 # By service: the index of each instance's last change, and its event.
 Events = dict[str, list[tuple[int, bytes]]]
+
+
+@dataclass(frozen=True, slots=True)
+class Routed:
+    """A service and its policy at one index of the catalog."""
+
+    index: int
+    policy: Policy
+    # The members of a JSON array, in pieces.
+    instances: Sequence[bytes]
 
 
 class EventSource:
@@ -44,8 +61,8 @@ class EventSource:
         """``sees`` tells whether every client may know of a service."""
         self._sees = sees
         self._discovery = discovery
-        # By service: its index, and its events in pieces.
-        self._kept: Cache[str, tuple[int, Sequence[bytes]]] = Cache(
+        # By service, and whether as JSON: its index, and its events in pieces.
+        self._kept: Cache[tuple[str, bool], tuple[int, Sequence[bytes]]] = Cache(
             max_bytes, overhead=ENTRY_BYTES
         )
         self._lane = pacer.lane("events")
@@ -58,10 +75,13 @@ class EventSource:
         ``changes`` has the oldest first. All events show the moment of the call.
         """
         discovery = self._discovery
+        changes = [change for change in changes if not is_policy(change[1])]
         newest = {key: index for index, key in changes}
         service_index = {key[0]: index for index, key in changes}
         is_panic = {name: discovery.is_panic(name) for name in service_index}
         instances = [(key, discovery.instance(key)) for key in newest]
+        policies = {name: discovery.policy(name) for name in service_index}
+        crowds = {key: discovery.crowd(key) for key in newest if policies[key[0]]}
         events: Events = {name: [] for name in service_index}
         async for key, instance in self._lane.paced(instances):
             name = key[0]
@@ -69,37 +89,100 @@ class EventSource:
                 cause = cause_for(discovery.departure(key), self._sees)
                 event = gone_event(key, index=service_index[name], cause=cause)
             else:
-                event = self._event(instance, service_index[name], is_panic[name])
+                others = await self._others(instance, crowds.get(key), policies[name])
+                index = service_index[name]
+                event = self._event(instance, index, is_panic[name], others)
             events[name].append((newest[key], event))
         return events
 
     async def whole(self, name: str) -> Sequence[bytes]:
         """Return events for all instances of a service, joined in pieces."""
         async with self._rendering:
-            index = self._discovery.service_index(name)
-            kept = self._kept.get(name)
-            if kept is not None and kept[0] == index:
-                self._kept.touch(name)
-                return kept[1]
-            instances = self._discovery.candidates(name, EVERY).instances
-            is_panic = self._discovery.is_panic(name)
-            await self._lane.pause()  # Thousands of streams may need a service each.
-            paced = self._lane.paced(instances)
-            events = [self._event(each, index, is_panic) async for each in paced]
-            pieces = list(_pieces(events))
-            if pieces:
-                self._kept.put(name, (index, pieces), sum(map(len, pieces)))
-            else:  # Clients can invent any number of names.
-                self._kept.drop(name)
-            return pieces
+            return await self._whole(name)
 
-    def _event(self, instance: Instance, index: int, is_panic: bool) -> bytes:
+    async def routed(self, name: str) -> Routed:
+        """Return the data of the same events, with the policy of the same moment."""
+        async with self._rendering:
+            discovery = self._discovery
+            at, index = discovery.index, discovery.service_index(name)
+            policy = discovery.policy_in_force(name)
+            if (pieces := self._cached((name, True), index)) is None:
+                paced = self._lane.paced(enumerate(await self._whole(name)))
+                pieces = [
+                    (b"," if number else b"") + data_of(piece)
+                    async for number, piece in paced
+                ]
+                self._keep((name, True), index, pieces)
+            return Routed(at, policy, pieces)
+
+    async def _whole(self, name: str) -> Sequence[bytes]:
+        discovery = self._discovery
+        index = discovery.service_index(name)
+        if (kept := self._cached((name, False), index)) is not None:
+            return kept
+        instances = discovery.candidates(name, EVERY).instances
+        is_panic, policy = discovery.is_panic(name), discovery.policy(name)
+        crowds = discovery.crowds(name)
+        await self._lane.pause()  # Thousands of streams may need a service each.
+        events = []
+        async for instance in self._lane.paced(instances):
+            crowd = crowds.get(key_of(instance.registration)) if crowds else None
+            others = await self._others(instance, crowd, policy)
+            events.append(self._event(instance, index, is_panic, others))
+        pieces = list(_pieces(events))
+        self._keep((name, False), index, pieces)
+        return pieces
+
+    def _cached(self, key: tuple[str, bool], index: int) -> Sequence[bytes] | None:
+        kept = self._kept.get(key)
+        if kept is None or kept[0] != index:
+            return None
+        self._kept.touch(key)
+        return kept[1]
+
+    def _keep(self, key: tuple[str, bool], index: int, pieces: Sequence[bytes]) -> None:
+        if pieces:
+            self._kept.put(key, (index, pieces), sum(map(len, pieces)))
+        else:  # Clients can invent any number of names.
+            self._kept.drop(key)
+
+    async def _others(
+        self, speaker: Instance, crowd: Sequence[Instance] | None, policy: Policy | None
+    ) -> Sequence[Instance]:
+        """Return the instances that a pick may take instead of an address's speaker.
+
+        Of those with the same zone and the same subsets, it takes only the best.
+        """
+        if not crowd or policy is None:
+            return ()
+        subsets = [route.subset for route in policy.routes if route.subset]
+        subsets += [share.subset for route in policy.routes for share in route.split]
+        best: dict[object, Instance] = {}
+        async for instance in self._lane.paced(crowd):
+            registration = instance.registration
+            kind = (registration.zone, *[is_in(registration, s) for s in subsets])
+            best[kind] = min(best.get(kind, instance), instance, key=_rank)
+        own_id = speaker.registration.service_id
+        others = [i for i in best.values() if i.registration.service_id != own_id]
+        return sorted(others, key=_rank)[:MAX_OTHERS]
+
+    def _event(
+        self, instance: Instance, index: int, is_panic: bool, others: Sequence[Instance]
+    ) -> bytes:
         return instance_event(
             instance,
             index=index,
             is_listed=is_listed(instance, is_panic=is_panic),
             drain=self._discovery.drain(instance),
+            others=others,
         )
+
+
+def _rank(instance: Instance) -> tuple[bool, bool, int]:
+    """The lowest rank is the best, as in ``ServiceView.preferring``."""
+    registration = instance.registration
+    is_ill = instance.status is not Status.HEALTHY
+    return is_ill, not registration.weight, -registration.generation
 
 
 def _pieces(events: list[bytes]) -> Iterator[bytes]:

@@ -5,14 +5,16 @@ that is cut off in the middle of a block resumes before it. Events are stored wi
 the blank line at their end, because the id may follow.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
 
+import msgspec
 import orjson
 
 from registry.catalog.commands import Key
+from registry.catalog.policy import Policy
 from registry.errors import InvalidField
 from registry.model import Drain, Instance
-from registry.protocols.native.messages.render import detailed_fields
+from registry.protocols.native.messages.render import detailed_fields, instance_fields
 
 MAX_DIGITS = 19
 # Characters of the cluster's id in the id of an event.
@@ -74,17 +76,43 @@ def id_line(at: str) -> bytes:
 
 
 def instance_event(
-    instance: Instance, *, index: int, is_listed: bool, drain: Drain | None
+    instance: Instance,
+    *,
+    index: int,
+    is_listed: bool,
+    drain: Drain | None,
+    others: Sequence[Instance] = (),
 ) -> bytes:
     """Return the event for an instance's present state. ``index`` is its service's."""
-    fields = detailed_fields(instance, drain)
-    # It changes without an event.
-    del fields["last_heartbeat"]
+    fields = _lasting(detailed_fields(instance, drain))
+    if others:
+        fields["others"] = [_lasting(instance_fields(other)) for other in others]
     registration, name = instance.registration, instance.registration.name
     if registration.annotations and (protocol := registration.protocol):
         fields["protocol"] = protocol
     head = {"service_name": name, "index": index, "listed": is_listed}
     return _event("instance", head | fields)
+
+
+def _lasting(fields: dict[str, object]) -> dict[str, object]:
+    del fields["last_heartbeat"]  # It changes without an event.
+    return fields
+
+
+def policy_event(
+    name: str, policy: Policy | None, starting: Mapping[str, int]
+) -> bytes:
+    """Return the event for a policy. ``starting``: ages in milliseconds, by address."""
+    document = msgspec.to_builtins(policy)
+    return _event(
+        "policy", {"service_name": name, "policy": document, "starting": starting}
+    )
+
+
+def data_of(events: bytes) -> bytes:
+    """Return the JSON objects of joined events, with commas between them."""
+    lines = events.split(b"\n")[1::3]
+    return b",".join([line.removeprefix(b"data: ") for line in lines])
 
 
 def gone_event(key: Key, *, index: int, cause: str) -> bytes:

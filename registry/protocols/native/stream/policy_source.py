@@ -1,0 +1,88 @@
+"""Renders policies as events, for clients that pick instances by themselves."""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Iterable
+from math import inf
+
+from registry.cache import Cache
+from registry.catalog.commands import Key
+from registry.catalog.policy import DEFAULT, Policy, for_callers
+from registry.catalog.records import key_of
+from registry.protocols.native.stream.event_text import policy_event
+from registry.replication.context import ReplicaContext
+from registry.selection.pools import address_of
+from registry.services.watch import Change, is_policy
+
+MAX_CACHED_BYTES = 32 * 1024 * 1024
+# What a cached event costs in addition to its text, about.
+ENTRY_BYTES = 500
+# How long an event with the ages of starting instances is used for further clients.
+AGES_VALID_S = 0.25
+
+# Returns when an instance became available; see ``SlowStart``.
+SinceOf = Callable[[Key], float | None]
+# The policies in force at one moment, by service.
+PolicyMap = dict[str, Policy]
+
+
+class PolicySource:
+    """A caller takes the policies at the index of its block, and renders them later."""
+
+    def __init__(self, context: ReplicaContext, since_s: SinceOf) -> None:
+        self._catalog = context.catalog
+        self._clock = context.clock
+        self._since_s = since_s
+        self._lane = context.pacer.lane("policies for streams")
+        self._ages_lane = context.pacer.lane("ages of starting instances")
+        # By service: its policy and index, until when the event is valid, the event.
+        self._kept: Cache[str, tuple[tuple[Policy, int], float, bytes]] = Cache(
+            MAX_CACHED_BYTES, overhead=ENTRY_BYTES
+        )
+        self._rendering = asyncio.Lock()
+
+    def of(self, names: Iterable[str] | None) -> PolicyMap:
+        """Return the present policies of some services; None: of all."""
+        wanted = self._catalog.policies() if names is None else sorted(names)
+        return {name: self._catalog.policy_in_force(name) for name in wanted}
+
+    def changed(self, changes: list[Change]) -> PolicyMap:
+        """Return the present policies of the services whose policy has changed."""
+        return self.of({key[0] for _, key in changes if is_policy(key)})
+
+    async def events(
+        self, policies: PolicyMap, *, skips_defaults: bool
+    ) -> AsyncIterator[bytes]:
+        """Yield an event for each policy."""
+        async for name, policy in self._lane.paced(policies.items()):
+            if not skips_defaults or for_callers(policy) is not None:
+                yield await self.event(name, policy)
+
+    async def event(self, name: str, policy: Policy) -> bytes:
+        """Like ``render``, but once for all clients that connect together."""
+        if policy is DEFAULT:  # Not cached: clients can invent any number of names.
+            return await self.render(name, policy)
+        async with self._rendering:
+            has_ages = policy.balancing.slow_start_ms > 0
+            index = self._catalog.service_index(name) if has_ages else 0
+            if (kept := self._kept.get(name)) is not None:
+                (former, at), until_s, event = kept
+                # By identity, as Python takes the metadata 1 and true for equal.
+                if former is policy and at == index and self._clock.now_s() < until_s:
+                    return event
+            event = await self.render(name, policy)
+            until_s = self._clock.now_s() + AGES_VALID_S if has_ages else inf
+            self._kept.put(name, ((policy, index), until_s, event), len(event))
+            return event
+
+    async def render(self, name: str, policy: Policy) -> bytes:
+        """Return the event for a policy, without waiting for other clients."""
+        window_ms = policy.balancing.slow_start_ms
+        starting: dict[str, int] = {}
+        if window_ms and (view := self._catalog.service(name)) is not None:
+            async for instance in self._ages_lane.paced(view.healthy):
+                key = key_of(instance.registration)
+                if (since_s := self._since_s(key)) is not None:
+                    age_ms = round((self._clock.now_s() - since_s) * 1000)
+                    if age_ms < window_ms:
+                        starting[address_of(key)] = age_ms
+        return policy_event(name, for_callers(policy), starting)
