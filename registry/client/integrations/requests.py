@@ -116,7 +116,7 @@ class RegistryAdapter(BaseAdapter):
         body = b"" if request.body is None else request.body
         has_stream = not isinstance(body, str | bytes)
         # urllib3 also sends the body within the time limit of the connection.
-        is_upload = has_stream or len(body) > SMALL_BODY_BYTES  # type: ignore[arg-type]
+        is_upload = has_stream or len(body) > SMALL_BODY_BYTES
         with Attempts(
             calls,
             view,
@@ -174,7 +174,8 @@ class RegistryAdapter(BaseAdapter):
         there.headers.setdefault("Host", host_header(instance.netloc))
         # After a redirect, requests adds the password in ALL_PROXY.
         there.headers.pop("Proxy-Authorization", None)
-        if given := there.headers.pop("Cookie", ""):
+        given: Any = there.headers.pop("Cookie", "")
+        if given:
             text = given if isinstance(given, str) else given.decode("latin-1")
             is_https = instance.scheme == "https"
             if chosen := self._cookies.sent(service, text, is_https=is_https):

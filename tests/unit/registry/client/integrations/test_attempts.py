@@ -1,0 +1,123 @@
+"""Which requests are sent again, where to, and within which time."""
+
+from typing import Any
+from unittest.mock import Mock
+
+import pytest
+
+from registry.catalog.policy import Policy, Retry, Route, Subset
+from registry.client import Instance, NoInstance
+from registry.client.calling.calls import Calls
+from registry.client.calling.retry_budget import RESERVE
+from registry.client.integrations.target import Attempts, checked
+from registry.client.watching.listing import Routing
+from registry.client.watching.view import Freshness, View
+
+FIVE = tuple(
+    Instance(service_id=str(n), host="shop", port=n, version=str(n % 2))
+    for n in range(1, 6)
+)
+
+
+def shop(*routes: Route, **retry: Any) -> View:
+    view = View("shop", Freshness(), lambda _: None)
+    view.update(FIVE, Routing.of(FIVE, Policy(retry=Retry(**retry), routes=routes)))
+    return view
+
+
+def request(
+    view: View, method: str = "GET", has_stream: bool = False, **options: Any
+) -> Attempts:
+    limits: Any = {"connect_s": 600, "answer_s": 600, "has_stream": has_stream}
+    return Attempts(Calls(Mock(), Mock()), view, options, method, {}, **limits)
+
+
+def tried(attempts: Attempts, end: str | int) -> list[int]:
+    """Let each try end in this way; return their ports."""
+    with attempts:
+        ports = [attempts.call.instance.port]
+        while attempts.answered(end) if isinstance(end, int) else attempts.failed(end):
+            ports.append(attempts.call.instance.port)
+    return ports
+
+
+@pytest.mark.parametrize(
+    ("on", "of_put", "of_post"),
+    [
+        ("connect_error", {"connect_error"}, {"connect_error"}),
+        ("reset", {"connect_error", "reset"}, set()),
+        ("timeout", {"timeout"}, set()),
+        ("rejected", {429}, {429}),
+        ("503", {503}, set()),
+        ("4xx", {404, 429}, set()),
+        ("5xx", {"connect_error", "reset", 500, 503}, set()),
+    ],
+)
+def test_the_policy_says_what_is_retried(
+    on: str, of_put: set[object], of_post: set[object]
+) -> None:
+    ends = ("connect_error", "reset", "timeout", "cancelled", 200, 404, 429, 500, 503)
+
+    def retried(method: str, has_stream: bool = False, **retry: Any) -> set[object]:
+        view = shop(on=(on,), **retry)
+        return {e for e in ends if len(tried(request(view, method, has_stream), e)) > 1}
+
+    assert retried("PUT") == retried("POST", idempotent_only=False) == of_put
+    assert retried("POST") == of_post
+    assert retried("PUT", has_stream=True) == of_put & {"connect_error"}
+
+
+def test_default_retries_of_a_policy_change_nothing() -> None:
+    assert len(tried(request(shop()), 503)) == 1
+    assert len(tried(request(shop()), "reset")) == 3
+
+
+def test_the_callers_number_of_attempts_wins() -> None:
+    assert len(set(tried(request(shop(attempts=4)), 503))) == 4
+    assert len(tried(request(shop(attempts=4), attempts=1), 503)) == 1
+    assert len(tried(request(shop(), attempts=5), "connect_error")) == 5
+
+
+def test_the_budget_limits_retries_except_after_failed_connections() -> None:
+    view = shop(budget_pct=10)
+    assert sum(len(tried(request(view), 503)) - 1 for _ in range(100)) == RESERVE + 10
+    assert len(tried(request(view), "connect_error")) == 2
+
+
+def test_retries_stay_in_their_route() -> None:
+    view = shop(Route({"tier": "gold"}, Subset(version="0")), attempts=4)
+    gold = {"tier": "gold"}
+    ports = tried(request(view, attributes=gold), 503)
+    assert (len(ports), set(ports)) == (4, {2, 4})
+    assert sorted(tried(request(view, attributes=gold), "connect_error")) == [2, 4]
+
+
+def test_no_retry_begins_after_the_last_instance_has_left() -> None:
+    view = shop(attempts=3)
+    with request(view) as attempts:
+        view.update(())
+        assert not attempts.answered(503)
+    with pytest.raises(NoInstance):
+        tried(request(view), 503)
+
+
+def test_tries_share_the_time_limit() -> None:
+    with request(shop(attempts=3)) as attempts:
+        assert attempts.answer_s(600) == 600
+        attempts.call.began_s -= 400
+        assert attempts.answered(503)
+        assert 0 < (attempts.answer_s(600) or 0) <= 200
+        attempts.call.began_s -= 200
+        assert not attempts.answered(503)
+
+
+@pytest.mark.parametrize(("budget_pct", "first_s"), [(20, 300), (0, 600)])
+def test_a_try_is_cut_short_only_for_a_retry(budget_pct: int, first_s: int) -> None:
+    with request(shop(on=("timeout",), budget_pct=budget_pct)) as attempts:
+        assert attempts.answer_s(600) == first_s
+
+
+@pytest.mark.parametrize("wrong", [{"zones": "a"}, {"attempts": 0}, {"policy": "best"}])
+def test_wrong_options_are_refused_at_once(wrong: Any) -> None:
+    with pytest.raises((TypeError, ValueError), match=next(iter(wrong))):
+        checked(wrong)
