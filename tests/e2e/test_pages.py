@@ -24,6 +24,7 @@ pytestmark = pytest.mark.e2e
 
 CLIENT, HTTP, MIGRATION = "docs/client.md", "docs/http-api.md", "docs/migration.md"
 ROUTING, WATCHING = "docs/routing.md", "docs/watching.md"
+LIBRARIES = "docs/http-libraries.md"
 RUN_AS_THEY_ARE = (
     HTTP,
     ROUTING,
@@ -36,6 +37,7 @@ RUN_AS_THEY_ARE = (
 WITH_TESTS_OF_THEIR_OWN = {
     "README.md": {"bash": 3, "python": 1},
     CLIENT: {"bash": 1, "python": 5},
+    LIBRARIES: {"bash": 0, "python": 3},
     MIGRATION: {"bash": 1, "python": 0},
     WATCHING: {"bash": 1, "python": 0},
     "docs/hana.md": {"bash": 1, "python": 0},  # tests/e2e/test_hana.py
@@ -197,12 +199,12 @@ def test_plain_requests_are_enough_for_a_service(
     assert listed(cluster.urls[1], "billing") == set()
 
 
-@pytest.mark.parametrize("library", ["httpx", "aiohttp"])
+@pytest.mark.parametrize("library", ["requests", "httpx", "aiohttp"])
 def test_a_request_reaches_a_service_by_its_name(
     cluster: ProcessCluster, shell: Shell, library: str
 ) -> None:
     """A replica stands for the service: it has the path, too."""
-    program = block_with("python", f"integrations.{library} ", CLIENT)
+    program = block_with("python", f"integrations.{library} ", LIBRARIES)
     host, _, port = cluster.urls[0].removeprefix("http://").partition(":")
     with registered(cluster, "shop", host, int(port)):
         assert run_program(cluster, shell, program) == ["200"]
