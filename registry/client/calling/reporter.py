@@ -171,7 +171,8 @@ class Reporter:
     def __init__(self, asker: Asker) -> None:
         self._asker = asker
         self._tally = Tally()
-        self._lock = threading.Lock()
+        # Reentrant: the garbage collector may end an abandoned call at any moment.
+        self._lock = threading.RLock()
         self._sooner = asyncio.Event()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._task: asyncio.Task[None] | None = None

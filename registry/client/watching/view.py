@@ -128,7 +128,8 @@ class View:
         self._changed = asyncio.Event()
         self._picker = Picker(random.random)
         self._router: Router | None = None
-        self._lock = threading.Lock()
+        # Reentrant: the garbage collector may end an abandoned call at any moment.
+        self._lock = threading.RLock()
         # The rest is for other modules of the library.
         self.policy: Policy | None = None
         # The policy's retries, unless they are the defaults.
