@@ -3,6 +3,7 @@
 import asyncio
 from types import SimpleNamespace
 
+from registry.catalog.commands import Key
 from registry.protocols.native.stream.catch_up import Feed
 from registry.protocols.native.stream.client_stream import Stream
 from registry.protocols.native.stream.event_text import Block
@@ -76,7 +77,9 @@ class Replica:
         context = SimpleNamespace(
             clock=LoopClock(), pacer=stepping_pacer(), catalog=self.log.machine.catalog
         )
-        self.feed = Feed(context, self.watch, self.discovery)
+        # When instances became available, for their slow start.
+        self.since_s: dict[Key, float] = {}
+        self.feed = Feed(context, self.watch, self.discovery, since_s=self.since_s.get)
         self._tasks: list[asyncio.Task[None]] = []
 
     def follow(

@@ -84,7 +84,7 @@ class JudgedPicture(EventPicture):
     """What one client knows; each time that it is told more, it is compared."""
 
     def __init__(self, names: tuple[str, ...], truth: WatchTruth, judge: Judge) -> None:
-        super().__init__()
+        super().__init__(wants_policies=True)
         self._names = names
         self._truth = truth
         self._judge = judge

@@ -8,7 +8,10 @@ import asyncio
 from collections.abc import Sequence
 from random import Random
 
+import msgspec
+
 from cluster.errors import ClusterError
+from registry.catalog.policy import Policy
 from registry.errors import RegistryError
 from registry.protocols.native.stream.client_stream import Stream
 from registry.services.discovery import PLAIN
@@ -74,7 +77,7 @@ class Watcher:
                 loop = asyncio.get_running_loop()
                 loop.call_later(lasts_s * 0.3, client.stall)
                 loop.call_later(lasts_s * 0.6, client.read_on)
-            stream = Stream(client, frozenset(self.names), at)
+            stream = Stream(client, frozenset(self.names), at, wants_policies=True)
             async with stream.lasting(lasts_s):
                 stream.end(await replica.feed.follow(stream, reset))
             return stream.reason
@@ -125,8 +128,12 @@ class Watchers:
         for watcher in self.all:
             for name in watcher.names:
                 known = watcher.picture.facts(name)
+                sent = watcher.picture.policies.get(name)
+                policy = msgspec.convert(sent, Policy | None)
                 for node in self._nodes:
                     assert isinstance(node.replica, DutyReplica)
                     if known != facts_of(node.replica.catalog, name):
                         return f"{node.node_id} has another {name} than {known}"
+                    if policy != node.replica.discovery.policy(name):
+                        return f"{name} at {node.node_id} has not the policy {sent}"
         return ""

@@ -137,6 +137,7 @@ class Feed:
         """Return what a new stream would say of a service: an index, and JSON."""
         found = await self._source.routed(name)
         event = await self._policies.event(name, found.policy)
+        await self._lane.pause()  # The event is long if thousands of instances start.
         head = data_of(event).removesuffix(b"}") + b',"instances":['
         return found.index, [head, *found.instances, b"]}"]
 
