@@ -7,8 +7,10 @@ arrives here like any other, and is passed on to the program.
 """
 
 import asyncio
+import logging
 import math
 import os
+import re
 import signal
 from asyncio.subprocess import Process
 from collections.abc import Sequence
@@ -83,8 +85,18 @@ def run(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
     authorization_for(urls)
     named_authorities(urls)
     show_warnings()
+    if ttl_s is None:
+        logging.getLogger("registry.client").addFilter(_is_not_about_the_ttl)
     code = asyncio.run(_supervise(command, urls, **fields))
     raise SystemExit(code if code >= 0 else KILLED - code)
+
+
+def _is_not_about_the_ttl(record: logging.LogRecord) -> bool:
+    """Drop the warning that a check lengthens a TTL which the user has not chosen.
+
+    Sending no TTL would avoid it, too, but the registry's default is much longer.
+    """
+    return not re.search(r"ttl_seconds \S+ counts as", record.getMessage())
 
 
 async def _supervise(

@@ -1,0 +1,37 @@
+"""`registry run` shows the registry's warnings about what its user has chosen."""
+
+import sys
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from tests.support.pages import Shell
+from tests.support.processes.cluster import process_cluster
+from tests.support.processes.ports import LOOPBACK, ReservedPorts
+
+pytestmark = pytest.mark.e2e
+
+ENDS_WHEN_LISTED = """
+import socket, sys, time, urllib.request
+server = socket.create_server(("127.0.0.1", int(sys.argv[1])))
+for _ in range(1000):
+    if b"service_id" in urllib.request.urlopen(sys.argv[2] + "/services/web").read():
+        sys.exit()
+    time.sleep(0.05)
+sys.exit("never listed")
+"""
+
+
+def test_a_check_causes_a_warning_only_about_a_given_ttl(tmp_path: Path) -> None:
+    shell = Shell(tmp_path)
+    with (
+        process_cluster(tmp_path, size=1) as cluster,
+        closing(ReservedPorts()) as ports,
+    ):
+        (url,), port = cluster.urls, ports.take()
+        run = f"registry run --url {url} --name web --host {LOOPBACK} --port {port}"
+        service = f"{sys.executable} -c '{ENDS_WHEN_LISTED}' {port} {url} 2>&1"
+
+        assert "warns" not in shell.run(f"{run} --check tcp -- {service}")
+        assert "15 counts as" in shell.run(f"{run} --check tcp --ttl 15 -- {service}")
