@@ -114,7 +114,7 @@ $(VENV)/cap/.installed: tests/support/sinks/cap/package.json | $(VENV)/.created
 	@touch $@
 
 # A test whose program is missing is skipped; with CI=true it fails.
-test-clients: $(VENV)/.installed-dev install-clients $(VENV)/clients/nomad/.installed
+test-clients: $(VENV)/.installed-dev install-clients $(VENV)/clients/nomad/.installed $(VENV)/clients/dotnet/.installed
 	$(PYTEST) tests/clients tests/k8s/chart -m clients $(ARGS)
 
 # Other registries' clients, side by side. The files in tests/clients/programs pin the versions.

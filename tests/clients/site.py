@@ -15,9 +15,12 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Self
 
+import pytest
+
 from registry.http.access import token_file
 from registry.http.access.grants import Right
 from tests.clients.running import Program
+from tests.integration.links.certificates import Authority
 from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.http import Reply, ask
 from tests.support.processes.ports import LOOPBACK, ReservedPorts
@@ -96,6 +99,7 @@ class Site:
         self.folder = folder
         self.ports = ReservedPorts()
         self.tell = tell
+        self.ca_file = ""
         self._programs: list[Program] = []
         self._stack = ExitStack()
 
@@ -110,7 +114,7 @@ class Site:
 
     # -- the registry
 
-    def start(self, *rights: Right) -> str:
+    def start(self, *rights: Right, with_tls: bool = False) -> str:
         """Start the replicas. With rights they ask for tokens: return one with those.
 
         It may register `shop` only, and discover all, as the page advises.
@@ -127,11 +131,20 @@ class Site:
             )
             settings = {"SERVICE_REGISTRY_TOKENS_FILE": str(file)}
             headers = {"Authorization": f"Bearer {own}"}
+        if with_tls:
+            tls = Authority(self.folder).issue("replica", dns=("localhost",))
+            settings["SERVICE_REGISTRY_TLS_CERT_FILE"] = str(tls.cert_file)
+            settings["SERVICE_REGISTRY_TLS_KEY_FILE"] = str(tls.key_file)
+            self.ca_file = str(tls.ca_file)
+            patch = self._stack.enter_context(pytest.MonkeyPatch.context())
+            patch.setenv("SSL_CERT_FILE", self.ca_file)
         self.cluster = self._stack.enter_context(
             process_cluster(self.folder, settings=lambda _: settings, start=False)
         )
         for replica in self.cluster:
             replica.headers = headers
+            if with_tls:
+                replica.url = f"https://localhost:{replica.url.rpartition(':')[2]}"
         self.cluster.start()
         self.replica = self.cluster.others(self.cluster.leader())[0]
         return token
@@ -139,6 +152,12 @@ class Site:
     @property
     def address(self) -> str:
         return self.replica.url.removeprefix("http://")
+
+    @property
+    def urls(self) -> str:
+        """For a client that knows all replicas; ``replica`` is the first."""
+        replicas = (self.replica, *self.cluster.others(self.replica))
+        return ",".join(one.url for one in replicas)
 
     def ask(self, method: str, path: str, body: object = None) -> Reply:
         url, headers = self.replica.url, self.replica.headers
@@ -172,11 +191,17 @@ class Site:
         leader.kill()
         self.cluster.leader()
 
+    def lose_replica(self, number: signal.Signals) -> None:
+        """Kill or freeze the client's replica; the test goes on with the leader."""
+        self.replica.send(number)
+        others = {one.node_id: one for one in self.cluster.others(self.replica)}
+        self.replica = ProcessCluster(others).leader()
+
     # -- instances and programs
 
-    def shop(self) -> Shop:
+    def shop(self, port: int = 0) -> Shop:
         """Start an instance that is not registered yet."""
-        shop = self._stack.enter_context(Shop())
+        shop = self._stack.enter_context(Shop(port=port))
         threading.Thread(target=shop.serve_forever, args=(LOOK_EVERY_S,)).start()
         self._stack.callback(shop.shutdown)
         return shop

@@ -5,19 +5,21 @@ URLs. The first instance is the caller that the test looks at.
 """
 
 import re
+import shutil
 import signal
 import sys
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from functools import partial
+from pathlib import Path
 
 import pytest
 
 from registry.http.access.grants import Right
 from tests.clients.running import END_S, Program, installed, spring_command
 from tests.clients.site import Site, Uses, answering
-from tests.support.pages import block_with, replaced
+from tests.support.pages import Shell, block_with, replaced
 from tests.support.processes.cluster import ProcessCluster
 from tests.support.processes.http import ask
 from tests.support.processes.ports import LOOPBACK
@@ -45,13 +47,20 @@ class Client(ABC):
     hashes: str | None = None
     lease_s = 15
 
-    def __init__(self, site: Site) -> None:
+    def __init__(self, site: Site, *, with_tls: bool = False) -> None:
         self.site = site
         self.folder = installed(self.installation)
-        ours = {"TOKEN": site.start(Right.REGISTER, Right.DISCOVER)}
+        ours = {"TOKEN": site.start(Right.REGISTER, Right.DISCOVER, with_tls=with_tls)}
+        if with_tls:
+            ours["http://eureka"] = "https://eureka"
         for port, url in zip((8100, 8110, 8120), site.cluster.urls, strict=True):
-            ours[f"localhost:{port}"] = url.removeprefix("http://")
+            ours[f"localhost:{port}"] = url.partition("//")[2]
         self.shown = replaced(block_with(*self.block, PAGE), ours)
+        self.settings = self.trust(site.ca_file) if with_tls else {}
+
+    @abstractmethod
+    def trust(self, ca_file: str) -> dict[str, str]:
+        """Return the environment in which it trusts this certificate authority."""
 
     @abstractmethod
     def start(self, port: int) -> Program: ...
@@ -74,6 +83,13 @@ class Spring(Client):
     complaint = r" (ERROR|WARN) (?!.*(dispatcherServlet|LoadBalancer|SupervisorTask))"
     hashes = r"do not match, client : (\w*), server : (\w*)"
 
+    def trust(self, ca_file: str) -> dict[str, str]:
+        shown = block_with("bash", "keytool", "docs/languages.md")
+        script = replaced(shown, {"ca.pem": ca_file}) + 'echo "$JAVA_TOOL_OPTIONS"'
+        home = Path(str(shutil.which("java"))).resolve().parents[1]
+        printed = Shell(self.site.folder).run(script, JAVA_HOME=str(home))
+        return {"JAVA_TOOL_OPTIONS": printed.strip()}
+
     def start(self, port: int) -> Program:
         configuration = self.site.folder / f"{port}.yaml"
         configuration.write_text(self.shown)
@@ -85,7 +101,8 @@ class Spring(Client):
             "management.endpoints.web.exposure.include": "serviceregistry",
         }
         return self.site.run(
-            *spring_command(self.folder, "example.Shop", self.site.folder, settings)
+            *spring_command(self.folder, "example.Shop", self.site.folder, settings),
+            **self.settings,
         )
 
     def uses(self, program: Program, port: int) -> Uses:
@@ -103,6 +120,9 @@ class Python(Client):
     complaint = "WARNING|ERROR|Traceback"
     hashes = r"local\[(\w*)\], remote\[(\w*)\]"
 
+    def trust(self, ca_file: str) -> dict[str, str]:
+        return {"SSL_CERT_FILE": ca_file}
+
     def start(self, port: int) -> Program:
         # Its own logger writes from a thread, which loses the last lines.
         verbose = (
@@ -114,7 +134,10 @@ class Python(Client):
         # Otherwise it loads all root certificates anew for each request.
         no_roots = str(self.site.folder)
         return self.site.run(
-            *command, PYTHONPATH=str(self.folder), SSL_CERT_DIR=no_roots
+            *command,
+            PYTHONPATH=str(self.folder),
+            SSL_CERT_DIR=no_roots,
+            **self.settings,
         )
 
 
@@ -127,11 +150,16 @@ class Node(Client):
     complaint = "FAILED|Error|Problem|Unknown"
     lease_s = 5
 
+    def trust(self, ca_file: str) -> dict[str, str]:
+        return {"NODE_EXTRA_CA_CERTS": ca_file}
+
     def start(self, port: int) -> Program:
         verbose = self.shown + 'client.logger.level("debug");'
         # With --eval there is no name of a script before the arguments.
         command = ("node", "--eval", verbose, "shop.js", str(port))
-        return self.site.run(*command, NODE_PATH=str(self.folder / "node_modules"))
+        return self.site.run(
+            *command, NODE_PATH=str(self.folder / "node_modules"), **self.settings
+        )
 
 
 def logged(program: Program, pattern: str) -> list[str]:
@@ -275,3 +303,23 @@ def test_a_client_registers_and_follows_the_instances(
     site.expect(site.listed, set())
     took_s = time.monotonic() - killed_s
     site.tell(f"delisted {took_s:.2f} s after its kill; its lease: {kind.lease_s} s")
+
+
+@pytest.mark.before_release
+@pytest.mark.parametrize("kind", [Spring, Python, Node])
+def test_a_client_with_tls_deregisters_without_its_first_replica(
+    site: Site, kind: type[Client]
+) -> None:
+    client, own = kind(site, with_tls=True), site.ports.take()
+    program = client.start(own)
+    wait_until(lambda: has_started(client, program), "its start", deadline_s=START_S)
+    site.expect(client.uses(program, own), {own})
+    its_id = id_of(site, own)
+
+    site.replica = site.cluster["a"]
+    site.lose_replica(signal.SIGKILL)
+    program.process.terminate()
+    program.process.wait(END_S)
+
+    site.expect_deregistered(own)
+    assert b"deregistered" in site.ask("GET", f"/instances/{its_id}").body

@@ -1,82 +1,23 @@
 """The systemd unit, on a machine that the commands of docs/deployment.md set up."""
 
-import os
 from collections.abc import Iterator
-from pathlib import Path
-from typing import Any
 
 import pytest
 
-from tests.programs.chaos.beds import container_engine as engine
-from tests.support.pages import TOP, replaced, steps
-from tests.support.processes.doctor import problems
+from tests.deploy.booting import SETTINGS, Machine, booted
+from tests.support.pages import replaced, steps
 from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.docker
 
-IMAGE = "service-registry-machine:test"
-DOCKERFILE = Path(__file__).parent / "machine" / "Dockerfile"
-SETTINGS = "/etc/service-registry/environment"
 # After so many starts systemd gives up by default.
 GIVEN_UP_AFTER = 5
 
 
-class Machine:
-    """A container whose first process is systemd."""
-
-    def __init__(self, container: Any) -> None:
-        self._container = container
-
-    def tried(self, script: str) -> tuple[int, str]:
-        """Run a script as root; return how it ended and what it said."""
-        command = ["bash", "-euo", "pipefail", "-c", script]
-        code, said = self._container.exec_run(command)
-        return int(code), said.decode(errors="replace")
-
-    def run(self, script: str) -> str:
-        """Run a script that must succeed; return what it said."""
-        code, said = self.tried(script)
-        assert code == 0, f"{script}\n{said}"
-        return said
-
-    def is_well(self) -> bool:
-        """Whether the doctor finds no problem of the registry."""
-        code, said = self.tried("registry doctor --output json 2> /dev/null")
-        return code in (0, 1) and said != "" and problems(said) == {}
-
-
 @pytest.fixture(scope="module")
 def machine() -> Iterator[Machine]:
-    """Boot one, and set it up for a cluster of one member."""
-    engine.build_images()
-    options = ("--file", str(DOCKERFILE), "--build-arg", f"IMAGE={engine.IMAGE}")
-    engine.build(IMAGE, TOP / "deploy", *options)
-    run = f"registry-{os.urandom(4).hex()}"
-    client = engine.connect()
-    try:
-        container = client.containers.run(
-            IMAGE,
-            name=run,
-            labels=engine.labels(run),
-            detach=True,
-            cap_add=["SYS_ADMIN"],
-            security_opt=["seccomp=unconfined", "apparmor=unconfined"],
-            tmpfs={"/run": "", "/run/lock": ""},
-            volumes={"/sys/fs/cgroup": {"bind": "/sys/fs/cgroup", "mode": "rw"}},
-        )
-        one = Machine(container)
-        wait_until(lambda: one.tried("systemctl list-units")[0] == 0, "systemd")
-        (commands,) = steps("Under systemd", "docs/deployment.md")
-        here = {
-            "make install\n": ".venv/bin/registry keygen raft.key\n",
-            "a=host1:8101,b=host2:8101,c=host3:8101": "a=localhost:8101",
-        }
-        one.run(replaced(commands, here))
-        wait_until(one.is_well, "a replica that leads")
+    with booted() as one:
         yield one
-    finally:
-        engine.remove_run(client, run)
-        client.close()
 
 
 def test_the_service_runs_as_its_own_user(machine: Machine) -> None:

@@ -1,0 +1,74 @@
+"""A machine under systemd, set up by the commands of docs/deployment.md."""
+
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from tests.programs.chaos.beds import container_engine as engine
+from tests.support.pages import TOP, replaced, steps
+from tests.support.processes.doctor import problems
+from tests.support.processes.waiting import wait_until
+
+IMAGE = "service-registry-machine:test"
+DOCKERFILE = Path(__file__).parent / "machine" / "Dockerfile"
+SETTINGS = "/etc/service-registry/environment"
+
+
+class Machine:
+    """A container whose first process is systemd."""
+
+    def __init__(self, container: Any) -> None:
+        self.container = container
+
+    def tried(self, script: str) -> tuple[int, str]:
+        """Run a script as root; return how it ended and what it said."""
+        command = ["bash", "-euo", "pipefail", "-c", script]
+        code, said = self.container.exec_run(command)
+        return int(code), said.decode(errors="replace")
+
+    def run(self, script: str) -> str:
+        """Run a script that must succeed; return what it said."""
+        code, said = self.tried(script)
+        assert code == 0, f"{script}\n{said}"
+        return said
+
+    def is_well(self) -> bool:
+        """Whether the doctor finds no problem of the registry."""
+        code, said = self.tried("registry doctor --output json 2> /dev/null")
+        return code in (0, 1) and said != "" and problems(said) == {}
+
+
+@contextmanager
+def booted() -> Iterator[Machine]:
+    """Boot one, and set it up for a cluster of one member."""
+    engine.build_images()
+    options = ("--file", str(DOCKERFILE), "--build-arg", f"IMAGE={engine.IMAGE}")
+    engine.build(IMAGE, TOP / "deploy", *options)
+    run = f"registry-{os.urandom(4).hex()}"
+    client = engine.connect()
+    try:
+        container = client.containers.run(
+            IMAGE,
+            name=run,
+            labels=engine.labels(run),
+            detach=True,
+            cap_add=["SYS_ADMIN"],
+            security_opt=["seccomp=unconfined", "apparmor=unconfined"],
+            tmpfs={"/run": "", "/run/lock": ""},
+            volumes={"/sys/fs/cgroup": {"bind": "/sys/fs/cgroup", "mode": "rw"}},
+        )
+        one = Machine(container)
+        wait_until(lambda: one.tried("systemctl list-units")[0] == 0, "systemd")
+        (commands,) = steps("Under systemd", "docs/deployment.md")
+        here = {
+            "make install\n": ".venv/bin/registry keygen raft.key\n",
+            "a=host1:8101,b=host2:8101,c=host3:8101": "a=localhost:8101",
+        }
+        one.run(replaced(commands, here))
+        wait_until(one.is_well, "a replica that leads")
+        yield one
+    finally:
+        engine.remove_run(client, run)
+        client.close()

@@ -1,0 +1,130 @@
+"""The unit and the Dockerfile of docs/languages.md, with a token and TLS."""
+
+import shlex
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.deploy.booting import SETTINGS, Machine, booted
+from tests.programs.chaos.beds import container_engine as engine
+from tests.support.machine.installed import build_wheel
+from tests.support.pages import TOP, Shell, block_with, replaced, steps
+from tests.support.processes.waiting import wait_until
+
+pytestmark = [pytest.mark.docker, pytest.mark.before_release]
+
+PAGE = "docs/languages.md"
+SECURE = f"""
+install --owner service-registry a.pem a.key tokens.toml /etc/service-registry
+chmod 600 /etc/service-registry/{{a.key,tokens.toml}}
+chmod a+rX . ca.pem
+echo 127.0.0.1 host1 host2 host3 >> /etc/hosts
+cat >> {SETTINGS} <<END
+SERVICE_REGISTRY_TOKENS_FILE=/etc/service-registry/tokens.toml
+SERVICE_REGISTRY_TLS_CERT_FILE=/etc/service-registry/a.pem
+SERVICE_REGISTRY_TLS_KEY_FILE=/etc/service-registry/a.key
+END
+systemctl restart service-registry
+"""
+# At SIGTERM it says who sent the signal, and dies of it.
+SHOP = """#!/usr/bin/env python3
+import os, signal, socket
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+server = socket.create_server(("", 9000))
+sender = signal.sigwaitinfo([signal.SIGTERM]).si_pid
+print("stopped by", "registry run" if sender == os.getppid() else sender, flush=True)
+signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
+signal.raise_signal(signal.SIGTERM)
+"""
+# Not every machine can pull Node's image. Like that one, this has no Python.
+NODE_IMAGE = """FROM python:3.11-slim-bookworm
+RUN apt-get update && apt-get purge -y 'python3*' && rm -f /usr/local/bin/python* \\
+ && apt-get install -y --no-install-recommends nodejs && useradd node"""
+
+
+@pytest.fixture(scope="module")
+def machine() -> Iterator[Machine]:
+    with booted() as one:
+        make = steps("Set up tokens and certificates", "docs/security.md")[0]
+        one.run(f"mkdir /etc/shop\ncd /etc/shop\n{make}{SECURE}")
+        ready = "curl -fs --cacert /etc/shop/ca.pem https://host1:8100/ready"
+        wait_until(lambda: one.tried(ready)[0] == 0, "the replica with TLS")
+        yield one
+
+
+@pytest.fixture(scope="module")
+def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return build_wheel(tmp_path_factory.mktemp("wheel"))
+
+
+def read(machine: Machine, path: str) -> str:
+    login = '--cacert ca.pem --oauth2-bearer "$(cat ops.token)"'
+    return machine.run(f"cd /etc/shop; curl -fsS {login} https://host1:8100{path}")
+
+
+def is_listed(machine: Machine) -> bool:
+    return "service_id" in read(machine, "/services/shop")
+
+
+def test_systemd_restarts_after_a_crash_and_stops_in_order(machine: Machine) -> None:
+    unit = block_with("ini", "KillMode", PAGE)
+    machine.run(f"""
+        mount --make-shared /run  # as on a real machine; credentials need it
+        ln -s /opt/venv /opt/registry
+        install -D <(echo {shlex.quote(SHOP)}) /opt/shop/shop
+        echo {shlex.quote(unit)} > /etc/systemd/system/shop.service
+    """)
+    assert machine.run("systemd-analyze verify shop.service") == ""
+    machine.run("systemctl enable --now shop")
+    wait_until(lambda: is_listed(machine), "the registration")
+
+    show = "systemctl show --value shop --property"
+    machine.run(f"kill -USR1 $({show} MainPID)")  # The program does not handle it.
+    wait_until(lambda: int(machine.run(f"{show} NRestarts")) == 1, "the restart")
+    wait_until(lambda: is_listed(machine), "the second registration")
+
+    machine.run("systemctl stop shop")
+    assert not is_listed(machine)
+    assert machine.run(f"{show} Result") == "success\n"
+    assert "stopped by registry run" in machine.run("journalctl --sync; journalctl")
+
+
+@pytest.mark.parametrize("is_pid_1", [False, True], ids=["as shown", "PID 1, --host"])
+def test_a_container_registers_calls_and_leaves(
+    machine: Machine, tmp_path: Path, is_pid_1: bool, wheel: Path
+) -> None:
+    shutil.copy(wheel, tmp_path)
+    shutil.copy(TOP / "tests/clients/programs/languages/shop.js", tmp_path)
+    (tmp_path / "registry.js").write_text(block_with("js", "/route/", PAGE))
+    shown = block_with("dockerfile", "ENTRYPOINT", PAGE)
+    base = {"FROM node:22-bookworm-slim": NODE_IMAGE}
+    (tmp_path / "Dockerfile").write_text(replaced(shown, base))
+    (tmp_path / "secrets").mkdir()
+    for file in ("ca.pem", "shop.token"):
+        (tmp_path / "secrets" / file).write_text(machine.run(f"cat /etc/shop/{file}"))
+
+    replica = machine.run("hostname -I").split()[0]
+    hosts = " ".join(f"--add-host host{n}:{replica}" for n in (1, 2, 3))
+    name, image = f"{machine.container.name}-shop", f"registry-shop:{engine.TAG}"
+    more = "--host shop.test -- node /app/shop.js" if is_pid_1 else ""
+    ours = {
+        "--tag shop": f"--tag {image} --label {engine.LABEL}=image",
+        "--name shop": f"--name {name} --hostname shop.test {hosts}",
+        "--init": "" if is_pid_1 else "--init",
+        "ca.pem shop": f"ca.pem {image} {more}",
+    }
+    shell = Shell(tmp_path, run_s=engine.BUILD_S)
+    try:
+        shell.run(replaced(block_with("bash", "docker run", PAGE), ours))
+        wait_until(lambda: is_listed(machine), "the registration")
+        address = shell.run(f"docker exec {name} hostname -I").split()[0]
+        host = "shop.test" if is_pid_1 else address
+        assert f'"{host}"' in read(machine, "/services/shop")
+        assert machine.run(f"curl -fsS http://{address}:9000/call") == "9000"
+
+        assert shell.run(f"docker stop {name} >&2; docker wait {name}") == "143\n"
+        assert not is_listed(machine)
+    finally:
+        shell.run(f"docker rm --force {name}")
