@@ -4,6 +4,7 @@ Each language has a second program, in `programs/`, for what the docs do not sho
 """
 
 import re
+import signal
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -56,9 +57,10 @@ def go() -> Library:
 
 
 def printed(program: Program) -> list[set[int]]:
-    """Return the lists of ports that it has printed; it may print nothing else."""
+    """Return the lists of ports that it has printed, beside failed requests."""
     program.assert_running()
     *lines, _ = program.log.read_text().split("\n")
+    lines = [line for line in lines if line and "registry:" not in line]
     assert all(re.fullmatch(r"\[[\d, ]*\]", line) for line in lines), program.output
     return [set(map(int, re.findall(r"\d+", line))) for line in lines]
 
@@ -70,6 +72,7 @@ def test_a_library_registers_and_follows_the_instances(
     library = language()
     token = site.start(*library.rights)
     settings = library.settings | {"CONSUL_HTTP_ADDR": site.address}
+    settings["SERVICE_REGISTRY_URL"] = site.urls
     if token:
         settings["CONSUL_HTTP_TOKEN"] = token
 
@@ -93,6 +96,8 @@ def test_a_library_registers_and_follows_the_instances(
     manage("end-maintenance")
     site.expect(uses, both)
 
+    assert "registry:" not in watcher.output
+
     # Both checks survive a change of the leader.
     before = len(printed(watcher))
     site.kill_leader()
@@ -108,3 +113,40 @@ def test_a_library_registers_and_follows_the_instances(
     assert len(printed(watcher)) <= MAX_ANSWERS, "its queries do not block"
     watcher.kill()
     site.expect(site.listed, set())
+
+
+@pytest.mark.parametrize(
+    "loss",
+    [signal.SIGKILL, pytest.param(signal.SIGSTOP, marks=pytest.mark.before_release)],
+    ids=["killed", "silent"],
+)
+@pytest.mark.parametrize(
+    ("language", "ca_setting"),
+    [
+        pytest.param(python, "REQUESTS_CA_BUNDLE", marks=pytest.mark.before_release),
+        (node, "NODE_EXTRA_CA_CERTS"),
+        (go, "CONSUL_CACERT"),
+    ],
+)
+def test_a_program_survives_its_first_replica_and_deregisters_at_sigterm(
+    site: Site, language: Callable[[], Library], ca_setting: str, loss: signal.Signals
+) -> None:
+    library, own = language(), site.ports.take()
+    settings = {
+        "CONSUL_HTTP_TOKEN": site.start(*RIGHTS, with_tls=True),
+        "SERVICE_REGISTRY_URL": site.urls,
+        ca_setting: site.ca_file,
+    }
+    program = site.run(*library.shop, str(own), **library.settings, **settings)
+
+    def uses() -> set[int]:
+        return [set(), *printed(program)][-1]
+
+    site.expect(uses, {own})
+    site.lose_replica(loss)
+    site.ask("PUT", f"/v1/agent/service/deregister/shop-{own}")  # It registers again.
+    site.expect(uses, {own, site.registered_shop().port})
+
+    program.process.terminate()
+    program.assert_succeeds()
+    site.expect_deregistered(own)
