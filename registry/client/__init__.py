@@ -30,7 +30,7 @@ if TYPE_CHECKING:
         UnknownServiceId,
     )
     from registry.client.instance import Instance, Pick, ServiceSummary
-    from registry.client.presence.keeper import Registered, RegistrationStatus
+    from registry.client.presence.keeper import Kept, Registered, RegistrationStatus
     from registry.client.seed import ServiceRegistryClient
     from registry.client.watching.view import Change, View
 
@@ -42,6 +42,7 @@ __all__ = [
     "ClientClosed",
     "Instance",
     "InvalidRequest",
+    "Kept",
     "NoInstance",
     "Pick",
     "Refused",

@@ -4,9 +4,9 @@ import asyncio
 import os
 import ssl
 import uuid
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Coroutine, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
-from typing import Self, Unpack
+from typing import Any, Self, Unpack, cast
 from urllib.parse import quote
 
 from registry.client.asking.addresses import DEFAULT_URL, URL_SETTING, replica_urls
@@ -24,19 +24,23 @@ from registry.client.calling.calls import Calls, Choice
 from registry.client.calling.picking import key_of
 from registry.client.calling.reporter import Reporter
 from registry.client.credentials import Authorization
-from registry.client.errors import UnknownServiceId
+from registry.client.errors import ClientClosed, UnknownServiceId
 from registry.client.instance import Instance, MetadataValue, Pick, ServiceSummary
 from registry.client.options import warn_of_unknown
 from registry.client.presence.claim import Details, claim_of
 from registry.client.presence.crashes import crash_of
-from registry.client.presence.keeper import Registered
+from registry.client.presence.keeper import Keeper, Kept, Registered
 from registry.client.presence.registrations import DRAIN_S, Registrations
 from registry.client.presence.signals import DEPARTURES
+from registry.client.presence.unentered import warns_unless_entered
 from registry.client.watching.polling import InstanceList
 from registry.client.watching.source import ServicePage, ViewSource
 from registry.client.watching.view import View
 
 TIMEOUT_S = 10.0
+
+# The tasks of ``keep_registered``. They keep their clients from being collected.
+_holders: dict[asyncio.Task[None], "AsyncRegistry"] = {}
 
 
 class AsyncRegistry:
@@ -111,6 +115,7 @@ class AsyncRegistry:
         )
         self._reporter = Reporter(self._asker)
         self.calls = Calls(self._views, self._reporter)
+        self._closer: AsyncGenerator[None, None] | None = None
 
     async def __aenter__(self) -> Self:
         return self
@@ -125,15 +130,29 @@ class AsyncRegistry:
         """Deregister everything that ``registered`` keeps, and disconnect."""
         # All steps run, even if one of them is cancelled.
         async with AsyncExitStack() as steps:
+            closer, self._closer = self._closer, None
+            if closer is not None:
+                steps.push_async_callback(closer.aclose)
             steps.callback(self._caller.close)
             steps.push_async_callback(self._transport.close)
             steps.push_async_callback(self._reporter.close)
             steps.push_async_callback(self._views.close)
             steps.push_async_callback(self.calls.close)
+            for holder, client in _holders.copy().items():
+                if client is self:
+                    steps.push_async_callback(_release, holder)
             await self.registrations.end_all()
+
+    async def _disconnect_with_loop(self) -> AsyncGenerator[None, None]:
+        # ``asyncio.run`` closes open generators after all tasks have ended.
+        try:
+            yield
+        finally:
+            await self._transport.close()
 
     # -- registering
 
+    @warns_unless_entered
     @asynccontextmanager
     async def registered(
         self,
@@ -171,6 +190,57 @@ class AsyncRegistry:
                 raise
             finally:
                 await self.registrations.end(keeper)
+
+    async def keep_registered(
+        self,
+        name: str,
+        *,
+        port: int,
+        host: str = "",
+        drain_s: float = DRAIN_S,
+        **details: Unpack[Details],
+    ) -> Kept[Coroutine[Any, Any, None]]:
+        """Like ``registered``, but without a block.
+
+        The instance stays registered until the result is closed, the client is closed,
+        or ``asyncio.run`` ends. You need not keep the result or the client.
+
+        >>> async def main():
+        ...     async with AsyncRegistry(URLS) as registry:
+        ...         me = await registry.keep_registered("mail", port=8025, drain_s=0)
+        ...         listed = await registry.discover("mail")
+        ...         await me.close()
+        ...         return len(listed), await registry.discover("mail")
+        >>> asyncio.run(main())
+        (1, [])
+        """
+        if self._closer is None:
+            self._closer = self._disconnect_with_loop()
+            await anext(self._closer)
+        block = self.registered(name, port=port, host=host, drain_s=drain_s, **details)
+        entered: asyncio.Future[Registered] = asyncio.Future()
+
+        async def hold() -> None:
+            async with block as registration:
+                entered.set_result(registration)
+                await asyncio.Future()
+
+        holder = asyncio.create_task(hold(), name=f"hold {name}")
+        _holders[holder] = self
+        holder.add_done_callback(_holders.pop)
+        either: list[asyncio.Future[Any]] = [entered, holder]
+        try:
+            await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
+        except asyncio.CancelledError:
+            await _release(holder)
+            raise
+        if holder.cancelled():
+            raise ClientClosed("this client is closed")
+        if holder.done():
+            holder.result()  # Raises the refusal.
+        keeper = cast(Keeper, entered.result())
+        keeper.close = lambda: _release(holder)
+        return keeper
 
     async def register(
         self, name: str, host: str, port: int, **details: Unpack[Details]
@@ -257,9 +327,10 @@ class AsyncRegistry:
     ) -> AsyncIterator[Instance]:
         """Pick an instance for the calls in the ``with`` block, and report the outcome.
 
-        The instance comes from a list in memory. Network errors, and exceptions with an
-        HTTP status from 500 (such as those of ``raise_for_status``), count as failures.
-        The registry cuts off an instance that fails for many callers.
+        The instance comes from a list in memory, by the policy of the service. Network
+        errors, and exceptions with an HTTP status from 500 (such as those of
+        ``raise_for_status``), count as failures. The registry cuts off an instance that
+        fails for many callers.
 
         ``choice``: see ``registry.client.calling.calls.Choice``. Raises NoInstance.
 
@@ -278,7 +349,7 @@ class AsyncRegistry:
     async def route(self, name: str, **options: Unpack[RouteOptions]) -> Pick:
         """Let the registry pick an instance by the policy of the service.
 
-        Unlike ``call`` this includes canaries and failover. Pass the result to
+        Unlike ``call`` this costs a request for each pick. Pass the result to
         ``report`` after the call. Raises NoInstance or UnknownService.
         """
         for option in options.keys() - RouteOptions.__optional_keys__:
@@ -310,3 +381,10 @@ class AsyncRegistry:
             body["status"] = status
         to = pick.report_to.removesuffix("/report")
         await self._asker.report("/report", body, to=to, is_once=bool(pick.pick))
+
+
+async def _release(holder: asyncio.Task[None]) -> None:
+    """End a task of ``keep_registered``, and wait until its instance has left."""
+    if not holder.cancelling():
+        holder.cancel()
+    await asyncio.wait([holder])

@@ -17,25 +17,39 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
-from contextlib import contextmanager, suppress
-from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack, overload
+from contextlib import AbstractContextManager, contextmanager, suppress
+from typing import (
+    Any,
+    Concatenate,
+    Generic,
+    ParamSpec,
+    Self,
+    TypeVar,
+    Unpack,
+    cast,
+    overload,
+)
 
 from registry.client.aio import TIMEOUT_S, AsyncRegistry
 from registry.client.calling.calls import Call, Calls, Choice
 from registry.client.calling.names import UrlName
-from registry.client.calling.picking import ROUND_ROBIN
+from registry.client.calling.picking import BY_POLICY, Headers
 from registry.client.errors import ClientClosed
 from registry.client.instance import Instance
 from registry.client.loop_thread import SHARED, wait_for
 from registry.client.presence.claim import Details
 from registry.client.presence.crashes import crash_of
-from registry.client.presence.keeper import Registered
+from registry.client.presence.keeper import Keeper, Kept, Registered
 from registry.client.presence.registrations import DRAIN_S
 from registry.client.presence.signals import DEPARTURES
+from registry.client.presence.unentered import warns_unless_entered
 from registry.client.watching.view import Change, View
 
 P = ParamSpec("P")
 T = TypeVar("T")
+
+# The open blocks of ``keep_registered``. They keep their clients from being collected.
+_blocks: dict[AbstractContextManager[Registered], "Registry"] = {}
 
 
 class _Blocking(Generic[P, T]):
@@ -116,6 +130,9 @@ class Registry:
         """
         self._is_closed = True
         SHARED.close(self._inner)
+        for block, client in _blocks.copy().items():
+            if client is self:
+                _release(block)
 
     register = _Blocking(AsyncRegistry.register)
     heartbeat = _Blocking(AsyncRegistry.heartbeat)
@@ -125,6 +142,7 @@ class Registry:
     route = _Blocking(AsyncRegistry.route)
     report = _Blocking(AsyncRegistry.report)
 
+    @warns_unless_entered
     @contextmanager
     def registered(
         self,
@@ -157,6 +175,26 @@ class Registry:
                 if pid == os.getpid():
                     with suppress(ClientClosed):  # Closing has deregistered it.
                         wait_for(loop, registrations.end(keeper))
+
+    def keep_registered(
+        self,
+        name: str,
+        *,
+        port: int,
+        host: str = "",
+        drain_s: float = DRAIN_S,
+        **details: Unpack[Details],
+    ) -> Kept[None]:
+        """Like ``registered``, but without a block.
+
+        The instance stays registered until the result is closed, the client is closed,
+        or the process ends. You need not keep the result or the client.
+        """
+        block = self.registered(name, port=port, host=host, drain_s=drain_s, **details)
+        keeper = cast(Keeper, block.__enter__())
+        _blocks[block] = self
+        keeper.close = lambda: _release(block)
+        return keeper
 
     def watch(self, name: str) -> "BlockingView":
         """Return a view of a service; see AsyncRegistry.watch.
@@ -276,14 +314,23 @@ class BlockingView:
 
     def pick(
         self,
-        policy: str = ROUND_ROBIN,
+        policy: str = BY_POLICY,
         *,
         key: str = "",
         zone: str = "",
         exclude: Collection[str] = (),
+        headers: Headers | None = None,
+        attributes: Mapping[str, object] | None = None,
     ) -> Instance:
         """Return the instance for the next call; see View.pick."""
-        return self._here().pick(policy, key=key, zone=zone, exclude=exclude)
+        return self._here().pick(
+            policy,
+            key=key,
+            zone=zone,
+            exclude=exclude,
+            headers=headers,
+            attributes=attributes,
+        )
 
     def __iter__(self) -> Iterator[Change]:
         changes = aiter(self._here())
@@ -295,6 +342,11 @@ class BlockingView:
             if change is None:
                 return
             yield change
+
+
+def _release(block: AbstractContextManager[Registered]) -> None:
+    if _blocks.pop(block, None) is not None:
+        block.__exit__(None, None, None)
 
 
 async def _next(changes: AsyncIterator[Change]) -> Change | None:

@@ -23,7 +23,7 @@ class ServiceRegistryClient:
     8500
     >>> registry.deregister()
 
-    New code should use ``Registry.registered``, which sends the heartbeats itself.
+    New code should use ``Registry.keep_registered``, which sends the heartbeats.
     """
 
     def __init__(self, registry_url: str = DEFAULT_URL) -> None:

@@ -22,7 +22,7 @@ import random
 from collections.abc import Callable
 from contextlib import suppress
 from enum import StrEnum
-from typing import Protocol
+from typing import Any, Protocol, TypeVar
 from urllib.parse import quote, urlencode, urlsplit
 
 import msgspec
@@ -53,6 +53,8 @@ PERMANENT_S = 60.0
 # ``Rivals`` looks once in this many heartbeats: once a minute with the default TTL.
 LOOK_EVERY = 12
 LOOK_S = 1.0
+
+T_co = TypeVar("T_co", covariant=True)
 
 _log = logging.getLogger("registry.client")
 
@@ -102,6 +104,13 @@ class Registered(Protocol):
         """
 
 
+class Kept(Registered, Protocol[T_co]):
+    """The result of ``keep_registered``."""
+
+    def close(self) -> T_co:
+        """Leave the list, and wait for ``drain_s``. With AsyncRegistry, await it."""
+
+
 class Renewal:
     """Decides when a registration sends its next heartbeat. Pure.
 
@@ -140,6 +149,9 @@ class Keeper:
     Invariant: only the tasks ``_first`` and then ``_keeper`` register and renew, and
     ``leave`` ends them before it deregisters.
     """
+
+    # See Kept. ``keep_registered`` sets it, as only the client knows how to wait.
+    close: Callable[[], Any]
 
     def __init__(
         self,

@@ -229,3 +229,89 @@ async def test_unhandled_exception_is_a_crash(text: str, cause: str) -> None:
 
     assert leaves(replica) == 1
     assert replica.asked[-1].partition("?crashed=")[2] == cause
+
+
+KEEP = "keep_registered('billing', port=80, drain_s=0)"
+KEPT = f"Registry(sys.argv[1]).{KEEP}"
+STILL_LISTED = "gc.collect(); Registry(sys.argv[1]).discover('billing')"
+
+
+async def output(process: Process) -> list[str]:
+    return (await process.communicate())[0].decode().splitlines()
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        f"{KEPT}; {STILL_LISTED}",
+        f"{KEPT}; {STILL_LISTED}; signal.raise_signal(15); time.sleep(60)",
+        f"t = Thread(target=lambda: {KEPT}); t.start(); t.join(); {STILL_LISTED}",
+        f"async def main(): await Async{KEPT}; {STILL_LISTED}\nasyncio.run(main())",
+    ],
+    ids=["exit", "sigterm", "thread", "asyncio"],
+)
+async def test_keep_registered_lasts_to_the_end_without_a_reference(text: str) -> None:
+    head = "import gc; from threading import Thread\n"
+    async with service(head + text) as (replica, process):
+        assert await output(process) == []
+        assert leaves(replica) == 1
+        assert replica.asked[-1].startswith("DELETE /deregister/")
+
+
+async def test_keep_registered_ends_when_its_result_or_client_is_closed() -> None:
+    text = f"""
+def show(): say(a.status, b.status, signal.getsignal(15) is signal.SIG_DFL)
+with Registry(sys.argv[1]) as registry:
+    a, b = registry.{KEEP}, registry.{KEEP}
+    a.close(); a.close(); show()
+show(); b.close()
+async def main():
+    global a, b
+    async with AsyncRegistry(sys.argv[1]) as registry:
+        a, b = await registry.{KEEP}, await registry.{KEEP}
+        await a.close(); await a.close(); show()
+    show(); await b.close()
+asyncio.run(main())
+"""
+    async with service(text) as (replica, process):
+        assert await output(process) == ["left registered False", "left left True"] * 2
+        assert leaves(replica) == 4
+
+
+async def test_registered_without_a_block_warns_with_the_line() -> None:
+    text = """\
+Registry(sys.argv[1]).registered("dropped", port=80)
+AsyncRegistry(sys.argv[1]).registered("dropped", port=80)
+last = Registry(sys.argv[1]).registered("kept until the end", port=80)
+sys.modules["registry.client.presence.unentered"].ENTER_WITHIN_S = 0
+kept = Registry(sys.argv[1]).registered("kept for long", port=80)
+while kept._timer.is_alive(): time.sleep(0.01)
+say("end")
+"""
+    async with service(text) as (_, process):
+        said = await output(process)
+    a, b, c, d = (f"<string>:{len(HEAD.splitlines()) + n}:" for n in (1, 2, 5, 3))
+
+    assert [one.split()[0] for one in said] == [a, b, c, "end", d]
+    assert "call `keep_registered" in said[0]
+    assert "await `keep_registered" in said[1]
+
+
+async def test_other_ways_to_enter_registered_do_not_warn() -> None:
+    text = """
+from contextlib import AsyncExitStack, ExitStack
+def block(registry): return registry.registered("billing", port=80, drain_s=0)
+with Registry(sys.argv[1]) as registry, ExitStack() as stack:
+    later, decorated = block(registry), block(registry)(lambda: None)
+    decorated(); decorated()
+    stack.enter_context(block(registry))
+    later.__enter__()
+async def main():
+    async with AsyncRegistry(sys.argv[1]) as registry, AsyncExitStack() as stack:
+        await block(registry)(asyncio.sleep)(0)
+        await stack.enter_async_context(block(registry))
+asyncio.run(main())
+"""
+    async with service(text) as (replica, process):
+        assert await output(process) == []
+        assert leaves(replica) == 6

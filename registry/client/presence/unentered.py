@@ -1,0 +1,93 @@
+"""Warns of a ``registered(...)`` that is never entered, and so registers nothing.
+
+The warning comes once: when the result is dropped, when the process ends, or after
+``ENTER_WITHIN_S``. It goes to the log, as ``warnings`` can be set to raise.
+"""
+
+import asyncio
+import functools
+import logging
+import os
+import sys
+import threading
+import weakref
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any, ParamSpec, TypeVar, cast
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+# Long, as a program may do its start-up work between the call and the block.
+ENTER_WITHIN_S = 30.0
+
+_log = logging.getLogger("registry.client")
+
+
+def warns_unless_entered(method: Callable[P, T]) -> Callable[P, T]:
+    """Decorate a method that has ``contextmanager`` or ``asynccontextmanager``."""
+
+    @functools.wraps(method)
+    def watched(*args: P.args, **kwargs: P.kwargs) -> T:
+        manager, user = method(*args, **kwargs), sys._getframe(1)
+        kind = _Block if hasattr(manager, "__enter__") else _AsyncBlock
+        return cast(T, kind(manager, f"{user.f_code.co_filename}:{user.f_lineno}"))
+
+    return watched
+
+
+class _Watched:
+    ADVICE: str
+
+    def __init__(self, manager: Any, place: str) -> None:
+        self._manager = manager
+        self._warn = weakref.finalize(self, _warn, place, self.ADVICE, os.getpid())
+        self._timer = _later(self._warn)
+
+    def __call__(self, function: Any) -> Any:
+        return self._used()(function)
+
+    def _used(self) -> Any:
+        self._warn.detach()
+        self._timer.cancel()
+        return self._manager
+
+
+class _Block(_Watched):
+    ADVICE = "`with`, or call `keep_registered(...)`"
+
+    def __enter__(self) -> Any:
+        return self._used().__enter__()
+
+    def __exit__(self, *error: object) -> Any:
+        return self._manager.__exit__(*error)
+
+
+class _AsyncBlock(_Watched):
+    ADVICE = "`async with`, or await `keep_registered(...)`"
+
+    async def __aenter__(self) -> Any:
+        return await self._used().__aenter__()
+
+    async def __aexit__(self, *error: object) -> Any:
+        return await self._manager.__aexit__(*error)
+
+
+def _later(warn: Callable[[], object]) -> asyncio.TimerHandle | threading.Timer:
+    with suppress(RuntimeError):  # No loop runs.
+        return asyncio.get_running_loop().call_later(ENTER_WITHIN_S, warn)
+    timer = threading.Timer(ENTER_WITHIN_S, warn)
+    timer.daemon = True
+    with suppress(RuntimeError):  # The process may start no more threads.
+        timer.start()
+    return timer
+
+
+def _warn(place: str, advice: str, pid: int) -> None:
+    if pid == os.getpid():
+        _log.warning(
+            "%s: registered(...) has not been entered, so it has registered nothing."
+            " Use it in %s instead",
+            place,
+            advice,
+        )
