@@ -18,6 +18,7 @@ from typing import Any, TypeVar
 
 from registry.client.aio import AsyncRegistry
 from registry.client.errors import ClientClosed
+from registry.client.greenlets import new_event_loop
 
 T = TypeVar("T")
 
@@ -50,7 +51,7 @@ class LoopThread:
         """Add a client, and return the loop; the caller must ``close`` it later."""
         with self._lock:
             if self._running is None:
-                loop = asyncio.new_event_loop()
+                loop = new_event_loop()
                 thread = threading.Thread(
                     target=_serve, args=(loop,), name="registry-client", daemon=True
                 )

@@ -1,0 +1,39 @@
+"""An event loop for processes in which gevent has turned threads into greenlets.
+
+All greenlets share one real thread, which has two effects that we must undo:
+
+1. They would all see our loop as their running one. Django then refuses every query,
+   and ``asyncio.run`` fails.
+2. A fork copies them, so a child would go on to use its parent's connections.
+
+The other greenlets run while the loop waits in its selector, so the remedy is there.
+"""
+
+import asyncio
+import os
+import selectors
+import sys
+import threading
+from typing import Any
+
+
+def new_event_loop() -> asyncio.AbstractEventLoop:
+    """Return a loop for a thread of its own, which may be a greenlet."""
+    monkey = sys.modules.get("gevent.monkey")
+    if monkey is None or not monkey.is_module_patched("threading"):
+        return asyncio.new_event_loop()
+    pid = os.getpid()
+
+    # Defined here, as gevent replaces the base class.
+    class Selector(selectors.DefaultSelector):
+        def select(self, timeout: float | None = None) -> Any:
+            asyncio._set_running_loop(None)
+            try:
+                return super().select(timeout)
+            finally:
+                if os.getpid() != pid:
+                    threading.Event().wait()  # A child never runs its parent's loop.
+                asyncio._set_running_loop(loop)
+
+    loop = asyncio.SelectorEventLoop(Selector())
+    return loop
