@@ -1,0 +1,202 @@
+"""A gunicorn server that is listed while it runs. In ``gunicorn.conf.py``:
+
+    when_ready = registered("billing", health_endpoint="/health")
+
+Workers come and go, so none of them can keep the registration. The master forks at any
+time, so it should have no thread: a worker would inherit the locks that the thread
+holds. So the master starts a helper process, ``registry.client.presence.helper``.
+
+This module must not import ssl or asyncio, as gevent's workers patch them later.
+"""
+
+import json
+import logging
+import math
+import os
+import socket
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from typing import Any, Unpack
+
+import msgspec
+
+from registry.addresses import is_loopback
+from registry.client.asking.caller import CALLER_SETTING
+from registry.client.presence.claim import Details, claim_of, number
+from registry.client.presence.crashes import crash_of
+
+# The time for the helper to deregister and to end, without ``drain_s``.
+END_WITHIN_S = 6.0
+RESTART_EVERY_S = 5.0
+# After USR2, the time for the new master to register before the old one leaves.
+HANDOVER_S = 3.0
+
+_HELPER = (
+    "import sys; sys.path += sys.argv[2:];"
+    " from registry.client.presence.helper import main; main(int(sys.argv[1]))"
+)
+# By the service's name. On HUP, gunicorn runs its file again, but not ``when_ready``.
+_options: dict[str, dict[str, Any]] = {}
+
+
+def registered(
+    name: str,
+    *,
+    port: int | None = None,
+    host: str = "",
+    urls: str | Sequence[str] = (),
+    drain_s: float = 1.0,
+    **details: Unpack[Details],
+) -> Callable[[Any], None]:
+    """Return a ``when_ready`` hook that keeps the server registered while it runs.
+
+    The arguments are those of ``AsyncRegistry.registered``; ``port`` and ``host``
+    default to gunicorn's ``bind``. Clients in the workers get ``name`` as their caller.
+    """
+    claim_of(name, host, port or 0, details, new_id="")  # Fails at the user's line.
+    drain_s = number(drain_s, float, "drain_s")
+    _options[name] = msgspec.to_builtins(
+        dict(details, name=name, port=port, host=host, urls=urls, drain_s=drain_s)
+    )
+    os.environ[CALLER_SETTING] = os.environ.get(CALLER_SETTING) or name
+
+    def when_ready(server: Any) -> None:
+        _Helper(server, name).supervise()
+
+    return when_ready
+
+
+class _Helper:
+    """The master's side of the helper process.
+
+    gunicorn reaps all children, so only the closed link shows that the helper ended.
+    """
+
+    def __init__(self, server: Any, name: str) -> None:
+        self._server = server
+        self._name = name
+        self._pid = os.getpid()
+        self._link: socket.socket | None = None
+        self._starts = 0
+        self._start_at_s = 0.0
+        self._sent: object = None
+        self._unread = b""
+        self._is_refused = False
+        self._service_id = ""
+        # After TERM: when the instance leaves, and when gunicorn stops at the latest.
+        self._leave_at_s = self._stop_at_s = math.inf
+        # gunicorn has no hook in its main loop, and none before it stops its workers.
+        self._manage, server.manage_workers = server.manage_workers, self._on_turn
+        self._terminate, server.handle_term = server.handle_term, self._on_term
+        self._stop, server.stop = server.stop, self._on_stop
+
+    def supervise(self) -> None:
+        """Keep the helper running with the present options."""
+        if self._is_refused and self._starts == 1:
+            self._server.halt(f"{self._name} cannot be registered", 1)
+        wanted = _wanted(self._server, _options[self._name])
+        if self._link is None and time.monotonic() >= self._start_at_s:
+            self._start_at_s = time.monotonic() + RESTART_EVERY_S
+            try:
+                self._start()
+            except OSError as error:
+                self._server.log.error("The registry's helper cannot start: %s", error)
+        if self._sent is None and self._service_id:
+            # A new helper takes over the registration of the one that has ended.
+            self._send(wanted | {"service_id": self._service_id})
+        elif wanted != self._sent:
+            self._send(wanted)
+        self._sent = wanted
+
+    def _on_turn(self) -> None:
+        """Run in each turn of gunicorn's main loop, so at least once a second."""
+        self._read(within_s=0.0)
+        now_s = time.monotonic()
+        if self._stop_at_s == math.inf:
+            self.supervise()
+        elif self._link is None or now_s >= self._stop_at_s:
+            self._terminate()
+        elif now_s >= self._leave_at_s:
+            self._leave_at_s = math.inf
+            self._send({"crash": "", "drain_s": _options[self._name]["drain_s"]})
+        self._manage()
+
+    def _on_term(self) -> None:
+        """Put off TERM until the helper ends. Meanwhile workers are still replaced."""
+        if self._stop_at_s == math.inf:
+            wait_s = HANDOVER_S if self._server.reexec_pid else 0.0
+            drain_s = _options[self._name]["drain_s"]
+            self._leave_at_s = time.monotonic() + wait_s
+            self._stop_at_s = self._leave_at_s + END_WITHIN_S + drain_s
+
+    def _on_stop(self, graceful: bool = True) -> None:
+        """Leave the list at once, if gunicorn stops for another reason than TERM."""
+        if self._pid == os.getpid():
+            # gunicorn ends in order by StopIteration. Its HaltServer has a reason.
+            error = sys.exception()
+            is_orderly = isinstance(error, StopIteration)
+            crash = "" if is_orderly else getattr(error, "reason", crash_of(error))
+            self._send({"crash": str(crash), "drain_s": 0.0})
+            self._read(within_s=END_WITHIN_S)
+        self._stop(graceful)
+
+    def _start(self) -> None:
+        if self._starts:
+            self._server.log.warning("The registry's helper ended; starting it again")
+        ours, theirs = socket.socketpair()
+        with theirs:
+            self._process = subprocess.Popen(
+                [sys.executable, "-P", "-c", _HELPER, str(self._pid), *sys.path],
+                stdin=theirs.fileno(),
+                start_new_session=True,  # Signals of the terminal are for the master.
+            )
+        self._link, self._sent, self._unread = ours, None, b""
+        self._starts += 1
+
+    def _send(self, order: dict[str, Any]) -> None:
+        if self._link is not None:
+            with suppress(OSError):  # ``_read`` notices that the helper has ended.
+                self._link.settimeout(END_WITHIN_S)
+                self._link.sendall(msgspec.json.encode(order) + b"\n")
+
+    def _read(self, *, within_s: float) -> None:
+        """Copy the helper's log to gunicorn's, until it ends or the time is over."""
+        until_s = time.monotonic() + within_s
+        while self._link is not None:
+            self._link.settimeout(max(0.0, until_s - time.monotonic()))
+            try:
+                data = self._link.recv(65_536)
+            except (BlockingIOError, TimeoutError):
+                return
+            except OSError:
+                data = b""
+            if not data:
+                self._link.close()
+                self._link = None
+            *lines, self._unread = (self._unread + data).split(b"\n")
+            for level, text in map(json.loads, lines):
+                if level == "id":
+                    self._service_id = text
+                else:
+                    self._server.log.log(level, "%s", text)
+                self._is_refused |= level == logging.CRITICAL
+
+
+def _wanted(server: Any, options: dict[str, Any]) -> dict[str, Any]:
+    """Return the order to register, with the defaults that gunicorn's settings give."""
+    # With ``reuse_port``, only the workers have sockets.
+    binds = [one.getsockname() for one in server.LISTENERS] or server.cfg.address
+    bind = next((one[:2] for one in binds if isinstance(one, tuple)), None)
+    if bind is None:
+        return options | {"bind": os.fsdecode(binds[0])}
+    wanted = options | {"bind": bind}
+    if not options["port"]:
+        wanted["port"] = bind[1]
+        # Without a host, the library warns that others cannot reach a loopback address.
+        wanted["host"] = options["host"] or ("" if is_loopback(bind[0]) else bind[0])
+        if server.cfg.is_ssl:
+            wanted["metadata"] = {"scheme": "https", **(options.get("metadata") or {})}
+    return wanted

@@ -1,0 +1,137 @@
+"""A process that keeps its parent registered; see ``integrations.gunicorn``.
+
+Its standard input is a socket to the parent, with one JSON value in each line:
+
+    from the parent   {"bind", "urls", options of `registered`}   register like this
+                      {"crash", "drain_s"}                        leave, and end
+    to the parent     [level, text]     a log line; CRITICAL: it cannot be registered
+                      ["id", text]      the id of the registration
+
+If the parent disappears, the helper reports a crash.
+"""
+
+import asyncio
+import json
+import logging
+import os
+import socket
+from contextlib import closing, suppress
+from typing import Any
+
+from registry.addresses import is_wildcard
+from registry.client.aio import AsyncRegistry
+from registry.client.asking.caller import NO_CALLER
+from registry.client.errors import RegistryError
+from registry.client.presence.keeper import Kept
+
+LOOK_EVERY_S = 0.25
+ACCEPT_WITHIN_S = 5.0
+MAX_LINE_BYTES = 1 << 20
+_KILLED = {"crash": "the master process was killed", "drain_s": 0.0}
+
+_log = logging.getLogger("registry.client")
+
+
+def main(parent_pid: int) -> None:
+    """Follow the parent's orders until it ends."""
+    asyncio.run(_follow(parent_pid))
+
+
+async def _follow(parent_pid: int) -> None:
+    reader, writer = await asyncio.open_connection(
+        sock=socket.socket(fileno=0), limit=MAX_LINE_BYTES
+    )
+    _log.addHandler(_ToParent(writer))
+    _log.setLevel(logging.INFO)
+    order = await _next_order(reader, parent_pid)
+    try:
+        registry = AsyncRegistry(order.get("urls") or (), caller=NO_CALLER)
+    except ValueError as error:
+        _log.critical("%s", error)
+        return
+    kept: list[Kept[Any]] = []
+    async with registry:
+        while "crash" not in order:
+            registering = asyncio.create_task(
+                _register(registry, writer, kept, **order)
+            )
+            order = await _next_order(reader, parent_pid)
+            registering.cancel()
+        registry.registrations.crashed(order["crash"])
+    # The parent serves until this process ends. The wait is over if it is killed.
+    with suppress(TimeoutError):
+        async with asyncio.timeout(order["drain_s"] if kept else 0.0):
+            await _next_order(reader, parent_pid)
+    writer.close()
+
+
+async def _next_order(reader: asyncio.StreamReader, parent_pid: int) -> dict[str, Any]:
+    # The socket can outlive the parent, as the workers inherit it.
+    with suppress(ConnectionError):
+        while os.getppid() == parent_pid:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(LOOK_EVERY_S):
+                    line = await reader.readline()
+                return json.loads(line) if line else _KILLED
+    return _KILLED
+
+
+async def _register(
+    registry: AsyncRegistry,
+    writer: asyncio.StreamWriter,
+    kept: list[Kept[Any]],
+    *,
+    bind: str | list[Any],
+    urls: object,
+    **options: Any,
+) -> None:
+    """Register once a worker runs, and then end the registration before."""
+    while not await _is_accepting(bind):
+        await asyncio.sleep(LOOK_EVERY_S)
+    try:
+        kept.append(await registry.keep_registered(**options | {"drain_s": 0.0}))
+        _tell(writer, "id", kept[-1].service_id)
+    except RegistryError as error:
+        level = logging.ERROR if kept else logging.CRITICAL
+        _log.log(level, "The registration of %s is refused: %s", options["name"], error)
+    if len(kept) > 1:
+        await kept.pop(0).close()
+
+
+async def _is_accepting(bind: str | list[Any]) -> bool:
+    """Tell if a worker takes connections, without sending a request.
+
+    The kernel completes a connection while the workers still load the application. But
+    only a worker closes it in order after we have closed our half.
+    """
+    try:
+        async with asyncio.timeout(ACCEPT_WITHIN_S):
+            if isinstance(bind, str):
+                reader, writer = await asyncio.open_unix_connection(bind)
+            else:
+                host, port = bind
+                if is_wildcard(host):
+                    host = "::1" if ":" in host else "127.0.0.1"
+                reader, writer = await asyncio.open_connection(host, port)
+            with closing(writer):
+                writer.write_eof()
+                await reader.read(1)
+    except (ConnectionError, TimeoutError):
+        return False
+    except OSError as error:
+        _log.warning("Registering without waiting for a worker: %s", error)
+    return True
+
+
+class _ToParent(logging.Handler):
+    def __init__(self, writer: asyncio.StreamWriter) -> None:
+        super().__init__()
+        self._writer = writer
+
+    def emit(self, record: logging.LogRecord) -> None:
+        _tell(self._writer, record.levelno, self.format(record))
+
+
+def _tell(writer: asyncio.StreamWriter, *message: object) -> None:
+    if writer.transport.get_write_buffer_size() < MAX_LINE_BYTES:
+        writer.write(f"{json.dumps(message)}\n".encode())
