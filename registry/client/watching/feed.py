@@ -122,6 +122,8 @@ class Feed:
         # When queries read each service the last time.
         self._read_s: dict[str, float] = {}
         self._is_closed = False
+        # True if the stream lacks a service: its ``reset`` would empty that list.
+        self._is_outdated = False
         self._task: asyncio.Task[None] | None = None
         self._span: asyncio.Timeout | None = None
 
@@ -140,6 +142,10 @@ class Feed:
         elif listing.index > max(self._min_index, self._mirror.index):
             # The stream has not reached this index yet.
             self._mirror.put(name, listing)
+            if listing.policy.policy != next(iter(self._views[name])).policy:
+                # During an upgrade, only one of the two replicas may send policies.
+                self._min_index = listing.index
+                self._reconnect()
         if is_cache:
             self._caches.add(view)
         elif self._views[name] <= self._caches:
@@ -186,6 +192,7 @@ class Feed:
         """Connect again, to get the state of all services that are watched now."""
         self._min_index = max(self._min_index, self._mirror.index)
         self._mirror.restart()
+        self._is_outdated = True
         if self._task is None:
             self._task = asyncio.create_task(self._run(), name="registry events")
         else:
@@ -241,6 +248,7 @@ class Feed:
         # Whether the stream is open, and whether it has delivered a whole block.
         is_open = is_heard = False
         self._mirror.connecting()
+        self._is_outdated = False
         try:
             async with (
                 asyncio.timeout(FIRST_S) as patience,
@@ -251,6 +259,8 @@ class Feed:
                 await self._check(url, response)
                 is_open = True
                 async for data in response.content.iter_any():
+                    if self._is_outdated:
+                        return
                     patience.reschedule(None)
                     for event in parser.feed(data):
                         if not self._take(event, url):

@@ -13,6 +13,7 @@ import pytest
 from registry.client.asking.asker import Asker
 from registry.client.asking.transport import HttpTransport, ReplicaResponse
 from registry.client.errors import ClientClosed
+from registry.client.instance import Instance
 from registry.client.watching.feed import Feed
 from registry.client.watching.listing import Listing
 from tests.support.simulation.virtual import virtually
@@ -302,3 +303,30 @@ async def test_queries_wait_no_longer_than_a_proxy_does() -> None:
 
     assert [one.port for one in view.instances] == [80]
     assert proxied.waits_s[-1] == 3
+
+
+@virtually
+async def test_the_former_stream_does_not_empty_a_service_that_was_just_added() -> None:
+    one, added = Instance(service_id="a", host="a", port=1), []
+
+    async def events():
+        if not added:
+            added.append(feed.add("api", Listing.of([one], 1)))
+            yield b"event: reset\ndata: {}\nid: c-2\n\n"
+        await asyncio.Event().wait()
+
+    @asynccontextmanager
+    async def stream(*_, **__):
+        content = SimpleNamespace(iter_any=events)
+        yield SimpleNamespace(
+            status=200, content_type="text/event-stream", content=content
+        )
+
+    transport = cast(HttpTransport, SimpleNamespace(stream=stream))
+    asker = Asker([URL], transport, timeout_s=1.0)
+    feed = Feed(asker, transport, on_new_cluster=lambda: None)
+    feed.add("web", Listing((), 1))
+    await asyncio.sleep(1.0)
+    await feed.close()
+
+    assert added[0].instances == (one,)
