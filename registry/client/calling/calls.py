@@ -96,8 +96,7 @@ class Calls:
 
         Raises Refused or Unavailable.
         """
-        view = self._views.get(name) or await self._once(self._begin, name)
-        return await self._source.failovers.loaded(view)
+        return self._views.get(name) or await self._once(self._begin, name)
 
     async def find(self, wanted: UrlName) -> View:
         """Return the view of the service that a URL names.
@@ -107,18 +106,13 @@ class Calls:
         refusal, until_s = self._refused.get(wanted, (None, 0.0))
         if refusal is not None and time.monotonic() < until_s:
             raise refusal.with_traceback(None)
-        view = self._remembered(wanted) or await self._once(self._find, wanted)
-        return await self._source.failovers.loaded(view)
+        return self.found(wanted) or await self._once(self._find, wanted)
 
     def found(self, wanted: UrlName) -> View | None:
         """Return what ``find`` has found; None if it must look (again).
 
         It may be called from any thread.
         """
-        view = self._remembered(wanted)
-        return None if view in self._source.failovers.loading else view
-
-    def _remembered(self, wanted: UrlName) -> View | None:
         name, again_s = self._found.get(wanted, ("", 0.0))
         view = self._views.get(name)
         if view is None or view.instances or view.standbys:
@@ -192,9 +186,8 @@ class Calls:
         return choose(wanted, names)
 
     def known(self, name: str) -> View | None:
-        """Return the view if it is ready. It may be called from any thread."""
-        view = self._views.get(name)
-        return None if view in self._source.failovers.loading else view
+        """Return the view if there is one. It may be called from any thread."""
+        return self._views.get(name)
 
     @contextmanager
     def made(self, view: View, **choice: Unpack[Choice]) -> Iterator[Call]:

@@ -72,13 +72,14 @@ class Unreachable:
         self.avoided: dict[str, tuple[float, Instance]] = {}
         # The last argument of ``others``, its result, and until when that is valid.
         self._last: tuple[Sequence[Instance], Sequence[Instance], float] | None = None
+        self._present: list[Instance] | None = None
 
     def __bool__(self) -> bool:
         return bool(self.avoided)
 
     def add(self, instance: Instance, now_s: float) -> None:
         """Avoid an instance from now on."""
-        self._last = None
+        self._last = self._present = None
         self.avoided.pop(instance.address, None)  # The new time is the latest.
         if len(self.avoided) >= MAX_AVOIDED:
             del self.avoided[next(iter(self.avoided))]
@@ -87,7 +88,7 @@ class Unreachable:
     def discard(self, instance: Instance) -> None:
         """Pick an instance again, as a call has reached it."""
         if self.avoided.pop(instance.address, None) is not None:
-            self._last = None
+            self._last = self._present = None
 
     def others(self, instances: Sequence[Instance], now_s: float) -> Sequence[Instance]:
         """Return the instances that are not avoided; all of them if none is left.
@@ -105,9 +106,11 @@ class Unreachable:
         return chosen
 
     def present(self, now_s: float) -> list[Instance]:
-        """Return the avoided instances, as the list showed them when they failed."""
+        """Return the avoided instances; the same object while they stay the same."""
         self._expire(now_s)
-        return [instance for _, instance in self.avoided.values()]
+        if self._present is None:
+            self._present = [instance for _, instance in self.avoided.values()]
+        return self._present
 
     def _expire(self, now_s: float) -> None:
         while self.avoided:
@@ -115,6 +118,7 @@ class Unreachable:
             if now_s < self.avoided[oldest][0]:
                 break
             del self.avoided[oldest]
+            self._present = None
 
     def _is_avoided(self, instance: Instance) -> bool:
         _, before = self.avoided.get(instance.address, (0.0, None))
@@ -147,7 +151,7 @@ class Picker:
         """
         if exclude:
             instances = without(instances, exclude) or instances
-        if self.unreachable:
+        if self.unreachable.avoided:
             instances = self.unreachable.others(instances, now_s)
         if exclude:
             lane = _Lane(self._policy(policy), zone)
@@ -178,7 +182,7 @@ class Picker:
 
     def reached(self, instance: Instance) -> None:
         """Record that a call got a connection to the instance."""
-        if self.unreachable:
+        if self.unreachable.avoided:
             self.unreachable.discard(instance)
 
     def not_reached(self, instance: Instance, now_s: float) -> None:

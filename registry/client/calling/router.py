@@ -32,10 +32,17 @@ from registry.client.calling.picking import (
 from registry.client.instance import Instance
 from registry.client.watching.listing import Entry, Routing
 from registry.selection.choosing import NEED_KEYS, Choice, Chooser
-from registry.selection.pools import WEIGHED_EACH_S, PickPool, ServicePools, address_of
+from registry.selection.pools import (
+    WEIGHED_EACH_S,
+    Filter,
+    PickPool,
+    ServicePools,
+    address_of,
+)
 from registry.selection.routes import Parts
 
-MAX_LANES = 64
+# A policy has at most 512 parts.
+MAX_LANES = 1_024
 _HEADER = "header."
 _NO_ATTRIBUTES: Mapping[str, str] = {}
 _NOBODY: frozenset[str] = frozenset()
@@ -52,13 +59,21 @@ class _NoFilter:
         return True
 
 
-_EVERY = _NoFilter()
+class _InReserve:
+    is_empty = False
+
+    def matches(self, instance: model.Instance) -> bool:
+        return not (instance.registration.weight or instance.is_cut_off)
+
+
+# Instances of weight 0 also take the calls for which all others have failed.
+_FILTERS: tuple[Filter, ...] = _NoFilter(), _InReserve()
 
 
 class _Wanted(msgspec.Struct):
     key: str
     zone: str
-    filters: _NoFilter = _EVERY
+    filters: Filter
 
 
 class _Lane(msgspec.Struct):
@@ -94,6 +109,8 @@ class Router:
         self._lanes: dict[tuple[int, str, str], _Lane] = {}
         self._allowed: dict[tuple[int, str], set[str]] = {}
         self._entries: dict[str, Entry] = {}
+        self._failed: list[Instance] = []
+        self._failed_keys = _NOBODY
         # By the ``generation`` of their models.
         self._instances: list[Instance] = []
         # The attribute for each header in a route, by its name in lower case.
@@ -166,7 +183,11 @@ class Router:
             if len(self._allowed) >= MAX_LANES:
                 self._allowed.clear()
             now_s = time.monotonic()
-            pools = (self._pools.pool(part, _EVERY, zone, now_s) for part in parts)
+            pools = (
+                self._pools.pool(part, filters, zone, now_s)
+                for part in parts
+                for filters in _FILTERS
+            )
             keys = {key for pool in pools if pool for key in pool.nominal.ids}
             self._allowed[parts[0].route, zone] = keys
         return len(keys) - len(keys & self._excluded(exclude, False))
@@ -176,6 +197,10 @@ class Router:
         key = key_of(instance)
         self._pools.released(key)
         self._retry_pools.released(key)
+        # The pools of a large service keep fewer balancers than there may be lanes.
+        for lane in self._lanes.values():
+            for balancer, _, _ in filter(None, (lane.near, lane.far)):
+                balancer.released(key)
 
     def _attributes(
         self, headers: Headers | None, attributes: Mapping[str, object] | None
@@ -192,13 +217,24 @@ class Router:
 
     def _excluded(self, exclude: Collection[str], avoids: bool) -> frozenset[str]:
         """Return the keys of the instances to leave out."""
-        entries = map(self._entries.get, addresses_of(exclude or ()))
-        found = [entry.instance for entry in entries if entry]
-        for failed in self._unreachable.present(time.monotonic()) if avoids else ():
-            entry = self._entries.get(failed.address)
-            if entry and failed in (entry.instance, *entry.others):
-                found.append(failed)
-        return frozenset(map(key_of, found))
+        avoided = self._avoided() if avoids else _NOBODY
+        if not exclude:
+            return avoided
+        entries = map(self._entries.get, addresses_of(exclude))
+        return avoided | {key_of(entry.instance) for entry in entries if entry}
+
+    def _avoided(self) -> frozenset[str]:
+        """Return the keys of the unreachable instances that have not changed since."""
+        failed = self._unreachable.present(time.monotonic())
+        if failed is not self._failed:
+            self._failed = failed
+            self._failed_keys = frozenset(
+                key_of(one)
+                for one in failed
+                if (entry := self._entries.get(one.address))
+                and one in (entry.instance, *entry.others)
+            )
+        return self._failed_keys
 
     def _choose(
         self,
@@ -210,10 +246,14 @@ class Router:
         excluded: frozenset[str],
     ) -> Choice | None:
         check_policy(policy)
-        wanted, now_s = _Wanted(key, zone), time.monotonic()
-        return self._chooser.choose(
-            pools, parts, wanted, policy=policy, excluded=excluded, now_s=now_s
-        )
+        for filters in _FILTERS:
+            wanted, now_s = _Wanted(key, zone, filters), time.monotonic()
+            choice = self._chooser.choose(
+                pools, parts, wanted, policy=policy, excluded=excluded, now_s=now_s
+            )
+            if choice is not None:
+                return choice
+        return None
 
     def _instance(self, choice: Choice | None) -> Instance | None:
         if choice is None:
@@ -252,7 +292,7 @@ class Router:
         named = policy.balancing.policy
         self._with_key = named if named in POLICIES else ROUND_ROBIN
         self._without_key = ROUND_ROBIN if named in NEED_KEYS else self._with_key
-        self._is_current = True
+        self._failed, self._is_current = [], True
 
     def _service(self) -> ServiceView:
         """Return the service in the form that a replica has."""

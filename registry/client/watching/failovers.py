@@ -6,13 +6,13 @@ in a replica, the failover of a failover service does not count.
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 
 from registry.client.errors import ClientClosed, Refused, RegistryError
 from registry.client.watching.view import View
 
-# How long calls wait for new standbys. The new policy may leave them nothing else.
+# How long a new policy waits for its standbys. It may leave calls nothing else.
 LOADING_S = 1.0
 # The pause before a service is read again that could not be read.
 AGAIN_S = 5.0
@@ -28,36 +28,38 @@ class Failovers:
         self._loaders: dict[View, asyncio.Task[None]] = {}
         # Also the cancelled tasks, until they have ended.
         self._running: set[asyncio.Task[None]] = set()
-        # The views whose calls should wait. Any thread may look into it.
-        self.loading: dict[View, asyncio.Event] = {}
+        self._loading: dict[View, asyncio.Event] = {}
 
-    def follow(self, view: View) -> None:
-        """Keep the standbys of a view until it is closed."""
+    async def follow(self, view: View) -> View:
+        """Keep the standbys of a view until it is closed; wait for the first ones."""
         view.on_failover = partial(self._adjust, view)
         self._adjust(view)
-
-    async def loaded(self, view: View) -> View:
-        """Return the view when it has its standbys, or after ``LOADING_S``."""
-        if view in self.loading:
-            await self.loading[view].wait()
+        try:
+            if view in self._loading:
+                await self._loading[view].wait()
+        except asyncio.CancelledError:
+            view.close()
+            raise
         return view
 
     def forbidden(self, name: str) -> None:
         """Give up the standbys of a service that the token may no longer discover."""
         for view in list(self._loaders):
             if any(standby.name == name for standby in view.standbys):
-                self._adjust(view, dropped=name)
+                _keep(view, [one.name for one in view.standbys if one.name != name])
+                self._adjust(view)
 
     async def close(self) -> None:
         """Wait for the end of all tasks. The views must be closed first."""
         await asyncio.gather(*self._running, return_exceptions=True)
 
-    def _adjust(self, view: View, dropped: str = "") -> None:
-        names = () if view.is_closed or view.policy is None else view.policy.failover
+    def _adjust(self, view: View) -> None:
+        names = () if view.is_closed else view.failover
         if view in self._loaders:
             self._loaders.pop(view).cancel()
         if names:
-            self.loading.setdefault(view, asyncio.Event())
+            view.holds_policy = True
+            self._loading.setdefault(view, asyncio.Event())
             task = asyncio.create_task(
                 self._load(view, names), name="registry failover"
             )
@@ -66,11 +68,6 @@ class Failovers:
             task.add_done_callback(self._running.discard)
         else:
             self._release(view)
-        former = {standby.name: standby for standby in view.standbys}
-        view.standbys = tuple(former[n] for n in names if n in former and n != dropped)
-        for standby in former.values():
-            if standby not in view.standbys:
-                standby.close()
 
     async def _load(self, view: View, names: tuple[str, ...]) -> None:
         timer = asyncio.get_running_loop().call_later(LOADING_S, self._release, view)
@@ -90,22 +87,36 @@ class Failovers:
             is_refused = all(isinstance(error, Refused) for error in errors.values())
             if view.has_run_out or not is_refused:
                 errors = await self._open_missing(view, names)
+                _keep(view, names)
 
     async def _open_missing(
         self, view: View, names: tuple[str, ...]
     ) -> dict[str, RegistryError]:
         errors: dict[str, RegistryError] = {}
-        found = {standby.name: standby for standby in view.standbys}
         for name in names:
+            if any(standby.name == name for standby in view.standbys):
+                continue
             try:
-                found[name] = found.get(name) or await self._open_view(name)
+                standby = await self._open_view(name)
             except ClientClosed:
                 return {}
             except RegistryError as error:
                 errors[name] = error
-            view.standbys = tuple(found[one] for one in names if one in found)
+            else:
+                view.standbys += (standby,)
         return errors
 
     def _release(self, view: View) -> None:
-        if view in self.loading:
-            self.loading.pop(view).set()
+        # In this order, as threads may pick by the former policy until it is replaced.
+        view.release_policy()
+        _keep(view, () if view.is_closed else view.failover)
+        if view in self._loading:
+            self._loading.pop(view).set()
+
+
+def _keep(view: View, names: Iterable[str]) -> None:
+    """Put the standbys into this order, and close the others."""
+    former = {standby.name: standby for standby in view.standbys}
+    view.standbys = tuple(former.pop(name) for name in names if name in former)
+    for standby in former.values():
+        standby.close()

@@ -45,7 +45,7 @@ class ViewSource:
         self._caller = caller
         self._awaits_name = True
         self._name_timer: asyncio.TimerHandle | None = None
-        self.failovers = Failovers(
+        self._failovers = Failovers(
             lambda name: self._follow(name, is_cache=True, is_unnoted=True)
         )
         self._feed = Feed(
@@ -53,7 +53,7 @@ class ViewSource:
             transport,
             on_new_cluster=on_new_cluster,
             is_unnoted=lambda: self._awaits_name and not caller.name,
-            on_forbidden=self.failovers.forbidden,
+            on_forbidden=self._failovers.forbidden,
         )
         self.misses = Misses(asker)
         caller.on_change = self._feed.renamed
@@ -68,18 +68,12 @@ class ViewSource:
         if self._name_timer is None:
             loop = asyncio.get_running_loop()
             self._name_timer = loop.call_later(NAME_WAIT_S, self._stop_awaiting_name)
-        self.failovers.follow(view)
-        try:
-            return await self.failovers.loaded(view)
-        except asyncio.CancelledError:
-            view.close()
-            raise
+        return await self._failovers.follow(view)
 
     async def cache(self, name: str) -> View:
         """Follow a service. The registry notes only the first read."""
         view = await self._follow(name, is_cache=True, is_unnoted=False)
-        self.failovers.follow(view)
-        return view
+        return await self._failovers.follow(view)
 
     async def _follow(self, name: str, *, is_cache: bool, is_unnoted: bool) -> View:
         with unnoted(is_unnoted), failing_over(is_cache):
@@ -113,5 +107,5 @@ class ViewSource:
             self._name_timer.cancel()
         async with AsyncExitStack() as steps:
             steps.push_async_callback(self.misses.close)
-            steps.push_async_callback(self.failovers.close)
+            steps.push_async_callback(self._failovers.close)
             await self._feed.close()

@@ -9,6 +9,8 @@ from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from dataclasses import dataclass
 from typing import Self
 
+from msgspec.structs import replace
+
 from registry.catalog.policy import DEFAULT, Policy, Retry
 from registry.client.calling.picking import (
     BY_POLICY,
@@ -135,6 +137,11 @@ class View:
         # The policy's retries, unless they are the defaults.
         self.retry: Retry | None = None
         self.retry_budget = RetryBudget()
+        # The last arguments of ``update``, and the failover services that they name.
+        self._latest: tuple[tuple[Instance, ...], Routing | None] = (), None
+        self.failover: tuple[str, ...] = ()
+        # True while a new policy waits for its standbys.
+        self.holds_policy = False
         # The views of the policy's failover services; ``Failovers`` keeps them.
         self.standbys: tuple[View, ...] = ()
         # Set by each pick that finds no instance, or only one that it should avoid.
@@ -211,8 +218,8 @@ class View:
                 return self, self._picker.pick(
                     self.instances, policy, key, zone, exclude, time.monotonic()
                 )
+            views = standbys = self.standbys
         # An instance that has failed, and then an excluded one, is better than none.
-        views = self.standbys
         for left_out in (exclude, ()) if exclude else ((),):
             for avoids in (True, False):
                 for view in views:
@@ -222,7 +229,7 @@ class View:
                         )
                     if found is not None:
                         return view, found
-                views, self.has_run_out = (self, *self.standbys), True
+                views, self.has_run_out = (self, *standbys), True
         raise NoInstance(self._why_none(zone), code="no_instance")
 
     def count_left(
@@ -283,7 +290,13 @@ class View:
         self, instances: tuple[Instance, ...], routing: Routing | None = None
     ) -> None:
         """Replace the list by a newer one; ``routing``: if the service has a policy."""
-        is_changed, before = instances != self.instances, self.policy or DEFAULT
+        self._latest, before = (instances, routing), self.failover
+        self.failover = () if routing is None else routing.policy.failover
+        if self.failover != before:
+            self.on_failover()
+        if self.holds_policy and routing is not None:
+            routing = self.policy and replace(routing, policy=self.policy)
+        is_changed = instances != self.instances
         policy = DEFAULT if routing is None else routing.policy
         with self._lock:
             if routing is not None or self._router is not None:
@@ -293,11 +306,14 @@ class View:
             self.retry = None if policy.retry == DEFAULT.retry else policy.retry
             if is_changed:
                 self.instances = instances
-        if policy.failover != before.failover:
-            self.on_failover()
         if is_changed:
             former, self._changed = self._changed, asyncio.Event()
             former.set()
+
+    def release_policy(self) -> None:
+        """Begin to follow the newest policy."""
+        self.holds_policy = False
+        self.update(*self._latest)
 
     async def __aiter__(self) -> AsyncIterator[Change]:
         seen: tuple[Instance, ...] | None = None

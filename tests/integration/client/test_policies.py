@@ -289,12 +289,12 @@ async def test_a_failover_is_no_miss_and_works_without_the_registry():
 async def test_no_call_fails_while_a_policy_moves_all_calls_to_a_new_failover():
     async with three_shops() as at:
         await at.start(9, "dr")
-        await at.ports()
+        view = await at.client.calls.view("shop")
         change = at.put(routes=[{"subset": {"version": "none"}}], failover=["dr"])
 
         async with asyncio.timeout(30), asyncio.TaskGroup() as group:
             group.create_task(change)
-            while await at.ports() != {9: 1}:
+            while view.pick().port != 9:
                 await asyncio.sleep(0)
 
 
@@ -320,3 +320,15 @@ async def test_failover_skips_what_the_token_may_not_discover(caplog, monkeypatc
         at.api.context.gate.tokens = tokens("shop", "dr")
         await at.start(9, "dr")
         await until(lambda: view.count_left() and view.pick().port == 9)
+
+
+async def test_an_instance_in_reserve_takes_the_retry():
+    async with bed() as at:
+        await at.start(1)
+        await at.start(2, weight=0)
+        await at.put(retry={"attempts": 3})
+        view = await at.client.watch("shop")
+
+        assert await at.ports(4) == {1: 4}
+        assert view.count_left(exclude=[f"{HOST}:1"]) == 1
+        assert view.pick(exclude=[f"{HOST}:1"]).port == 2
