@@ -44,7 +44,7 @@ from registry.protocols.native.endpoints import outages, prometheus, report, sna
 from registry.protocols.native.endpoints.route import MAX_ROTAS_BYTES
 from registry.protocols.native.messages import options, report_rules, route_options
 from registry.protocols.native.openapi.problems import leaves
-from registry.protocols.native.stream import catch_up
+from registry.protocols.native.stream import catch_up, event_source
 from registry.protocols.xds import (
     rejections,
     resource_cache,
@@ -132,6 +132,7 @@ BOUNDS = {
         watchers.WATCHERS_SHARE
     ],
     "changes that a stream": f"{MAX_REMEMBERED:,}",
+    "`others` at": f"{event_source.MAX_OTHERS} that differ for the policy",
     "time for a stream": f"{catch_up.SLOW_S:g} s",
     "name, id, tag": "the error names each",
     "tags; metadata": f"{limits.MAX_TAGS} ({_size(limits.MAX_TAGS_BYTES)}); "

@@ -35,8 +35,8 @@ RUN_AS_THEY_ARE = (
     "docs/health.md",
 )
 WITH_TESTS_OF_THEIR_OWN = {
-    "README.md": {"bash": 3, "python": 1},
-    CLIENT: {"bash": 1, "python": 5},
+    "README.md": {"bash": 4, "python": 1},
+    CLIENT: {"bash": 0, "python": 2},
     LIBRARIES: {"bash": 0, "python": 3},
     MIGRATION: {"bash": 1, "python": 0},
     WATCHING: {"bash": 1, "python": 0},
@@ -215,7 +215,7 @@ async def test_a_starlette_application_is_listed_while_it_runs(
 ) -> None:
     monkeypatch.setenv("SERVICE_REGISTRY_URL", cluster.urls[0])
     names: dict[str, Any] = {}
-    program = block_with("python", "Starlette(", CLIENT)
+    program = block_with("python", "Starlette(", "docs/frameworks.md")
     exec(replaced(program, {"9000": str(closed_port)}), names)
     app = names["app"]
     async with app.router.lifespan_context(app) as state:
@@ -227,7 +227,9 @@ async def test_a_starlette_application_is_listed_while_it_runs(
 def test_any_program_becomes_a_service(cluster: ProcessCluster, shell: Shell) -> None:
     ports = ReservedPorts()
     port = ports.take()
-    script = block_with("bash", "registry run", CLIENT).replace("9000", str(port))
+    script = block_with("bash", "registry run", "docs/languages.md").replace(
+        "9000", str(port)
+    )
     settings = {"SERVICE_REGISTRY_URL": ",".join(cluster.urls)}
     running = shell.begin("exec " + script, shell.folder / "log", **settings)
     with Registry(cluster.urls) as registry:

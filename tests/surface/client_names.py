@@ -16,13 +16,22 @@ INTEGRATIONS = "registry.client.integrations"
 MODULES = (
     "registry.client",
     f"{INTEGRATIONS}.aiohttp",
+    f"{INTEGRATIONS}.django",
+    f"{INTEGRATIONS}.gunicorn",
     f"{INTEGRATIONS}.httpx",
+    f"{INTEGRATIONS}.requests",
     f"{INTEGRATIONS}.starlette",
 )
 # Users get these from the client library; its constructors of them may change.
-RECEIVED = {"BlockingView", "Registered", "View"}
+RECEIVED = {"BlockingView", "Kept", "Registered", "View"}
 # Other modules of the library use these; users are not told of them.
-INTERNAL = {"Registry.found", "View.update"}
+INTERNAL = {
+    "Registry.found",
+    "View.choose",
+    "View.count_left",
+    "View.release_policy",
+    "View.update",
+}
 
 
 def client_names() -> Names:
