@@ -295,7 +295,7 @@ class View:
         if self.failover != before:
             self.on_failover()
         if self.holds_policy and routing is not None:
-            routing = self.policy and replace(routing, policy=self.policy)
+            routing = replace(routing, policy=self.policy) if self.policy else None
         is_changed = instances != self.instances
         policy = DEFAULT if routing is None else routing.policy
         with self._lock:

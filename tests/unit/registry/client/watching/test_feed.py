@@ -3,7 +3,7 @@
 import asyncio
 import json
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
+from contextlib import aclosing, asynccontextmanager
 from itertools import pairwise
 from types import SimpleNamespace
 from typing import Any, cast
@@ -317,10 +317,11 @@ async def test_the_former_stream_does_not_empty_a_service_that_was_just_added() 
 
     @asynccontextmanager
     async def stream(*_, **__):
-        content = SimpleNamespace(iter_any=events)
-        yield SimpleNamespace(
-            status=200, content_type="text/event-stream", content=content
-        )
+        async with aclosing(events()) as data:
+            content = SimpleNamespace(iter_any=lambda: data)
+            yield SimpleNamespace(
+                status=200, content_type="text/event-stream", content=content
+            )
 
     transport = cast(HttpTransport, SimpleNamespace(stream=stream))
     asker = Asker([URL], transport, timeout_s=1.0)
