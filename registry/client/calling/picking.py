@@ -74,9 +74,6 @@ class Unreachable:
         self._last: tuple[Sequence[Instance], Sequence[Instance], float] | None = None
         self._present: list[Instance] | None = None
 
-    def __bool__(self) -> bool:
-        return bool(self.avoided)
-
     def add(self, instance: Instance, now_s: float) -> None:
         """Avoid an instance from now on."""
         self._last = self._present = None
