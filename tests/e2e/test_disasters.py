@@ -1,12 +1,14 @@
-"""The commands of docs/operations.md for lost disks and upgrades, with clients."""
+"""The manual's commands for lost disks and for upgrades, with clients."""
 
 import signal
 import sys
+import tomllib
 from collections.abc import Iterator
 
 import pytest
 
 from tests.e2e.disks import lose_disk
+from tests.support.machine.on_call import PreparedMachines
 from tests.support.machine.systemd import Machines, addresses, by_machine
 from tests.support.pages import TOP, steps
 from tests.support.processes import newer_registry
@@ -20,7 +22,7 @@ from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 
-PAGE = "docs/operations.md"
+PAGE, UPGRADES = "docs/operations.md", "docs/upgrades.md"
 TTL_S = 20
 NEWER = (sys.executable, "-m", newer_registry.__name__)
 INSTALL = "make -C /opt/service-registry install"
@@ -34,9 +36,11 @@ def machines(
     folder = tmp_path_factory.mktemp("disasters")
     with (
         process_cluster(folder, with_key=True, start=False) as cluster,
-        Machines(folder / "m", by_machine(cluster), addresses(cluster)) as made,
+        PreparedMachines(folder / "m", by_machine(cluster), addresses(cluster)) as made,
     ):
         made.words[INSTALL] = "true"
+        made.words["/opt/service-registry"] = str(made.folder / "opt")
+        made.words["/var/backups/service-registry"] = "backups"
         cluster.start()
         yield made, cluster
 
@@ -120,6 +124,29 @@ def test_all_disks_are_lost_and_a_snapshot_is_restored(machines: Running) -> Non
     assert reply.index > seen
 
 
+def test_each_machine_installs_the_wheel_and_restarts(machines: Running) -> None:
+    made, cluster = machines
+    version = tomllib.loads((TOP / "pyproject.toml").read_text())["project"]["version"]
+    wheel, opt = (
+        f"raft_service_registry-{version}-py3-none-any.whl",
+        made.folder / "opt",
+    )
+    (made.folder / wheel).touch()
+    pip = opt / ".venv" / "bin" / "pip"
+    pip.parent.mkdir(parents=True)
+    pip.write_text('#!/bin/sh\necho "$MACHINE: pip $*"\n')
+    pip.chmod(0o700)
+    former = {replica.pid for replica in cluster}
+    upgrade, _ = steps("Replace the replicas", UPGRADES)
+    with in_use(cluster):
+        said = made.run(upgrade)
+
+    assert (opt / wheel).exists()
+    for machine in made.replicas:
+        assert f"{machine}: pip install {opt / wheel}[server]" in said
+    assert former.isdisjoint(replica.pid for replica in cluster)
+
+
 def replace(replica: ReplicaProcess, command: tuple[str, ...]) -> None:
     """Stop a replica, and start another version on its data."""
     replica.send(signal.SIGTERM)
@@ -139,7 +166,8 @@ def test_upgrade_can_be_reverted_until_it_is_finalized(machines: Running) -> Non
     a, b, _ = cluster
     newer, next_registry = (*NEWER, "serve"), f"PYTHONPATH={TOP} {' '.join(NEWER)}"
     register(a.url, "drained", "10.2.2.1", 80, ttl_seconds=0)
-    upgrade, finalize = steps("Upgrade, and go back", PAGE)
+    _, upgrade = steps("Replace the replicas", UPGRADES)
+    (finalize,) = steps("Finalize", UPGRADES)
     with in_use(cluster):
         replace(b, newer)
         cluster.wait_ready()

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.machine.on_call import PreparedMachines
 from tests.support.machine.systemd import Machines, addresses, by_machine
 from tests.support.pages import steps
 from tests.support.processes.cluster import ProcessCluster, process_cluster
@@ -67,7 +68,9 @@ def images(tmp_path: Path) -> Path:
 def machines(tmp_path: Path) -> Iterator[tuple[Machines, ProcessCluster]]:
     with (
         process_cluster(tmp_path, start=False) as cluster,
-        Machines(tmp_path / "m", by_machine(cluster), addresses(cluster)) as made,
+        PreparedMachines(
+            tmp_path / "m", by_machine(cluster), addresses(cluster)
+        ) as made,
     ):
         made.words["/var/tmp"] = str(tmp_path)
         yield made, cluster

@@ -1,4 +1,4 @@
-"""The commands of docs/operations.md, on replicas that clients read and write."""
+"""The commands of docs/operations.md and docs/members.md, on replicas in use."""
 
 import re
 import shutil
@@ -8,8 +8,9 @@ from pathlib import Path
 import pytest
 
 from cluster.links.keys import generate_key
+from tests.support.machine.on_call import PREPARE, PreparedMachines
 from tests.support.machine.systemd import Machines, addresses, by_machine
-from tests.support.pages import sections, steps
+from tests.support.pages import block_with, sections, steps
 from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.doctor import problems
 from tests.support.processes.duties import register
@@ -21,12 +22,13 @@ from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 
-PAGE = "docs/operations.md"
+PAGE, MEMBERS = "docs/operations.md", "docs/members.md"
 # These sections are run by test_disasters.py.
 DISASTERS = {
     "Continue from one survivor",
     "Restore a snapshot",
-    "Upgrade, and go back",
+    "Replace the replicas",
+    "Finalize",
 }
 # By tests/deploy/test_machine.py, and by test_old_images.py.
 WITH_OTHER_DISKS = {"A disk is nearly full", "Choose between two histories"}
@@ -52,7 +54,7 @@ def machines(
     folder = tmp_path_factory.mktemp("operations")
     with (
         process_cluster(folder, with_key=True, start=False) as cluster,
-        Machines(folder / "m", by_machine(cluster), addresses(cluster)) as made,
+        PreparedMachines(folder / "m", by_machine(cluster), addresses(cluster)) as made,
     ):
         cluster.start()
         yield made, cluster
@@ -67,7 +69,8 @@ def test_a_healthy_cluster_is_shown(machines: Running) -> None:
     made, cluster = machines
     register(cluster["a"].url, "some", "10.0.0.1", 80, ttl_seconds=0)
     cluster.wait_caught_up()
-    (begin,) = steps("# Operations", PAGE)
+    urls, _credentials, *_ = PREPARE.splitlines()
+    begin = f"{urls.replace('https', 'http')}\nregistry status"
     made.words["NAME"] = "some"
     looked = "".join(made.run(step) for one in ALERTS for step in steps(one, PAGE))
     del made.words["NAME"]
@@ -149,7 +152,7 @@ def test_a_replica_moves_to_another_address(
     made, cluster = machines
     made.words["host4:8101"] = f"{LOOPBACK}:{ports.take()}"
     lives = {node_id: cluster[node_id].pid for node_id in "abc"}
-    move, correct = steps("Move a replica to another address", PAGE)
+    move, correct = steps("Move a replica to another address", MEMBERS)
     with in_use(cluster):
         made.run(move)
         cluster.wait_ready()
@@ -172,8 +175,11 @@ def test_three_become_five_and_three_again(
     """And then a new machine replaces one that is lost."""
     made, cluster = machines
     d, e = (made.set_up(f"host{n}", id_, ports) for n, id_ in ((4, "d"), (5, "e")))
+    five = ",".join(f"{id_}=host{n}:8101" for n, id_ in enumerate("abcde", start=1))
+    for machine in ("host4", "host5"):
+        made.configure(machine, f"SERVICE_REGISTRY_PEERS={five}")
     with in_use(cluster):
-        add, correct = steps("From three replicas to five", PAGE)
+        add, correct = steps("From three replicas to five", MEMBERS)
         made.run(add)
         cluster["c"].kill()
         cluster["c"].start()
@@ -181,7 +187,7 @@ def test_three_become_five_and_three_again(
         listed = made.run(correct)
         made.run("ssh host3 systemctl start service-registry")
         wait_voting(["a", "b", "c", "d", "e"], cluster["a"], d, e)
-        (remove,) = steps("From five replicas to three", PAGE)
+        (remove,) = steps("From five replicas to three", MEMBERS)
         made.run(remove)
         wait_voting(["a", "b", "c"], *cluster)
     cluster["c"].kill()
@@ -189,7 +195,7 @@ def test_three_become_five_and_three_again(
     (made.folder / "host4" / "data").mkdir(mode=0o700)
     listed_there = "a=host1:8101,b=host2:8101,d=host4:8101"
     made.configure("host4", f"SERVICE_REGISTRY_PEERS={listed_there}")
-    (replace,) = steps("Replace a lost machine", PAGE)
+    (replace,) = steps("Replace a lost machine", MEMBERS)
     made.run(replace)
     cluster["c"].start()
     wait_until(lambda: not cluster["c"].is_running, "the end of a removed replica")
@@ -218,14 +224,14 @@ def test_one_becomes_three(tmp_path: Path, ports: ReservedPorts) -> None:
     """The first replica may fail afterwards, and no write is lost."""
     with (
         process_cluster(tmp_path, size=1, start=False) as cluster,
-        Machines(tmp_path / "m", by_machine(cluster), {}) as made,
+        PreparedMachines(tmp_path / "m", by_machine(cluster), {}) as made,
     ):
         (one,) = cluster
         made.words["host1:8101"] = f"{LOOPBACK}:{ports.take()}"
         cluster.start()
         with Load([one.url], per_s=WRITES_PER_S, writers=1) as load:
             load.wait_acknowledged(20)
-        (grow,) = steps("From one replica to three", PAGE)
+        (grow,) = steps("From one replica to three", MEMBERS)
         b, c = (made.set_up(f"host{n}", id_, ports) for n, id_ in ((2, "b"), (3, "c")))
         given = grow.partition("END\n")[2].partition("END")[0].splitlines()
         made.configure("host2", *given, "SERVICE_REGISTRY_NODE_ID=b")
@@ -245,10 +251,38 @@ def test_one_becomes_three(tmp_path: Path, ports: ReservedPorts) -> None:
             c.end()
 
 
-def test_every_section_with_commands_is_run() -> None:
+def test_the_prepared_terminal_works_with_tokens_and_tls(tmp_path: Path) -> None:
+    (prepare,) = steps("Prepare your terminal", PAGE)
+    (restart,) = steps("Restart all replicas", PAGE)
+    with (
+        process_cluster(tmp_path, with_key=True, start=False) as cluster,
+        Machines(tmp_path / "m", by_machine(cluster), {}) as made,
+    ):
+        made.run(block_with("bash", "--name ops", "docs/security.md"))
+        for machine, replica in made.replicas.items():
+            address = f"localhost:{replica.url.rpartition(':')[2]}"
+            made.words[f"{machine}:8100"] = address
+            made.configure(
+                machine,
+                f"SERVICE_REGISTRY_ADVERTISE=https://{address}",
+                f"SERVICE_REGISTRY_TOKENS_FILE={made.folder}/tokens.toml",
+                f"SERVICE_REGISTRY_TLS_CERT_FILE={made.folder}/{replica.node_id}.pem",
+                f"SERVICE_REGISTRY_TLS_KEY_FILE={made.folder}/{replica.node_id}.key",
+            )
+            made.run(f"ssh {machine} systemctl start service-registry")
+        made.run(f"{prepare}ready host1; ready host2; ready host3")
+        former = {replica.pid for replica in cluster}
+        said = made.run(f"{prepare}{restart}registry doctor || true")
+
+        assert former.isdisjoint(replica.pid for replica in cluster)
+        assert "3 of 3 replicas answer" in said
+
+
+@pytest.mark.parametrize("page", [PAGE, MEMBERS, "docs/upgrades.md"])
+def test_every_section_with_commands_is_run(page: str) -> None:
     """A new section needs a test here, or in one of the others."""
     here = Path(__file__).read_text()
-    shown = {title for title, blocks in sections(PAGE).items() if blocks}
+    shown = {title for title, blocks in sections(page).items() if blocks}
 
     elsewhere = DISASTERS | WITH_OTHER_DISKS
     assert {title for title in shown - elsewhere if f'"{title}"' not in here} == set()
