@@ -7,13 +7,20 @@ from pathlib import Path
 from typing import Any
 
 from tests.programs.chaos.beds import container_engine as engine
-from tests.support.pages import TOP, replaced, steps
+from tests.support.pages import block_with, replaced, steps
 from tests.support.processes.doctor import problems
 from tests.support.processes.waiting import wait_until
 
 IMAGE = "service-registry-machine:test"
 DOCKERFILE = Path(__file__).parent / "machine" / "Dockerfile"
 SETTINGS = "/etc/service-registry/environment"
+# The operator's folder, with the tokens and certificates of docs/security.md.
+CREDENTIALS = "/srv/credentials"
+# The operator's computer and host1 are the same container.
+_SSH = """
+ssh() { (cd /root && "${@:2}"); }
+scp() { local target=${!#}; cp "${@:1:$#-1}" "/root/${target#*:}"; }
+"""
 
 
 class Machine:
@@ -42,10 +49,10 @@ class Machine:
 
 @contextmanager
 def booted() -> Iterator[Machine]:
-    """Boot one, and set it up for a cluster of one member."""
+    """Boot one, and set it up for a cluster of one member with tokens and TLS."""
     engine.build_images()
     options = ("--file", str(DOCKERFILE), "--build-arg", f"IMAGE={engine.IMAGE}")
-    engine.build(IMAGE, TOP / "deploy", *options)
+    engine.build(IMAGE, DOCKERFILE.parent, *options)
     run = f"registry-{os.urandom(4).hex()}"
     client = engine.connect()
     try:
@@ -61,14 +68,24 @@ def booted() -> Iterator[Machine]:
         )
         one = Machine(container)
         wait_until(lambda: one.tried("systemctl list-units")[0] == 0, "systemd")
-        (commands,) = steps("Under systemd", "docs/deployment.md")
-        here = {
-            "make install\n": ".venv/bin/registry keygen raft.key\n",
-            "a=host1:8101,b=host2:8101,c=host3:8101": "a=localhost:8101",
-        }
-        one.run(replaced(commands, here))
+        _set_up(one)
         wait_until(one.is_well, "a replica that leads")
         yield one
     finally:
         engine.remove_run(client, run)
         client.close()
+
+
+def _set_up(machine: Machine) -> None:
+    package, start, _ = steps("Under systemd", "docs/deployment.md")
+    machine.run("echo 127.0.0.1 host1 host2 host3 >> /etc/hosts")
+    machine.run(package.splitlines()[-1])  # The image lacks only this link.
+    make = block_with("bash", "--name ops", "docs/security.md")
+    alone = {
+        ",b=host2:8101,c=host3:8101": "",
+        " b=host2 c=host3": "",
+        "|| break": "|| exit",
+    }
+    folder = f"mkdir {CREDENTIALS}\ncd {CREDENTIALS}\n"
+    said = machine.run(f"{_SSH}{folder}{make}{replaced(start, alone)}")
+    assert "the replica runs, and " in said

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.deploy.booting import SETTINGS, Machine, booted
+from tests.deploy.booting import CREDENTIALS, SETTINGS, Machine, booted
 from tests.support.pages import replaced, steps
 from tests.support.processes.waiting import wait_until
 
@@ -27,6 +27,41 @@ def test_the_service_runs_as_its_own_user(machine: Machine) -> None:
 
     assert process == "service-registry"
     assert directory == "service-registry 700"
+
+
+def test_clients_need_tls_and_a_token(machine: Machine) -> None:
+    *_, check = steps("Under systemd", "docs/deployment.md")
+    _, said = machine.tried(f"cd {CREDENTIALS}\n{check}")
+    ask = f"curl -si --cacert {CREDENTIALS}/ca.pem https://host1:8100/services"
+
+    assert "a leads" in said
+    assert machine.run(ask).startswith("HTTP/1.1 401")
+    assert "ca.key" not in machine.run("ls -R /etc/service-registry /root")
+
+
+def test_a_second_installation_keeps_the_process_and_the_settings(
+    machine: Machine,
+) -> None:
+    show = f"systemctl show --property MainPID service-registry; cat {SETTINGS}"
+    before = machine.run(show)
+
+    assert "was not restarted" in machine.run("registry systemd install")
+    assert machine.run(show) == before
+
+
+def test_the_installation_reports_a_replica_that_fails(machine: Machine) -> None:
+    # The settings are valid, but the unit may not write there.
+    machine.run(f"""
+        systemctl stop service-registry
+        install --directory --owner service-registry /srv/elsewhere
+        echo SERVICE_REGISTRY_DATA_DIR=/srv/elsewhere >> {SETTINGS}
+    """)
+    code, said = machine.tried("registry systemd install")
+    machine.run(f"sed -i '$d' {SETTINGS}; systemctl restart service-registry")
+    wait_until(machine.is_well, "its return")
+
+    assert code == 1, said
+    assert "ReadWritePaths= must name it" in said
 
 
 def test_the_service_starts_after_a_wrong_setting_is_corrected(
@@ -64,10 +99,16 @@ def test_systemd_shows_the_state_and_ends_a_replica_that_hangs(
 
 def test_a_failed_backup_is_a_failed_service(machine: Machine) -> None:
     (hourly,) = steps("Every hour", "docs/backups.md")
-    urls = "http://host1:8100,http://host2:8100,http://host3:8100"
-    machine.run(replaced(hourly, {urls: "http://localhost:8100"}))
+    wrong = replaced(hourly, {"backup.token": "shop.token"})
+    code, said = machine.tried(f"cd {CREDENTIALS}\n{wrong}")
+    assert code != 0
+    assert "Nothing was installed" in said
+    assert "service-registry-backup" not in machine.run("systemctl list-timers")
+
+    machine.run(f"cd {CREDENTIALS}\n{hourly}")
+    (check,) = steps("Check the backups", "docs/backups.md")
+    assert "is whole" in machine.run(check)
     save, files = "systemctl start service-registry-backup", "/var/backups/*/*.snap"
-    machine.run(save)
     assert int(machine.run(f"ls {files} | wc -l")) >= 2
     assert "service-registry-backup.timer" in machine.run("systemctl list-timers")
 

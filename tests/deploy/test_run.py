@@ -7,27 +7,15 @@ from pathlib import Path
 
 import pytest
 
-from tests.deploy.booting import SETTINGS, Machine, booted
+from tests.deploy.booting import CREDENTIALS, Machine, booted
 from tests.programs.chaos.beds import container_engine as engine
 from tests.support.machine.installed import build_wheel
-from tests.support.pages import TOP, Shell, block_with, replaced, steps
+from tests.support.pages import TOP, Shell, block_with, replaced
 from tests.support.processes.waiting import wait_until
 
 pytestmark = [pytest.mark.docker, pytest.mark.before_release]
 
 PAGE = "docs/languages.md"
-SECURE = f"""
-install --owner service-registry a.pem a.key tokens.toml /etc/service-registry
-chmod 600 /etc/service-registry/{{a.key,tokens.toml}}
-chmod a+rX . ca.pem
-echo 127.0.0.1 host1 host2 host3 >> /etc/hosts
-cat >> {SETTINGS} <<END
-SERVICE_REGISTRY_TOKENS_FILE=/etc/service-registry/tokens.toml
-SERVICE_REGISTRY_TLS_CERT_FILE=/etc/service-registry/a.pem
-SERVICE_REGISTRY_TLS_KEY_FILE=/etc/service-registry/a.key
-END
-systemctl restart service-registry
-"""
 # At SIGTERM it says who sent the signal, and dies of it.
 SHOP = """#!/usr/bin/env python3
 import os, signal, socket
@@ -47,8 +35,7 @@ RUN apt-get update && apt-get purge -y 'python3*' && rm -f /usr/local/bin/python
 @pytest.fixture(scope="module")
 def machine() -> Iterator[Machine]:
     with booted() as one:
-        make = steps("Set up tokens and certificates", "docs/security.md")[0]
-        one.run(f"mkdir /etc/shop\ncd /etc/shop\n{make}{SECURE}")
+        one.run(f"cp -a {CREDENTIALS} /etc/shop; chmod a+rX /etc/shop{{,/ca.pem}}")
         ready = "curl -fs --cacert /etc/shop/ca.pem https://host1:8100/ready"
         wait_until(lambda: one.tried(ready)[0] == 0, "the replica with TLS")
         yield one

@@ -1,4 +1,4 @@
-# A machine under systemd for test_machine.py: the registry lies where a checkout has it.
+# A machine under systemd for test_machine.py: it has the installed package, and no checkout.
 ARG IMAGE
 FROM ${IMAGE}
 USER root
@@ -7,8 +7,7 @@ RUN apt-get update \
  && rm -rf /var/lib/apt/lists/* \
  && install -d /opt/service-registry \
  && ln -s /opt/venv /opt/service-registry/.venv
-COPY . /opt/service-registry/deploy
-WORKDIR /opt/service-registry
+WORKDIR /root
 # As on a machine: `registry` is the one that the commands install, and no setting is here.
 ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin SERVICE_REGISTRY_DATA_DIR=
 HEALTHCHECK NONE
