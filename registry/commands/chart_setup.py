@@ -97,7 +97,7 @@ def _ensure_certificates(
 ) -> None:
     """``wanted``: the hosts of each secret's certificate."""
     # Imported here, as `registry --help` loads every command.
-    from registry.kubernetes.authority import issue, missing_hosts, new_authority
+    from registry.certificates.authority import issue, missing_hosts, new_authority
 
     present = []
     for name, hosts in wanted.items():

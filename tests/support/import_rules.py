@@ -32,6 +32,7 @@ ROOMS = (
     (
         "addresses",
         "balancing",
+        "certificates",
         "errors",
         "kubernetes",
         "labels",
@@ -112,7 +113,7 @@ OWNERS = {
     "aiodns": "registry/health/probes/",
     "aiohttp": "registry/",
     "click": "registry/commands/",
-    "cryptography": "cluster/links/ or registry/kubernetes/",
+    "cryptography": "cluster/links/ or registry/certificates/",
     "dns": "registry/protocols/dns/",
     "envoy": "registry/protocols/xds/grpc/",
     "google": "registry/protocols/xds/grpc/",

@@ -9,7 +9,7 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
-from registry.kubernetes.authority import issue, new_authority
+from registry.certificates.authority import issue, new_authority
 from tests.k8s.real.layout import (
     API,
     API_SERVICE,

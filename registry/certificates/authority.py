@@ -1,7 +1,7 @@
 """Makes a certificate authority and its certificates, as the files of TLS secrets."""
 
 import ipaddress
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 
 from cryptography import x509
@@ -9,7 +9,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-# Nothing renews these certificates, so a short life would end in an outage.
+# Of an authority. The chart's certificates last as long, as nothing renews them.
 LIFETIME = timedelta(days=3650)
 # For nodes whose clocks are behind.
 VALID_SINCE = timedelta(hours=1)
@@ -35,22 +35,36 @@ def issue(authority: Files, name: str, hosts: Sequence[str]) -> Files:
 
     Raises ValueError if the authority cannot sign.
     """
+    return sign(authority, name, map(alternative_name, hosts))
+
+
+def sign(
+    authority: Files,
+    name: str,
+    names: Iterable[x509.GeneralName],
+    until: datetime | None = None,
+) -> Files:
+    """Return a certificate with a new key. It never outlasts its authority.
+
+    Raises ValueError if the authority cannot sign.
+    """
     signer = _certificate_in(authority)
+    latest = signer.not_valid_after_utc
     try:
         signing_key = serialization.load_pem_private_key(authority[KEY], None)
     except (KeyError, TypeError, ValueError):
         signing_key = None
     if not isinstance(signing_key, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey):
         raise ValueError(f"its {KEY} is not an RSA or ECDSA key without a password")
-    if signer.not_valid_after_utc <= datetime.now(UTC):
+    if latest <= datetime.now(UTC):
         raise ValueError("its certificate has expired")
     key = ec.generate_private_key(ec.SECP256R1())
     usages = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
     builder = (
         _builder(name, key, is_authority=False)
         .issuer_name(signer.subject)
-        .not_valid_after(signer.not_valid_after_utc)
-        .add_extension(x509.SubjectAlternativeName(map(_host, hosts)), critical=False)
+        .not_valid_after(min(until or latest, latest))
+        .add_extension(x509.SubjectAlternativeName(names), critical=False)
         .add_extension(x509.ExtendedKeyUsage(usages), critical=False)
     )
     for extension in signer.extensions:
@@ -62,13 +76,26 @@ def issue(authority: Files, name: str, hosts: Sequence[str]) -> Files:
 
 def missing_hosts(files: Files, hosts: Sequence[str]) -> list[str]:
     """Return the hosts that a certificate does not name. Raises ValueError."""
-    named = [
+    named = alternative_names(_certificate_in(files))
+    return [host for host in hosts if alternative_name(host) not in named]
+
+
+def alternative_names(certificate: x509.Certificate) -> list[x509.GeneralName]:
+    """Return the names and addresses for which a certificate holds."""
+    return [
         name
-        for extension in _certificate_in(files).extensions
+        for extension in certificate.extensions
         if isinstance(extension.value, x509.SubjectAlternativeName)
         for name in extension.value
     ]
-    return [host for host in hosts if _host(host) not in named]
+
+
+def alternative_name(host: str) -> x509.GeneralName:
+    """Return a DNS name or an IP address in the form that certificates hold."""
+    try:
+        return x509.IPAddress(ipaddress.ip_address(host))
+    except ValueError:
+        return x509.DNSName(host.lower())
 
 
 def _certificate_in(files: Files) -> x509.Certificate:
@@ -108,13 +135,6 @@ def _builder(
 
 def _subject(name: str) -> x509.Name:
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
-
-
-def _host(text: str) -> x509.GeneralName:
-    try:
-        return x509.IPAddress(ipaddress.ip_address(text))
-    except ValueError:
-        return x509.DNSName(text.lower())
 
 
 def _files(

@@ -1,0 +1,1 @@
+"""Makes certificates, for `registry certificate` and for the Helm chart."""
