@@ -1,4 +1,4 @@
-"""The commands of docs/security.md that change a running cluster, while it is used.
+"""The commands of docs/security.md and certificates.md that change a cluster in use.
 
 test_setting_up.py runs those that set up a new one.
 """
@@ -29,7 +29,7 @@ from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 
-PAGE = "docs/security.md"
+PAGE, CERTIFICATES = "docs/security.md", "docs/certificates.md"
 ENDS = "raft_certificate_ends"
 IN_FORCE = "Changed Raft key or certificate is in force"
 KEY_IS_GONE = "The Raft key file is gone: new connections need a certificate"
@@ -37,6 +37,10 @@ READ_AGAIN = "Files read again"
 REJECTED = "registry_raft_links_rejected_total"
 # More of them in 10 minutes raise the alert RegistryStrangersAtRaftPort.
 QUIET_REJECTIONS = 10
+WITHOUT_KEY_USAGE = (
+    "openssl req -x509 -newkey rsa:2048 -nodes -days 3650 -subj /CN=registry-ca"
+    " -keyout ca.key -out ca.pem -addext basicConstraints=critical,CA:TRUE"
+)
 
 
 class Caller(Background):
@@ -70,9 +74,7 @@ def test_running_cluster_gets_tokens_without_downtime(
         Machines(tmp_path / "m", by_machine(cluster), addresses(cluster)) as made,
     ):
         cluster.start()
-        # Here all machines are 127.0.0.1.
-        names = {"DNS:localhost": "DNS:localhost,IP:127.0.0.1"}
-        made.run(replaced(block_with("bash", "--name ops", PAGE), names))
+        made.run(block_with("bash", "--name ops", PAGE))
         give, close = steps("Secure a running cluster", PAGE)
         add, withdraw = steps("Replace a token", PAGE)
         token = tmp_path / "token"
@@ -116,7 +118,7 @@ def test_the_raft_key_is_rotated_and_then_replaced_by_certificates(
     ):
         cluster.start()
         lives = [replica.pid for replica in cluster]
-        (rotate,) = steps("Rotate the Raft key", PAGE)
+        (rotate,) = steps("Rotate the Raft key", CERTIFICATES)
         with in_use(cluster):
             made.run(rotate)
             assert [replica.pid for replica in cluster] == lives
@@ -131,7 +133,7 @@ def test_the_raft_key_is_rotated_and_then_replaced_by_certificates(
         )
         assert (made.folder / "host1/etc/raft.key").read_text().startswith("srk1:")
         made.run(block_with("bash", "--name ops", PAGE))
-        add, delete = steps("From the shared key to certificates", PAGE)
+        add, delete = steps("From the shared key to certificates", CERTIFICATES)
         with in_use(cluster):
             made.run(add)
             cluster.wait_ready()
@@ -184,12 +186,14 @@ def test_certificates_and_their_authority_are_renewed(tmp_path: Path) -> None:
         assert metric(cluster["a"].url, "registry_certificate_ends_soon") == 1
         shutil.copy(old.ca_file, made.folder)
         shutil.copy(old.write_key(), made.folder)
+        for node_id in "abc":
+            shutil.copy(tmp_path / f"{node_id}.crt", made.folder / f"{node_id}.pem")
         sign, install = steps("Renew the certificates", PAGE)
-        trust_both, trust_new = steps("Change the authority", PAGE)
+        trust_both, trust_new = steps("Change the authority", CERTIFICATES)
         with in_use(cluster):
             for step in (sign, install, trust_both, sign, install):
                 made.run(step)
-            newest = (made.folder / "new-ca.pem").read_text()
+            both = (made.folder / "ca.pem").read_text()
             wait_until(
                 lambda: degraded(cluster) == [[]] * 3,
                 "the new certificates",
@@ -202,8 +206,10 @@ def test_certificates_and_their_authority_are_renewed(tmp_path: Path) -> None:
 
         assert all(cluster[one].logged(IN_FORCE) for one in "ab")
         assert degraded(cluster) == [[]] * 3
-        assert (made.folder / "host3/etc/ca.pem").read_text() == newest
-        made.run("openssl verify -x509_strict -CAfile ca.pem a.pem")
+        newest = (made.folder / "host3/etc/ca.pem").read_text()
+        assert both == newest + old.ca_file.read_text()
+        made.run(*steps("Add a replica or a name", CERTIFICATES))
+        made.run("openssl verify -x509_strict -CAfile host3/etc/ca.pem a.pem d.pem")
 
 
 def test_authority_without_key_usage_works_and_is_signed_again(
@@ -211,12 +217,7 @@ def test_authority_without_key_usage_works_and_is_signed_again(
 ) -> None:
     """The released manual made such an authority, and Python 3.13 refuses it."""
     shell, ca_file = Shell(tmp_path), tmp_path / "ca.pem"
-    words = {
-        " -addext keyUsage=critical,keyCertSign,cRLSign": "",
-        " b=host2 c=host3": "",
-    }
-    certificates = block_with("bash", "--name ops", PAGE).partition("registry token")[0]
-    shell.run(replaced(certificates, words))
+    shell.run(f"{WITHOUT_KEY_USAGE}\nregistry certificate create a=host1")
     strict_by_default(monkeypatch)
     settings = {
         "SERVICE_REGISTRY_TLS_CERT_FILE": str(tmp_path / "a.pem"),
@@ -244,16 +245,20 @@ def test_authority_without_key_usage_works_and_is_signed_again(
         assert CA_SETTING not in replica.log.read_text()
 
 
-def test_every_section_with_commands_is_run() -> None:
-    """A new section needs a test here."""
-    here = Path(__file__).read_text()
-    shown = {title for title, blocks in sections(PAGE).items() if blocks}
+def test_a_token_is_made_and_listed(tmp_path: Path) -> None:
+    example = block_with("bash", "registry token list", "docs/tokens.md")
 
-    assert {
-        title
-        for title in shown - {"Set up tokens and certificates"}
-        if title not in here
-    } == set()
+    assert "shop web-*" in Shell(tmp_path).run(example)
+
+
+@pytest.mark.parametrize("page", [PAGE, CERTIFICATES])
+def test_every_section_with_commands_is_run(page: str) -> None:
+    """A new section needs a test here, or in test_setting_up.py."""
+    here = Path(__file__)
+    tests = here.read_text() + here.with_name("test_setting_up.py").read_text()
+    shown = {title for title, blocks in sections(page).items() if blocks}
+
+    assert {title for title in shown if title not in tests} == set()
 
 
 def degraded(cluster: ProcessCluster) -> list[object]:

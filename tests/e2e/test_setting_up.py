@@ -9,7 +9,7 @@ import pytest
 
 from registry.client import Refused, Registry
 from tests.e2e.strict_tls import strictly_trusting
-from tests.support.pages import Shell, block_with, replaced
+from tests.support.pages import Shell, block_with, replaced, steps
 from tests.support.processes.http import try_ask
 from tests.support.processes.ports import LOOPBACK, ReservedPorts
 from tests.support.processes.waiting import wait_until
@@ -69,13 +69,13 @@ def test_three_machines_found_a_cluster_with_a_key(
 
 def test_new_cluster_with_tokens_and_certificates(tmp_path: Path, shell: Shell) -> None:
     """Three replicas with tokens, https and certificates between them, as shown."""
-    shell.run(block_with("bash", "--name ops", SECURITY))
+    shell.run(*steps("Set up tokens and certificates", SECURITY))
     trust = strictly_trusting(shell.folder / "ca.pem")
     ports = ReservedPorts()
     raft = {node_id: ports.take() for node_id in "abc"}
     http = {node_id: ports.take() for node_id in "abc"}
     peers = ",".join(f"{k}={LOOPBACK}:{port}" for k, port in raft.items())
-    script = block_with("bash", "export SERVICE_REGISTRY_TOKENS_FILE", SECURITY)
+    (script,) = steps("Without systemd", SECURITY)
     urls = [f"https://localhost:{port}" for port in http.values()]
     running = []
     try:
@@ -98,9 +98,12 @@ def test_new_cluster_with_tokens_and_certificates(tmp_path: Path, shell: Shell) 
                 "a ready replica",
                 deadline_s=READY_S,
             )
-        service = block_with("bash", "registry register shop", SECURITY)
-        told = shell.run(service.replace("https://registry.example.com:8100", urls[0]))
-        assert '"host":"10.0.0.9"' in told
+        operator, service = steps("Use the secured cluster", SECURITY)
+        hosts = {f"https://host{n}:8100": url for n, url in enumerate(urls, start=1)}
+        operator = replaced(operator, hosts)
+        assert '"members":' in shell.run(operator + service)
+        as_shop = {"cat ops.token": "cat shop.token", "/cluster": "/services/shop"}
+        assert '"host":"10.0.0.9"' in shell.run(replaced(operator, as_shop))
         assert status_of(f"{urls[1]}/services/shop", trust) == 401
         beside = {"SERVICE_REGISTRY_DATA_DIR": str(tmp_path / "a")}
         assert "shop: 1 of 1 healthy" in shell.run("registry why shop", **beside)
