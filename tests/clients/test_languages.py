@@ -1,5 +1,6 @@
-"""The functions of docs/languages.md, in services under `registry run`."""
+"""docs/languages.md: Spring, and the functions in services under `registry run`."""
 
+import re
 import shutil
 import signal
 import sys
@@ -9,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from registry.http.access.grants import Right
-from tests.clients.running import END_S, SOURCES, installed
+from tests.clients.running import END_S, SOURCES, installed, spring_command
 from tests.clients.site import Site, answering
-from tests.support.pages import TOP, block_with
+from tests.support.pages import TOP, Shell, block_with, replaced
 from tests.support.processes.ports import LOOPBACK
 from tests.support.processes.waiting import wait_until
 
@@ -19,6 +20,7 @@ pytestmark = pytest.mark.clients
 
 PAGE = "docs/languages.md"
 SERVICES = SOURCES / "languages"
+SPRING_START_S = 180.0
 DOTNET_SETTINGS = (
     "DOTNET_CLI_TELEMETRY_OPTOUT=1",
     "DOTNET_CLI_WORKLOAD_UPDATE_NOTIFY_DISABLE=true",
@@ -41,6 +43,21 @@ def go(site: Site) -> Command:
     return (installed("languages-go") / "shop",)
 
 
+def java(site: Site) -> Command:
+    jackson = (installed("spring") / "lib").glob("jackson-*.jar")
+    classpath = ("-classpath", ":".join([".", *map(str, jackson)]))
+    (site.folder / "Registry.java").write_text(block_with("java", "/route/", PAGE))
+    sources = (SERVICES / "Shop.java", "Registry.java")
+    site.run("javac", *classpath, "-d", ".", *sources).assert_succeeds()
+    return "java", "-XX:TieredStopAtLevel=1", *classpath, "Shop"
+
+
+def java_trust_options(site: Site, shell: Shell) -> str:
+    script = replaced(block_with("bash", "keytool", PAGE), {"ca.pem": site.ca_file})
+    home = Path(str(shutil.which("java"))).resolve().parents[1]
+    return shell.run(script + 'echo "$JAVA_TOOL_OPTIONS"', JAVA_HOME=str(home)).strip()
+
+
 def dotnet(site: Site) -> Command:
     program = installed("dotnet") / "lib" / "dotnet" / "dotnet"
     command = ("env", f"HOME={site.folder}", *DOTNET_SETTINGS, program)
@@ -59,6 +76,7 @@ def dotnet(site: Site) -> Command:
     [
         (node, "NODE_EXTRA_CA_CERTS"),
         (go, "SSL_CERT_FILE"),
+        (java, "JAVA_TOOL_OPTIONS"),
         pytest.param(dotnet, "SSL_CERT_FILE", marks=pytest.mark.before_release),
     ],
 )
@@ -75,6 +93,8 @@ def test_a_service_is_registered_and_calls_by_the_policy(
         (site.folder / "token").write_text(f"{token}\n")
         settings["SERVICE_REGISTRY_TOKEN_FILE"] = "token"
         settings["SERVICE_REGISTRY_CA_FILE"] = settings[ca_setting] = site.ca_file
+        if language is java:
+            settings[ca_setting] = java_trust_options(site, Shell(site.folder))
     else:
         site.start()
     settings["SERVICE_REGISTRY_URL"] = site.urls
@@ -110,3 +130,42 @@ def test_a_service_is_registered_and_calls_by_the_policy(
     program.process.terminate()
     assert program.process.wait(END_S) in (0, 128 + signal.SIGTERM)
     site.expect_deregistered(own)
+
+
+def test_the_spring_project_is_the_one_that_the_tests_build() -> None:
+    pom = re.sub(r"(?s)\n  <build>.*</build>\n", "", block_with("xml", "eureka", PAGE))
+    program = block_with("java", "@SpringBootApplication", PAGE)
+
+    assert pom == (SOURCES / "eureka" / "spring" / "pom.xml").read_text()
+    assert program == (SOURCES / "spring" / "Shop.java").read_text()
+
+
+@pytest.mark.before_release
+@pytest.mark.parametrize("is_secured", [True, False])
+def test_spring_registers_and_calls_by_name(site: Site, is_secured: bool) -> None:
+    built = installed("eureka-spring")
+    configuration = block_with("yaml", "spring:", PAGE)
+    settings = {}
+    if is_secured:
+        token = site.start(Right.REGISTER, Right.DISCOVER, with_tls=True)
+        (site.folder / "shop.token").write_text(f"{token}\n")
+        hosts = {
+            f"host{number}:8100": url.removeprefix("https://")
+            for number, url in enumerate(site.cluster.urls, 1)
+        }
+        script = replaced(block_with("bash", "EUREKA_URLS", PAGE), hosts)
+        shell = Shell(site.folder)
+        settings["EUREKA_URLS"] = shell.run(script + "printenv EUREKA_URLS").strip()
+        settings["JAVA_TOOL_OPTIONS"] = java_trust_options(site, shell)
+    else:
+        site.start()
+    shown = (f"http://localhost:{port}" for port in (8100, 8110, 8120))
+    urls = dict(zip(shown, site.cluster.urls, strict=True))
+    (site.folder / "application.yaml").write_text(replaced(configuration, urls))
+    own, other = site.ports.take(), site.registered_shop().port
+    options = {"server.port": str(own), "eureka.instance.ip-address": LOOPBACK}
+
+    site.run(*spring_command(built, "example.Shop", site.folder, options), **settings)
+
+    wait_until(lambda: own in site.listed(), "its start", deadline_s=SPRING_START_S)
+    site.expect(answering(own, "/call"), {own, other})
