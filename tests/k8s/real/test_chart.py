@@ -71,7 +71,7 @@ class Release:
 def blue(tmp_path_factory):
     (values,) = steps("Install", PAGE, "yaml")
     values = replaced(values, {"YOUR.REGISTRY/": "", "required": "preferred"})
-    _, install, _ = steps("Install", PAGE)
+    _, install = steps("Install", PAGE)
     with running(tmp_path_factory.mktemp("node")) as kubernetes:
         (kubernetes.folder / "values.yaml").write_text(values)
         release = Release(kubernetes, f"release=blue name=blue ns={NAMESPACE}")
@@ -242,9 +242,7 @@ def test_cluster_continues_from_one_volume_after_a_wrong_choice(blue):
 
 def test_cluster_returns_from_a_backup_only_if_there_is_one(blue):
     blue.register("saved")
-    blue.paste("kubectl -n $ns create job now --from=cronjob/$name-backup")
-    blue.paste("kubectl -n $ns wait --for=condition=complete --timeout=60s job/now")
-    said = blue.paste("kubectl -n $ns logs job/now")
+    said = blue.paste(*steps("Backups", PAGE))
     file = said.partition("saved /backups/")[2].partition(": ")[0]
     blue.register("too-late")
     (restore,) = steps("When all volumes are lost", PAGE)
