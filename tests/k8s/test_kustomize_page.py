@@ -7,10 +7,11 @@ from pathlib import Path
 
 import click
 import pytest
+import yaml
 
 from registry.commands.root import root
 from registry.config.load import load
-from tests.k8s.manifests import K8S, Manifests, render
+from tests.k8s.manifests import K8S, Manifests, render, render_with
 from tests.support.pages import block_with
 
 pytestmark = pytest.mark.slow
@@ -49,9 +50,10 @@ def test_each_folder_and_file_is_there() -> None:
     assert "k8s/recover" in named
 
 
-def test_each_named_object_is_in_a_manifest() -> None:
-    folders = ("overlays/prod", "restore", "recover")
-    made = Manifests([d for f in folders for d in render(K8S / f).documents])
+def test_each_named_object_is_in_a_manifest(tmp_path: Path) -> None:
+    installed = render_with("prod", ("backup", "tokens"), tmp_path).documents
+    jobs = [d for f in ("restore", "recover") for d in render(K8S / f).documents]
+    made = Manifests([*installed, *jobs])
     names = {document["metadata"]["name"] for document in made.documents}
     for pods in made.servers():
         replicas = {f"service-registry-{n}" for n in range(5)}
@@ -134,6 +136,18 @@ def test_the_steps_can_be_repeated_after_a_failed_job(job: str) -> None:
     block = block_with("bash", f"apply -k k8s/{job}", "docs/kustomize.md")
 
     assert block.index("delete job") < block.index("delete pvc")
+
+
+def test_the_trial_restore_mounts_no_volume_of_a_replica() -> None:
+    block = block_with("bash", "trial=", "docs/kustomize.md")
+    script = block.partition(" &&\n")[0] + '; printf %s "$job"'
+    job = yaml.safe_load(
+        subprocess.check_output(["bash", "-c", script], cwd=K8S.parent, timeout=60)
+    )
+
+    data, backups = job["spec"]["template"]["spec"]["volumes"]
+    assert data == {"name": "data", "emptyDir": {}}
+    assert backups["persistentVolumeClaim"] == {"claimName": "service-registry-backup"}
 
 
 def test_no_command_waits_for_a_success_that_cannot_come() -> None:

@@ -153,8 +153,11 @@ def test_a_cluster_returns_from_a_backup_after_a_failed_try(
     with (tmp_path / "kustomization.yaml").open("a") as file:
         file.write("images: [{name: service-registry, newTag: dev}]\n")
     kubernetes.paste("kubectl apply -k YOUR/OVERLAY", overlay=tmp_path)
-    (restore,) = steps("When all volumes are lost", PAGE)
+    trial, restore = steps("When all volumes are lost", PAGE)
 
+    with pytest.raises(AssertionError, match="holds no snapshot"):
+        kubernetes.paste(trial)
+    assert _lists(kubernetes, "saved")
     with pytest.raises(AssertionError, match="holds no snapshot"):
         kubernetes.paste(restore)
     # The replicas begin anew, so that there is something to save.
@@ -212,8 +215,8 @@ def test_a_renamed_cluster_with_certificates_and_tokens_returns_from_a_backup(
     paste(f"{kubectl} wait --for=condition=complete --timeout=60s job/saving")
 
     render_with("restore", (), tmp_path, transformers=["restore/claim-name"], **own)
-    (restore,) = steps("When all volumes are lost", PAGE)
-    paste(replaced(restore, {"k8s/restore": "YOUR/OVERLAY"}))
+    for block in steps("When all volumes are lost", PAGE):
+        paste(replaced(block, {"k8s/restore": "YOUR/OVERLAY"}))
     paste(f"{kubectl} {SETTLE} --timeout=3m")
     assert "10.1.2.3" in paste(f"{curl}/services/saved")
     paste("kubectl delete namespace platform")
