@@ -1,6 +1,6 @@
 """A second catalog, as plain as can be: lists, no index, every lookup a scan.
 
-It is written from docs/architecture.md and the docstring of
+It is written from docs/architecture.md, docs/design/ and the docstring of
 ``registry/catalog/machine.py``, not from its code, so that the two can disagree. It
 keeps registrations in one list, oldest generation first, and works the rest out by
 scanning.
