@@ -1,4 +1,4 @@
-"""The long runs of the simulation; docs/benchmarks.md has their last results."""
+"""The long runs of the simulation; see docs/development.md#long-tests."""
 
 import os
 import subprocess
