@@ -89,158 +89,203 @@ QUERIES = query_cache.Bounds()
 STREAMS = stream.Bounds()
 # By how a row begins: the bound, as the code has it.
 BOUNDS = {
-    "wait for a client's next": f"{STREAMS.expected_request_s:g} s",
-    "Consul's `Ports`": f"{MAX_PORTS}",
-    "spellings of a name": f"{query_cache.MAX_SPELLINGS}",
-    "wait for a key": f"{STRANGERS_WAIT_S:g} s",
-    "troubles of Consul's": f"{client_troubles.KEPT} of each kind",
-    "a host in the zone": f"{listings.MAX_FOLLOWED}; {resolver.MAX_ADDRESSES}",
+    "registrations, including": f"{limits.MAX_REGISTRATIONS:,}",
+    "services": f"{limits.MAX_SERVICES:,}",
+    "size of all": _size(limits.MAX_BYTES),
+    "instances of one service": "none",
+    "tags of one registration": f"{limits.MAX_TAGS} ({_size(limits.MAX_TAGS_BYTES)})",
+    "metadata of one registration": (
+        f"{limits.MAX_METADATA_KEYS} keys ({_size(limits.MAX_METADATA_BYTES)})"
+    ),
     "request body": _size(MAX_BODY_BYTES),
-    "request line": f"{_size(connection.MAX_LINE_BYTES)}; {connection.MAX_HEADERS}",
-    "time for a body": f"{_default('body_within_s'):g} s",
-    "wait for the first request": f"{_default('keep_alive_s'):g} s; "
-    f"{server.STUCK_S:g} s",
-    "TLS: the client": f"{server.HANDSHAKE_S:g} s each",
-    "open HTTP connections": "open files allowed, less "
-    f"{open_files.RESERVED_DESCRIPTORS}, less a quarter of the rest "
-    f"(at most {open_files.MAX_FOR_CHECKS:,}) for health checks",
-    "length of a token": f"{gate.MAX_TOKEN_CHARS:,} characters",
-    "file or folder of tokens": f"{_size(token_file.MAX_FILE_BYTES)}, "
-    f"{token_file.MAX_FILES} files, {token_file.MAX_HOLDERS:,} entries, "
-    f"{token_file.MAX_ISSUERS} issuers",
-    "signed tokens": f"{logins.MAX_REMEMBERED:,}",
-    "fetch of an issuer's keys": f"{issuer_fetch.FETCH_WITHIN_S:g} s, "
-    f"{_size(issuer_fetch.MAX_DOCUMENT_BYTES)}, {issuer_fetch.MAX_KEYS} keys",
-    "requests with a token": "that many a second at each replica, and in one burst",
+    "clients that watch": {0.75: "three quarters of the connections"}[
+        watchers.WATCHERS_SHARE
+    ],
+    "free disk": _size(Limits().disk_low_bytes),
+    # Overload
     "wait of a listing": WAIT_S[Priority.COSTLY],
     "wait of a registration": WAIT_S[Priority.REGISTRATION],
-    "writes that wait": f"{Limits().waiting_commands:,}; {heartbeats.MAX_WAITING:,}; "
-    f"{registration_queue.MAX_WAITING:,}",
-    "memory for [fast": "; ".join(
-        map(
-            _size,
-            (MAX_KNOWN_BYTES, MAX_READS_BYTES, MAX_ANSWERS_BYTES, MAX_ROTAS_BYTES),
-        )
+    "writes that wait": f"{Limits().waiting_commands:,}",
+    "heartbeats that wait": f"{heartbeats.MAX_WAITING:,}",
+    "registrations that wait": f"{registration_queue.MAX_WAITING:,}",
+    "lists of `GET": f"{prometheus.MAX_AT_ONCE}",
+    # Requests and connections
+    "open HTTP": "open files allowed, less "
+    f"{open_files.RESERVED_DESCRIPTORS}, less a quarter of the rest "
+    f"(at most {open_files.MAX_FOR_CHECKS:,}) for health checks",
+    "request line": _size(connection.MAX_LINE_BYTES),
+    "headers of a request": f"{connection.MAX_HEADERS}",
+    "time for a body": f"{_default('body_within_s'):g} s",
+    "silence of a client's": f"{DEAD_AFTER_MS // 1000} s",
+    "wait for the first": f"{_default('keep_alive_s'):g} s",
+    "wait for a client that does": f"{server.STUCK_S:g} s",
+    "TLS: the client's": f"{server.HANDSHAKE_S:g} s each",
+    "services in one page": f"{options.MAX_PAGE:,}",
+    "targets in one answer": f"{prometheus.MAX_TARGETS:,}",
+    # Tokens
+    "length of a token": f"{gate.MAX_TOKEN_CHARS:,} characters",
+    "file or folder": f"{_size(token_file.MAX_FILE_BYTES)}, "
+    f"{token_file.MAX_FILES} files, {token_file.MAX_HOLDERS:,} entries, "
+    f"{token_file.MAX_ISSUERS} issuers",
+    "fetch of an issuer's": f"{issuer_fetch.FETCH_WITHIN_S:g} s, "
+    f"{_size(issuer_fetch.MAX_DOCUMENT_BYTES)}, {issuer_fetch.MAX_KEYS} keys",
+    "requests with a token": "that many a second at each replica, and in one burst",
+    # Registrations
+    "length of a name": "the error names each",
+    "registrations that form": f"{limits.MAX_REGISTRATIONS_PER_INSTANCE}",
+    "drained addresses": f"{limits.MAX_DRAINS:,}",
+    "registrations that one `exclusive_address:": f"{limits.MAX_CLEARED}, among the "
+    f"{limits.MAX_LOOKED_AT_TO_CLEAR:,} oldest there",
+    # Health checks
+    "named checks": f"{limits.MAX_CHECKS} ({_size(limits.MAX_CHECKS_BYTES)})",
+    "id of a check": f"{limits.MAX_CHECK_ID_LENGTH} characters",
+    "output of a named": f"{limits.MAX_OUTPUT_LENGTH} characters",
+    "notes of a named": f"{MAX_NOTES_LENGTH} characters",
+    "checks at once": f"{scheduler.MAX_AT_ONCE:,} (an eighth of the open files "
+    "allowed, if that is less)",
+    "body of an answer": _size(http.MAX_BODY_BYTES),
+    "redirects of a check": f"{http.MAX_REDIRECTS}",
+    "redirects of a named check": f"{http.MAX_REDIRECTS_OF_NAMED}",
+    "kept body": f"{limits.MAX_BODY_LENGTH} characters",
+    "registrations with kept": f"{limits.MAX_BODIES:,}",
+    # Watching and routing
+    "changes that a stream": f"{MAX_REMEMBERED:,}",
+    "`others` at one address": f"{event_source.MAX_OTHERS} that differ for the policy",
+    "time for a stream's": f"{catch_up.SLOW_S:g} s",
+    "policies of services": f"{limits.MAX_POLICIES:,}",
+    "one policy": f"{_size(rules.MAX_POLICY_BYTES)}, {rules.MAX_ROUTES} routes, "
+    f"{rules.MAX_FAILOVER} services to fail over to",
+    "picks in one request": f"{route_options.MAX_PICKS}",
+    "reports of calls": f"{report_rules.MAX_REPORTS:,}",
+    "body of `POST": _size(report.MAX_BODY_BYTES),
+    "leased picks": f"{leases.MAX_LEASES:,}",
+    "instances whose": f"{pending.MAX_INSTANCES:,}",
+    "reporters of one instance": f'{pending.MAX_REPORTERS}, then "others"',
+    # Consul's writes
+    "id of a service": f"{MAX_ID_LENGTH} characters",
+    "tagged addresses": _size(limits.MAX_ANNOTATIONS_BYTES),
+    "`Ports` of a service": f"{MAX_PORTS}",
+    "`catalog/deregister` of a whole": f"{MAX_OF_A_NODE:,} registrations",
+    "machines, when": f"{MAX_DESCRIBED_NODES:,}",
+    "`TaggedAddresses` of a node": f"{MAX_NODE_ADDRESSES}",
+    # Consul's reads
+    "queries that a replica": f"{QUERIES.queries:,}",
+    "queries about": f"{QUERIES.of_scope:,}",
+    "memory for the answers": _size(QUERIES.size_bytes),
+    "changes that wait for one query": f"{live_query.MAX_PENDING:,}",
+    "time until": f"{query_cache.ANSWER_WITHIN_S:g} s",
+    "spellings of a name": f"{query_cache.MAX_SPELLINGS}",
+    "wait for a key": f"{STRANGERS_WAIT_S:g} s",
+    "characters of a filter": f"{expressions.MAX_CHARS:,}",
+    "comparisons in a filter": f"{expressions.MAX_COMPARISONS}",
+    "depth of a filter": f"{expressions.MAX_DEPTH}",
+    "characters of a filter's": f"{expressions.MAX_PATTERN_CHARS}",
+    # DNS
+    "packet with a question": f"{questions.MAX_QUESTION_BYTES:,} bytes",
+    "answer over UDP without": _size(questions.LEAST_UDP_BYTES),
+    "answer over UDP with EDNS": _size(questions.MAX_UDP_BYTES),
+    "answer over TCP": f"{responder.MAX_TCP_BYTES:,} bytes",
+    "hosts that are followed": f"{listings.MAX_FOLLOWED}",
+    "addresses of a host": f"{resolver.MAX_ADDRESSES}",
+    "open TCP": f"{open_files.MAX_FOR_DNS}, at most an eighth of those of HTTP",
+    "time for a question": f"{tcp.IDLE_S:g} s",
+    "look-ups of new": f"{host_addresses.MAX_AT_ONCE}",
+    "repeated look-ups": f"{host_addresses.MAX_REFRESHED_PER_S} a second",
+    # Eureka
+    "id, name": f"{instances.MAX_TEXT_LENGTH} characters",
+    "URL, or list": f"{limits.MAX_HEALTH_ENDPOINT_LENGTH:,} characters",
+    "all texts": _size(limits.MAX_ANNOTATIONS_BYTES),
+    "XML elements": f"{bodies.MAX_XML_ELEMENTS:,}",
+    "XML levels": f"{bodies.MAX_XML_DEPTH}",
+    "body of a registration": _size(MAX_BODY_BYTES),
+    "tries of a write": f"{writes.MAX_TRIES}",
+    "deleted or moved": f"{mirror.MAX_DELETED:,} in {mirror.DELTA_S / 60:g} minutes",
+    "changes that wait for the lists": f"{mirror.MAX_WAITING:,}",
+    "lists that are built": f"{answers.MAX_RENDERINGS:,}",
+    f"lists of more than {answers.LARGE:,}": f"{answers.MAX_LARGE}",
+    "age of a list": f"{answers.REUSE_S:g} s",
+    "time without a leader": f"{paths.DELTAS_WITHOUT_LEADER_S:g} s",
+    "time to answer a read": f"{paths.ANSWER_WITHIN_S:g} s",
+    # xDS
+    "body of a REST": _size(rest.MAX_BODY_BYTES),
+    "names in a REST": f"{rest_requests.MAX_NAMES:,}",
+    "characters of a name": f"{rest_requests.MAX_NAME_CHARS}",
+    "former policies": f"{rest_answers.MAX_FORMER_POLICIES}",
+    "gRPC connections": f"{open_files.MAX_FOR_XDS:,}, at most a third of those of HTTP",
+    "gRPC streams": f"{STREAMS.streams:,}",
+    "names of one type": f"{STREAMS.names:,}",
+    "resources that all": f"{STREAMS.names_in_all:,}",
+    "request in a stream": _size(grpc_server.MAX_REQUEST_BYTES),
+    "time for the first": f"{STREAMS.first_request_s:g} s",
+    "time for a client": f"{STREAMS.answer_s:g} s",
+    "time for a handshake": f"{_grpc_s('server_handshake_timeout'):g} s",
+    "time without a stream": f"{_grpc_s('max_connection_idle'):g} s",
+    "time to answer a ping": f"{_grpc_s('keepalive_timeout'):g} s",
+    "wait for a client's": f"{STREAMS.expected_request_s:g} s",
+    "pings of a client": (
+        f"{1 / _grpc_s('http2.min_ping_interval_without_data'):g} a second"
     ),
-    "free disk": _size(Limits().disk_low_bytes),
+    "log lines about": f"{rejections.MAX_LINES_PER_S} a second",
+    "characters of a rejection's": f"{rejections.MAX_REASON_CHARS:,}",
+    # Outages and callers
+    "outages, dismissals": f"{limits.MAX_OUTAGES:,}",
+    "outages with a metric": f"{dependencies.MAX_WITH_METRICS}",
+    "known callers in all": f"{limits.MAX_DEPENDENCIES:,}",
+    "known callers of one service": f"{limits.MAX_CALLERS}",
+    "known callers of unknown": f"{limits.MAX_UNKNOWN_DEPENDENCIES:,}",
+    "different look-ups": f"{lookups.MAX_PENDING:,}",
+    "Consul's clients": f"{MAX_FOLLOWERS:,}",
+    "new callers": f"{CALLERS_BYTES // 1024} KiB",
+    "rows of `/outages`": f"{outages.SHOWN_OUTAGES}",
+    "rows of `/dependencies`": f"{outages.SHOWN_DEPENDENCIES}",
+    # History and logs
+    "history of one service": f"{limits.MAX_HISTORY_OF_SERVICE} transitions",
+    "history of all": f"{limits.MAX_HISTORY:,} transitions",
+    "remembered registrations that have": f"{limits.MAX_GONE:,} "
+    f"({_size(limits.MAX_GONE_BYTES)})",
+    "remembered registrations that ended": f"{limits.MAX_ENDED:,} "
+    f"({_size(limits.MAX_ENDED_BYTES)})",
+    "time for which both": "a day",
+    "refused writes": f"{refusals.KEPT:,}",
+    "problems of Consul's": f"{client_troubles.KEPT} of each kind",
+    "log lines that wait": f"{log_writer.MAX_LINES:,} or {_size(log_writer.MAX_BYTES)}",
+    "refusals of one code": f"{audit.MAX_REFUSALS} in a second",
+    # Disk and snapshots
+    "free inodes": str(disk_room.MIN_INODES),
+    "snapshots that are fetched": f"{snapshot.MAX_AT_ONCE}",
     "older log": f"{compaction.CATCH_UP_RATIO} times the snapshot, from "
     f"{_size(compaction.CATCH_UP_RATIO * Limits().snapshot_log_min_bytes)} to "
     f"{_size(Limits().catch_up_max_bytes)}; "
     f"{node.FOLLOWER_GONE_S:g} s without an answer",
-    "free inodes": str(disk_room.MIN_INODES),
-    "clients that watch": {0.75: "three quarters of the connections"}[
-        watchers.WATCHERS_SHARE
-    ],
-    "changes that a stream": f"{MAX_REMEMBERED:,}",
-    "`others` at": f"{event_source.MAX_OTHERS} that differ for the policy",
-    "time for a stream": f"{catch_up.SLOW_S:g} s",
-    "name, id, tag": "the error names each",
-    "tags; metadata": f"{limits.MAX_TAGS} ({_size(limits.MAX_TAGS_BYTES)}); "
-    f"{limits.MAX_METADATA_KEYS} keys ({_size(limits.MAX_METADATA_BYTES)})",
-    "named checks of one": f"{limits.MAX_CHECKS} ({_size(limits.MAX_CHECKS_BYTES)}); "
-    f"{limits.MAX_CHECK_ID_LENGTH} characters",
-    "output of a named": f"{limits.MAX_OUTPUT_LENGTH}; {MAX_NOTES_LENGTH} characters",
-    "Consul's id": f"{MAX_ID_LENGTH} characters; {_size(limits.MAX_ANNOTATIONS_BYTES)}",
-    "Consul's `catalog/deregister`": f"{MAX_OF_A_NODE:,} registrations",
-    "machines, for a node": f"{MAX_DESCRIBED_NODES:,}; {MAX_NODE_ADDRESSES}",
-    "registrations": f"{limits.MAX_REGISTRATIONS:,}",
-    "services": f"{limits.MAX_SERVICES:,}",
-    "bytes of all": _size(limits.MAX_BYTES),
-    "other registrations behind": f"{limits.MAX_REGISTRATIONS_PER_INSTANCE}",
-    "drained addresses": f"{limits.MAX_DRAINS:,}",
-    "registrations that one": f"{limits.MAX_CLEARED}, among the "
-    f"{limits.MAX_LOOKED_AT_TO_CLEAR:,} oldest there",
-    "kept body": f"{limits.MAX_BODY_LENGTH} characters; {limits.MAX_BODIES:,}",
-    "outages;": f"{limits.MAX_OUTAGES:,}",
-    "outages with": f"{dependencies.MAX_WITH_METRICS}",
-    "known callers": f"{limits.MAX_DEPENDENCIES:,}; {limits.MAX_CALLERS};"
-    f" {limits.MAX_UNKNOWN_DEPENDENCIES:,}",
-    "different look-ups": f"{lookups.MAX_PENDING:,}",
-    "silence of a client's host": f"{DEAD_AFTER_MS // 1000} s",
-    "Consul's clients that count": f"{MAX_FOLLOWERS:,}",
-    "new callers": f"{CALLERS_BYTES // 1024} KiB",
-    "rows of `/outages`": f"{outages.SHOWN_OUTAGES}; {outages.SHOWN_DEPENDENCIES}",
+    # Syncs
     "syncs": f"{limits.MAX_SYNCS:,}",
     "syncs with metrics": f"{MAX_WITH_METRICS}",
-    "problems that the": f"{limits.MAX_SYNC_PROBLEMS}; {limits.MAX_ORIGIN_LENGTH}",
-    "copies in": f"{limits.MAX_COPIES_AT_ONCE}; {limits.MAX_COPIES_BYTES >> 10} KiB",
-    "policies of services": f"{limits.MAX_POLICIES:,}",
-    "one policy": f"{_size(rules.MAX_POLICY_BYTES)}, {rules.MAX_ROUTES} routes, "
-    f"{rules.MAX_FAILOVER} services to fail over to",
-    "history": f"{limits.MAX_HISTORY_OF_SERVICE}; {limits.MAX_HISTORY:,} transitions",
-    "ended registrations": f"{limits.MAX_GONE:,}; {limits.MAX_ENDED:,}; a day",
-    "reports of calls": f"{report_rules.MAX_REPORTS:,}",
-    "body of such a request": _size(report.MAX_BODY_BYTES),
-    "picks in one": f"{route_options.MAX_PICKS}",
-    "picks with a lease": f"{leases.MAX_LEASES:,}",
-    "instances whose calls": f"{pending.MAX_INSTANCES:,};"
-    f' {pending.MAX_REPORTERS}, then "others"',
-    "instances under": "none",
-    "services in one page": f"{options.MAX_PAGE:,}",
-    "targets in one": f"{prometheus.MAX_TARGETS:,}",
-    "snapshots": f"{snapshot.MAX_AT_ONCE}",
-    "lists of `GET /sd/prometheus`": f"{prometheus.MAX_AT_ONCE}",
-    "refused writes": f"{refusals.KEPT:,}",
-    "refusals of one code": f"{audit.MAX_REFUSALS} in a second",
-    "queries that a replica": f"{QUERIES.queries:,}; {QUERIES.of_scope:,}",
-    "memory for their answers": _size(QUERIES.size_bytes),
-    "changes that wait for one": f"{live_query.MAX_PENDING:,}",
-    "rendering in one turn": f"{pacer.TURN_S * 1000:g} ms; "
-    f"{query_cache.ANSWER_WITHIN_S:g} s",
-    "a filter": f"{expressions.MAX_CHARS:,}; {expressions.MAX_COMPARISONS}; "
-    f"{expressions.MAX_DEPTH}; {expressions.MAX_PATTERN_CHARS}",
-    "packet with a question": f"{questions.MAX_QUESTION_BYTES:,} bytes",
-    "answer over UDP": f"{_size(questions.LEAST_UDP_BYTES)}; "
-    f"{_size(questions.MAX_UDP_BYTES)}",
-    "answer over TCP": f"{responder.MAX_TCP_BYTES:,} bytes",
-    "open TCP connections": f"{open_files.MAX_FOR_DNS}, at most an eighth of those of "
-    "HTTP, which gets so many fewer",
-    "time for a question": f"{tcp.IDLE_S:g} s",
-    "answering in one turn": f"{udp.TURN_S * 1000:g} ms; {tcp.TURN_S * 1000:g} ms",
-    "what is kept: parsed": f"{questions.MAX_REMEMBERED:,}; "
-    f"{_size(listings.MAX_RECORDS_BYTES)}; {_size(listings.MAX_TAGS_BYTES)}",
-    "look-ups of host names": f"{host_addresses.MAX_AT_ONCE}; "
-    f"{host_addresses.MAX_REFRESHED_PER_S} a second",
-    "texts of an instance": f"{instances.MAX_TEXT_LENGTH} characters; "
-    f"{limits.MAX_HEALTH_ENDPOINT_LENGTH:,}; {_size(limits.MAX_ANNOTATIONS_BYTES)}",
-    "XML of a": f"{bodies.MAX_XML_ELEMENTS:,}; {bodies.MAX_XML_DEPTH}",
-    "its body after gzip": _size(MAX_BODY_BYTES),
-    "tries of a write": f"{writes.MAX_TRIES}",
-    "deleted or moved": f"{mirror.MAX_DELETED:,} in {mirror.DELTA_S / 60:g} minutes",
-    "changes that wait for the lists": f"{mirror.MAX_WAITING:,}",
-    "lists that are kept": _size(answers.MAX_KEPT_BYTES),
-    f"different lists in the making; those of more than {answers.LARGE:,}": (
-        f"{answers.MAX_RENDERINGS:,}; {answers.MAX_LARGE}"
-    ),
-    "age of a list": f"{answers.REUSE_S:g} s",
-    "time without a leader": f"{paths.DELTAS_WITHOUT_LEADER_S:g} s",
-    "time to answer a read": f"{paths.ANSWER_WITHIN_S:g} s",
-    "REST request": f"{_size(rest.MAX_BODY_BYTES)}; {rest_requests.MAX_NAMES:,}; "
-    f"{rest_requests.MAX_NAME_CHARS}",
-    "REST answers": f"{rest_answers.MAX_IDLE_RESOURCES:,} resources",
-    "former policies": f"{rest_answers.MAX_FORMER_POLICIES}",
-    "resources that are kept": _size(resource_cache.MAX_CACHED_BYTES),
-    "connections to the port of gRPC": f"{open_files.MAX_FOR_XDS:,}, at most a third "
-    "of those of HTTP, which gets so many fewer",
-    "streams; names": f"{STREAMS.streams:,}; {STREAMS.names:,}; "
-    f"{STREAMS.names_in_all:,}",
-    "request in a stream": _size(grpc_server.MAX_REQUEST_BYTES),
-    "time for the first request of": f"{STREAMS.first_request_s:g} s; "
-    f"{STREAMS.answer_s:g} s",
-    "time for a handshake": f"{_grpc_s('server_handshake_timeout'):g} s; "
-    f"{_grpc_s('max_connection_idle'):g} s; {_grpc_s('keepalive_timeout'):g} s",
-    "pings of": f"{1 / _grpc_s('http2.min_ping_interval_without_data'):g} a second",
-    "lines about rejections": f"{rejections.MAX_LINES_PER_S} a second; "
-    f"{rejections.MAX_REASON_CHARS:,}",
-    "instances of one side": f"{kind.MAX_INSTANCES:,}; "
-    f"{_size(transport.MAX_ANSWER_BYTES)}",
-    "time for an answer": f"{kind.ANSWER_S:g} s; {eureka.LIST_S:g} s",
-    "requests at once: to this": f"{kind.CONCURRENT_REQUESTS}; "
-    f"{kind.CONCURRENT_QUESTIONS}",
-    "checks at once": f"{scheduler.MAX_AT_ONCE:,} (an eighth of the open files "
-    "allowed, if that is less)",
-    "body of an answer": f"{_size(http.MAX_BODY_BYTES)}; {http.MAX_REDIRECTS}",
-    "log lines": f"{log_writer.MAX_LINES:,} or {_size(log_writer.MAX_BYTES)}",
+    "problems that the registry": f"{limits.MAX_SYNC_PROBLEMS}",
+    "characters of a problem": f"{limits.MAX_ORIGIN_LENGTH}",
+    "copies in one request": f"{limits.MAX_COPIES_AT_ONCE}",
+    "body of a request": f"{limits.MAX_COPIES_BYTES >> 10} KiB",
+    # Import from Eureka or Consul
+    "instances of either": f"{kind.MAX_INSTANCES:,}",
+    "size of one answer": _size(transport.MAX_ANSWER_BYTES),
+    "time for an answer": f"{kind.ANSWER_S:g} s",
+    "time for Eureka's": f"{eureka.LIST_S:g} s",
+    "requests at once": f"{kind.CONCURRENT_REQUESTS}",
+    "reads, and": f"{kind.CONCURRENT_QUESTIONS}",
+    # Caches and time slices
+    "[fast requests": _size(MAX_KNOWN_BYTES),
+    "fast requests: permitted": _size(MAX_READS_BYTES),
+    "fast requests: answers": _size(MAX_ANSWERS_BYTES),
+    "fast requests: picks": _size(MAX_ROTAS_BYTES),
+    "signed tokens": f"{logins.MAX_REMEMBERED:,}",
+    "DNS: parsed": f"{questions.MAX_REMEMBERED:,}",
+    "DNS: rendered": _size(listings.MAX_RECORDS_BYTES),
+    "DNS: tags": _size(listings.MAX_TAGS_BYTES),
+    "Eureka: rendered": _size(answers.MAX_KEPT_BYTES),
+    "xDS: unused": f"{rest_answers.MAX_IDLE_RESOURCES:,} resources",
+    "xDS: built": _size(resource_cache.MAX_CACHED_BYTES),
+    "Consul: time": f"{pacer.TURN_S * 1000:g} ms",
+    "DNS: time slice for UDP": f"{udp.TURN_S * 1000:g} ms",
+    "DNS: time slice for TCP": f"{tcp.TURN_S * 1000:g} ms",
 }
 # What clients hear at a bound that is not one of a field.
 OF_LIMITS: set[type[RegistryError]] = {
