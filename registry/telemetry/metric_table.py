@@ -71,8 +71,18 @@ GROUPS: dict[str, dict[str, Row]] = {
             " replica is overloaded"),
         "registry_requests_shed_total": (COUNTER, "Requests answered with 503 after"
             " waiting too long in the queue", "kind"),
+    },
+    "Watching": {
         "registry_watchers": (GAUGE, "Clients that wait for changes, by streams or"
             " blocking queries"),
+        "registry_watch_streams": (GAUGE, "Open event streams"),
+        "registry_watch_events_total": (COUNTER, "Events sent, over all event streams"),
+        "registry_watch_resets_total": (COUNTER, "Streams that had to send the whole"
+            " state again"),
+        "registry_watch_cut_off_total": (COUNTER, "Streams closed because the client"
+            " did not read them"),
+    },
+    "Other protocols": {
         "registry_consul_queries": (GAUGE, "Consul queries whose answers are kept up to"
             " date"),
         "registry_consul_query_bytes": (GAUGE, "Memory used by the answers to Consul"
@@ -83,12 +93,6 @@ GROUPS: dict[str, dict[str, Row]] = {
             " do not exist, or the name server does not answer"),
         "registry_xds_rejections_total": (COUNTER, "Configurations that xDS clients"
             " rejected, over REST or gRPC", "type"),
-        "registry_watch_streams": (GAUGE, "Open event streams"),
-        "registry_watch_events_total": (COUNTER, "Events sent, over all event streams"),
-        "registry_watch_resets_total": (COUNTER, "Streams that had to send the whole"
-            " state again"),
-        "registry_watch_cut_off_total": (COUNTER, "Streams closed because the client"
-            " did not read them"),
     },
     "DNS, where it is served": {
         "registry_dns_questions_total": (COUNTER, "DNS queries answered, by response"
@@ -136,6 +140,8 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_raft_elections_won_total": (COUNTER, "Elections won by this replica"),
         "registry_raft_pre_vote_rounds_total": (COUNTER, "Rounds in which this replica"
             " asked for pre-votes"),
+    },
+    "Writes": {
         "registry_proposals_total": (COUNTER, "Writes proposed by this replica, by"
             " result", "result"),
         "registry_proposal_duration_seconds": (HISTOGRAM, "Time from a proposal to its"
@@ -153,6 +159,8 @@ GROUPS: dict[str, dict[str, Row]] = {
             " were not applied again"),
         "registry_raft_internal_refusals_total": (COUNTER, "Commands that failed on all"
             " replicas because of a bug"),
+    },
+    "Between replicas": {
         "registry_raft_divergence_checks_total": (COUNTER, "Comparisons of this"
             " replica's state with the leader's"),
         "registry_raft_stale_messages_total": (COUNTER, "Raft messages dropped because"
@@ -302,6 +310,19 @@ GROUPS: dict[str, dict[str, Row]] = {
     },
 }  # fmt: skip
 
+# The page begins with these: a question, and the metric that answers it.
+FIRST_QUESTIONS = {
+    "Is there a leader?": "registry_raft_is_leader",
+    "Does a replica have a problem?": "registry_degraded",
+    "Which services are down?": "registry_service_down",
+    "How many instances are healthy?": "registry_services_healthy",
+    "How many requests come, and how many fail?": "registry_requests_total",
+    "How long do writes take?": "registry_proposal_duration_seconds",
+    "Is a replica overloaded?": "registry_requests_shed_total",
+    "Is the disk filling up?": "registry_raft_disk_free_bytes",
+    "When was the last backup?": "registry_snapshot_saved_timestamp_seconds",
+}
+
 METRICS: dict[str, Row] = {
     name: row for rows in GROUPS.values() for name, row in rows.items()
 }
@@ -347,9 +368,22 @@ def reference() -> str:
     return "\n".join(_reference())
 
 
+def _link(group: str) -> str:
+    anchor = group.lower().replace(",", "").replace(" ", "-")
+    return f"[{group.partition(',')[0]}](#{anchor})"
+
+
 def _reference() -> Iterator[str]:
     yield "# Metrics\n"
-    yield "All metrics of `GET /metrics`. `make metrics` writes this page.\n"
+    yield "<!-- `make metrics` writes this page. -->\n"
+    yield "Each replica serves its own metrics at `GET /metrics`, so scrape them all."
+    yield "[Monitoring](monitoring.md) sets up Prometheus and the alerts."
+    yield "Begin with these metrics:\n"
+    yield "| question | metric | meaning |\n| --- | --- | --- |"
+    for question, name in FIRST_QUESTIONS.items():
+        yield f"| {question} | `{name}` | {METRICS[name][1]} |"
+    yield "\nAll metrics, by subject:"
+    yield ",\n".join(map(_link, GROUPS)) + ".\n"
     for group, rows in GROUPS.items():
         yield f"## {group}\n"
         yield "| metric | kind | labels | meaning |\n| --- | --- | --- | --- |"

@@ -1,4 +1,4 @@
-"""The table of errors in docs/http-api.md says what clients get."""
+"""The tables of errors in docs/http-api.md say what clients get."""
 
 import re
 
@@ -15,11 +15,15 @@ VARIES = "outcome_unknown"
 def told() -> set[tuple[str, str, bool]]:
     """Return status, code and whether a retry is safe, as the page has them."""
     text = (TOP / "docs" / "http-api.md").read_text()
-    table = text.partition("| status | code | `retry_safe` |")[2].partition("\n\n")[0]
-    rows = [[cell.strip() for cell in line.split("|")] for line in table.splitlines()]
+    _, *tables = text.split("| status | code | `retry_safe` |")
+    rows = [
+        [cell.strip() for cell in line.split("|")]
+        for table in tables
+        for line in table.partition("\n\n")[0].splitlines()[2:]
+    ]
     return {
         (status, code, safe == "yes")
-        for _, status, codes, safe, *_ in rows[2:]
+        for _, status, codes, safe, *_ in rows
         for code in re.findall(r"`(\w+)`", codes)
         if code != VARIES
     }

@@ -15,11 +15,13 @@ from tests.support.pages import TOP, blocks
 CLIENT, ROUTING = "docs/client.md", "docs/routing.md"
 
 
-def test_the_table_of_settings_is_that_of_the_command() -> None:
+def test_the_tables_of_settings_have_the_rows_of_the_command() -> None:
     text = (TOP / "docs" / "configuration.md").read_text()
-    table = text.partition("config reference` -->\n")[2].partition("<!-- /settings")[0]
+    tables = text.partition("config reference` -->\n")[2].partition("<!-- /settings")[0]
+    header, rule, *rows = reference_lines()
+    lines = [line for line in tables.splitlines() if line.startswith("|")]
 
-    assert table.splitlines() == list(reference_lines())
+    assert sorted(line for line in lines if line not in (header, rule)) == sorted(rows)
 
 
 def test_the_policy_that_is_shown_is_valid() -> None:
