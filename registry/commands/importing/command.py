@@ -80,7 +80,11 @@ def import_(
     url: str,
     output: str,
 ) -> None:
-    """Copy the services of Eureka, Consul or the earlier registry.
+    """Copy the services of another registry, such as Eureka or Consul.
+
+    EARLIER_URL is the source: the registry that you move away from. It may also be
+    "the earlier registry" (--from earlier): this product's predecessor, written in
+    Rust, whose HTTP API this registry keeps. See docs/migration.md.
 
     The copies keep their ids, so the services can send their heartbeats here. With
     --follow, services that register or leave at the source do so here, too. If the
