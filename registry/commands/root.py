@@ -12,6 +12,7 @@ from registry.texts.redaction import redact
 COMMANDS = {
     "breakers": "breakers:breakers",
     "callers": "callers:callers",
+    "certificate": "certificate:certificate",
     "chart-setup": "chart_setup:chart_setup",
     "completion": "completion:completion",
     "config": "configuration:config",
@@ -36,6 +37,7 @@ COMMANDS = {
     "snapshot": "snapshot:snapshot",
     "status": "status:status",
     "sync": "syncing.command:sync",
+    "systemd": "systemd.command:systemd",
     "token": "token:token",
     "undrain": "registrations:undrain",
     "upgrade": "upgrade:upgrade",
