@@ -30,7 +30,7 @@ def test_one_command_starts_three_replicas(tmp_path: Path) -> None:
         project.wait_healthy()
         urls = project.urls
         assert all(map(_is_ready, urls.values()))
-        here = {f"http://localhost:81{n}0": url for n, url in enumerate(urls.values())}
+        here = {"http://localhost:8100": urls["a"], "http://localhost:8110": urls["b"]}
         said = Shell(tmp_path).run(replaced(lines, here))
         (service_id,) = listed(urls["c"], "my-service")
         wait_listed(urls.values(), "my-service", {service_id})
@@ -43,7 +43,6 @@ def test_one_command_starts_three_replicas(tmp_path: Path) -> None:
         project.execute("a", "curl", "-f", f"http://{hello['host']}:{hello['port']}")
 
     assert said.count(service_id) == 2
-    assert '"leader":' in said
 
 
 def test_one_replica_runs_alone() -> None:

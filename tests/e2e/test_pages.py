@@ -33,9 +33,10 @@ RUN_AS_THEY_ARE = (
     "docs/consul.md",
     "docs/eureka.md",
     "docs/health.md",
+    "docs/machines.md",
 )
 WITH_TESTS_OF_THEIR_OWN = {
-    "README.md": {"bash": 4, "python": 1},
+    "README.md": {"bash": 2, "python": 0},
     CLIENT: {"bash": 0, "python": 2},
     LIBRARIES: {"bash": 0, "python": 3},
     MIGRATION: {"bash": 1, "python": 0},
@@ -126,55 +127,11 @@ def test_the_readme_registers_at_one_replica_and_finds_at_another(
     cluster: ProcessCluster, shell: Shell
 ) -> None:
     script = block_with("bash", "curl http://localhost:8100/register")
-    registration, found, state = documents(run_lines(cluster, shell, script))
-    commands = block_with("bash", ".venv/bin/registry ")
-    printed = run_lines(cluster, shell, commands.replace(".venv/bin/", ""))
+    registration, found = documents(run_lines(cluster, shell, script))
     service_id = registration["service_id"]
     ask(cluster.urls[0], f"/deregister/{service_id}", method="DELETE")
 
     assert [one["service_id"] for one in found["instances"]] == [service_id]
-    assert len(state["members"]) == 3
-    assert all("my-service-1" in text for text in printed)
-
-
-def test_the_readmes_service_loses_no_call_when_an_instance_is_killed(
-    cluster: ProcessCluster, shell: Shell
-) -> None:
-    (program,) = blocks("python")
-    # The killed one stays listed, so that calls are sure to try it.
-    program = replaced(program, {"ttl_s=15": "ttl_s=300", "sleep(0.5)": "sleep(0.02)"})
-    (shell.folder / "shop.py").write_text(at_this_cluster(cluster, program))
-    ports = ReservedPorts()
-    stays, dies = ports.take(), ports.take()
-    shops = {
-        port: shell.begin(
-            f"exec {sys.executable} shop.py {port}",
-            shell.folder / f"{port}.log",
-            PYTHONPATH=str(TOP),
-        )
-        for port in (stays, dies)
-    }
-
-    def answers_from(port: int) -> int:
-        printed = (shell.folder / f"{stays}.log").read_text()
-        assert shops[stays].poll() is None, printed
-        return printed.count(f"the shop at port {port} answers")
-
-    try:
-        wait_until(lambda: answers_from(dies) > 0, "an answer of the other shop")
-        shops[dies].kill()
-        shops[dies].wait(END_S)
-        before = answers_from(stays)
-        wait_until(lambda: answers_from(stays) > before + 10, "further answers")
-        assert len(listed(cluster.urls[0], "shop")) == 2
-    finally:
-        for shop in shops.values():
-            shop.kill()
-            shop.wait(END_S)
-        ports.close()
-        for one in listed(cluster.urls[0], "shop"):
-            ask(cluster.urls[0], f"/deregister/{one}", method="DELETE")
-        cluster.wait_caught_up()
 
 
 def test_a_service_with_asyncio_is_found_while_it_runs(

@@ -1,0 +1,125 @@
+"""docs/tutorial.md, typed into one shell beside real replicas."""
+
+import os
+import re
+import signal
+import subprocess
+from contextlib import closing, suppress
+
+import pytest
+
+from tests.support.pages import TOP, Shell, blocks, replaced
+from tests.support.processes.cluster import process_cluster
+from tests.support.processes.duties import listed
+from tests.support.processes.ports import ReservedPorts
+from tests.support.processes.waiting import wait_until
+
+pytestmark = pytest.mark.e2e
+
+PAGE = "docs/tutorial.md"
+PROMPT = "<prompt>\n"
+
+
+class Terminal:
+    """One bash, so that variables and background jobs last from step to step."""
+
+    def __init__(self, folder):
+        self._output, self._errors = folder / "output", folder / "errors"
+        with self._output.open("w") as output, self._errors.open("w") as errors:
+            self._bash = subprocess.Popen(
+                ["bash", "-eo", "pipefail"],
+                cwd=folder,
+                env=Shell(folder).environment(),
+                stdin=subprocess.PIPE,
+                stdout=output,
+                stderr=errors,
+                bufsize=0,
+                start_new_session=True,
+            )
+
+    def type(self, commands):
+        before = len(self._printed())
+        self._bash.stdin.write(f"{commands}printf '{PROMPT}'\n".encode())
+        wait_until(lambda: len(self._printed()) > before, commands)
+        return self._printed()[-2]
+
+    def _printed(self):
+        errors = self._errors.read_text()
+        assert self._bash.poll() is None, errors
+        assert "Traceback" not in errors, errors
+        return self._output.read_text().split(PROMPT)
+
+    def close(self):
+        with self._bash, suppress(ProcessLookupError):
+            os.killpg(self._bash.pid, signal.SIGKILL)
+
+
+def shape(text):
+    """Return the lines without what differs from run to run: ids, times and order."""
+    text = re.sub(r"[0-9a-f-]{36}|[\d-]{10}T[\d:]+Z|…", "", text)
+    return sorted(line.split() for line in text.splitlines())
+
+
+def counts(text):
+    return {line.split()[2]: int(line.split()[0]) for line in text.splitlines()}
+
+
+def test_each_step_prints_what_the_tutorial_shows(tmp_path):
+    (clone := tmp_path / "clone").mkdir()
+    (clone / ".venv").symlink_to(TOP / ".venv")
+    with (
+        process_cluster(tmp_path) as cluster,
+        closing(ReservedPorts()) as ports,
+        closing(Terminal(clone)) as terminal,
+    ):
+        here = {str(port): str(ports.take()) for port in range(9000, 9004)}
+        here |= {f"http://localhost:81{n}0": url for n, url in enumerate(cluster.urls)}
+
+        def on_page(language):
+            for block in blocks(language, PAGE):
+                yield re.sub("|".join(here), lambda found: here[found[0]], block)
+
+        def wait_for(name, number):
+            wait_until(
+                lambda: all(len(listed(url, name)) == number for url in cluster.urls),
+                f"{number} instances of {name}",
+            )
+
+        steps, shown = on_page("bash"), on_page("text")
+
+        def step_prints_as_shown():
+            assert shape(terminal.type(next(steps))) == shape(next(shown))
+
+        assert next(steps) == "make run\n"
+        terminal.type(next(steps))
+        for name, program in zip(("shop", "web"), on_page("python"), strict=True):
+            (clone / "tutorial" / f"{name}.py").write_text(program)
+
+        terminal.type(next(steps))
+        wait_for("shop", 2)
+        step_prints_as_shown()
+
+        terminal.type(next(steps))
+        wait_for("web", 1)
+        step_prints_as_shown()
+        step_prints_as_shown()  # the kill
+
+        terminal.type(canary := next(steps))
+        requests = next(steps)
+        few = replaced(requests, {"1-1000": "1-50"})
+        wait_until(lambda: "v2" in counts(terminal.type(few)), "the canary")
+        shares = counts(terminal.type(requests))
+        assert shares == pytest.approx(counts(next(shown)), abs=50)
+        assert sum(shares.values()) == 1_000
+
+        policy = canary.partition("python")[0]
+        terminal.type(replaced(policy, {": 90}": ": 0}", ": 10}": ": 100}"}))
+        wait_until(lambda: counts(terminal.type(few)) == {"v2": 50}, "the release")
+
+        wait_for("shop", 2)
+        step_prints_as_shown()  # why
+
+        terminal.type(next(steps))
+        wait_for("shop", 0)
+        wait_for("web", 0)
+        assert [*steps, *shown] == []
