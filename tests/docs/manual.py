@@ -4,5 +4,5 @@ import re
 
 from tests.support.pages import TOP
 
-PAGES = sorted((TOP / "docs").glob("*.md"))
+PAGES = sorted((TOP / "docs").rglob("*.md"))
 CODE = re.compile(r"`([^`\n]+)`")

@@ -13,7 +13,7 @@ from tests.support.pages import TOP
 DOCS = TOP / "docs"
 OPERATIONS = (DOCS / "operations.md").read_text()
 MONITORING = (DOCS / "monitoring.md").read_text()
-_REFERENCE = re.compile(r"docs/([\w-]+\.md)(?:#([\w-]+))?")
+_REFERENCE = re.compile(r"docs/([\w/-]+\.md)(?:#([\w-]+))?")
 _HEADING = re.compile(r"^#+ (.+)$", re.MULTILINE)
 
 

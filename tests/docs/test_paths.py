@@ -51,7 +51,9 @@ def test_named_files_exist(page: Path) -> None:
     assert missing_files(page.read_text()) == []
 
 
-@pytest.mark.parametrize("page", [TOP / "README.md", *PAGES], ids=lambda p: p.name)
+@pytest.mark.parametrize(
+    "page", [*sorted(TOP.glob("*.md")), *PAGES], ids=lambda p: p.name
+)
 def test_links_lead_somewhere(page: Path) -> None:
     """Between pages, and from a page to another file."""
     links = [link for link in LINK.findall(page.read_text()) if "://" not in link]
@@ -59,10 +61,13 @@ def test_links_lead_somewhere(page: Path) -> None:
     assert [link for link in links if not leads_somewhere(page, link)] == []
 
 
-def test_the_readme_links_every_page() -> None:
-    linked = {TOP / link for link in LINK.findall((TOP / "README.md").read_text())}
+def test_every_page_is_in_a_table_of_contents() -> None:
+    for page in PAGES:
+        is_design = page.parent.name == "design"
+        contents = TOP / ("docs/architecture.md" if is_design else "README.md")
+        links = LINK.findall(contents.read_text())
 
-    assert set(PAGES) <= linked
+        assert page in {contents.parent / link for link in links}
 
 
 def test_a_missing_file_is_found() -> None:
