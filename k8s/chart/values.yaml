@@ -24,7 +24,7 @@ secure: false
 
 tokens:
   enabled: null
-  # The [[token]] entries of docs/security.md. A change needs no restart. For example:
+  # The [[token]] entries of docs/tokens.md. A change needs no restart. For example:
   #   - {name: shop, service_account: "shop/*", register: ["{name}"], discover: ["*"]}
   entries: []
   # The [[issuer]] entries. The ServiceAccounts of this cluster need none.
