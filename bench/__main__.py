@@ -10,7 +10,7 @@
 `make bench ARGS="…"` is the same, but makes the venv first, and prefers a
 profile-optimised interpreter.
 
-docs/benchmarks.md says what each figure means and how it is measured.
+docs/benchmarking.md has the scenarios, and docs/benchmarks.md the method.
 """
 
 import argparse

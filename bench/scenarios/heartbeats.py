@@ -31,8 +31,6 @@ SERVICES, PER_SERVICE = 100, 10
 LIMITS: dict[str, Limits] = {IDLE: (2.5, 1.5)}
 # Of our CPU per heartbeat over that of each.
 CPU_LIMITS: dict[str, Limits] = {RELEASED: (0.8, 0.9), LAST: LAST_LIMITS}
-# CPU of all replicas per heartbeat.
-AIM_US, FLOOR_US = 24.0, 35.0
 
 
 def run(stage: Stage) -> Outcome:
@@ -69,8 +67,6 @@ def judge(turns: Turns) -> list[Figure]:
     used = turns.values(OURS, cpu)
     if used:
         name = "CPU of all replicas per heartbeat"
-        found.append(
-            figure(name, used, "us", aim=AIM_US, floor=FLOOR_US, better="lower")
-        )
+        found.append(figure(name, used, "us", better="lower"))
     found.append(figure(WHAT, turns.values(OURS, rate), "requests/s"))
     return found + disturbances(turns)

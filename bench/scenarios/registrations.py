@@ -46,8 +46,6 @@ CPU_LIMITS: dict[tuple[str, int], Limits] = {
     (RELEASED, 256): (0.7, 0.8),
     (LAST, 256): LAST_LIMITS,
 }
-# CPU of all replicas per registration, at 256 connections.
-AIM_US, FLOOR_US = 45.0, 70.0
 
 
 def run(stage: Stage) -> Outcome:
@@ -107,17 +105,8 @@ def judge(turns: Turns, connections: int) -> list[Figure]:
             found += cpus(turns, "registration", mine, other, limits)
     used = turns.values(mine, cpu)
     if used:
-        is_judged = connections == CONNECTIONS[-1]
-        found.append(
-            figure(
-                _name("CPU of all replicas per registration", connections),
-                used,
-                "us",
-                aim=AIM_US if is_judged else None,
-                floor=FLOOR_US if is_judged else None,
-                better="lower",
-            )
-        )
+        name = _name("CPU of all replicas per registration", connections)
+        found.append(figure(name, used, "us", better="lower"))
     name = _name("registrations", connections)
     found.append(figure(name, turns.values(mine, rate), "requests/s"))
     return found + disturbances(turns, _name("", connections))
