@@ -6,6 +6,7 @@ import signal
 import subprocess
 from contextlib import closing, suppress
 
+import click
 import pytest
 
 from tests.support.pages import TOP, Shell, blocks, replaced
@@ -17,46 +18,55 @@ from tests.support.processes.waiting import wait_until
 pytestmark = pytest.mark.e2e
 
 PAGE = "docs/tutorial.md"
-PROMPT = "<prompt>\n"
+PROMPT = "<prompt>"
 
 
 class Terminal:
     """One bash, so that variables and background jobs last from step to step."""
 
     def __init__(self, folder):
-        self._output, self._errors = folder / "output", folder / "errors"
-        with self._output.open("w") as output, self._errors.open("w") as errors:
+        self._printed, self._errors = b"", folder / "errors"
+        # Commands print other columns to a terminal than to a pipe.
+        self._screen, self._output = os.openpty()
+        os.set_blocking(self._screen, False)
+        with self._errors.open("w") as errors:
             self._bash = subprocess.Popen(
                 ["bash", "-eo", "pipefail"],
                 cwd=folder,
-                env=Shell(folder).environment(),
+                env=Shell(folder).environment(COLUMNS="160", TERM="xterm"),
                 stdin=subprocess.PIPE,
-                stdout=output,
+                stdout=self._output,
                 stderr=errors,
                 bufsize=0,
                 start_new_session=True,
             )
 
-    def type(self, commands):
-        before = len(self._printed())
+    def type(self, commands, *, started=0):
+        """Wait for the prompt, and until so many programs say that they are ready."""
+        self._printed = b""
         self._bash.stdin.write(f"{commands}printf '{PROMPT}'\n".encode())
-        wait_until(lambda: len(self._printed()) > before, commands)
-        return self._printed()[-2]
+        wait_until(lambda: PROMPT in self._read(), commands)
+        wait_until(lambda: self._read().count("is ready") == started, "the programs")
+        return self._read().replace(PROMPT, "")
 
-    def _printed(self):
+    def _read(self):
         errors = self._errors.read_text()
         assert self._bash.poll() is None, errors
         assert "Traceback" not in errors, errors
-        return self._output.read_text().split(PROMPT)
+        with suppress(BlockingIOError):
+            self._printed += os.read(self._screen, 65_536)
+        return click.unstyle(self._printed.decode(errors="replace"))
 
     def close(self):
         with self._bash, suppress(ProcessLookupError):
             os.killpg(self._bash.pid, signal.SIGKILL)
+        os.close(self._screen)
+        os.close(self._output)
 
 
 def shape(text):
     """Return the lines without what differs from run to run: ids, times and order."""
-    text = re.sub(r"[0-9a-f-]{36}|[\d-]{10}T[\d:]+Z|…", "", text)
+    text = re.sub(r"[0-9a-f-]{36}|[\d-]{10}T[\d:]+Z|(< )?[\d.]+ s ago|…", "", text)
     return sorted(line.split() for line in text.splitlines())
 
 
@@ -95,16 +105,15 @@ def test_each_step_prints_what_the_tutorial_shows(tmp_path):
         for name, program in zip(("shop", "web"), on_page("python"), strict=True):
             (clone / "tutorial" / f"{name}.py").write_text(program)
 
-        terminal.type(next(steps))
+        terminal.type(next(steps), started=2)
         wait_for("shop", 2)
         step_prints_as_shown()
 
-        terminal.type(next(steps))
-        wait_for("web", 1)
+        terminal.type(next(steps), started=1)
         step_prints_as_shown()
         step_prints_as_shown()  # the kill
 
-        terminal.type(canary := next(steps))
+        terminal.type(canary := next(steps), started=1)
         requests = next(steps)
         few = replaced(requests, {"1-1000": "1-50"})
         wait_until(lambda: "v2" in counts(terminal.type(few)), "the canary")
