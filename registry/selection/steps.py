@@ -6,10 +6,10 @@ If none is left, the service is in panic: instances that are cut off are used, t
 step has a name, which the answers show as the reason why an instance was left out.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
-from registry.catalog.policy import Subset
+from registry.catalog.policy import Route, Subset
 from registry.model import BreakerState, Instance, MetadataValue, Registration, Status
 
 # The reasons, besides a status and the state of a breaker.
@@ -27,6 +27,17 @@ class Sifted(NamedTuple):
     is_panic: bool = False
     # Whether there are no others.
     is_last_resort: bool = False
+
+
+def is_routed(registration: Registration, routes: Sequence[Route]) -> bool:
+    """Tell whether the routes let any call reach this registration."""
+    for route in routes:
+        subsets = [share.subset for share in route.split] or [route.subset or Subset()]
+        if any(is_in(registration, subset) for subset in subsets):
+            return True
+        if not route.match:  # It takes all remaining calls.
+            return False
+    return True
 
 
 def is_in(registration: Registration, subset: Subset) -> bool:

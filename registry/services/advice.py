@@ -87,7 +87,10 @@ COMPLAINTS = {
     "bad_hello": "a peer does not understand its messages",
 }
 
-_NEW_CERTIFICATE = "replace the certificate and its key; no restart is needed"
+_NEW_CERTIFICATE = (
+    "replace the certificate and its key as in docs/security.md#renew-the-certificates;"
+    " no restart is needed"
+)
 _LOST_DISKS = (
     "If their disks are lost for good, go on with a survivor:"
     " docs/operations.md#continue-from-one-survivor"
@@ -297,6 +300,8 @@ ADVICE = {
     "starting": "it waits for its first passing check, or for a heartbeat that says"
     " that it is healthy",
     "draining": "registry undrain {id}",
+    "unrouted": "callers that follow the policy send nothing there. If they should,"
+    " compare the instance's version and tags with `registry policy NAME`",
     "panic": "look at what its instances have in common, such as a new version or a"
     " slow database; `registry breakers` lists them",
     "breaker_open": "see its log. After a while it gets a few trial calls, and it is"

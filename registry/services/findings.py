@@ -74,6 +74,7 @@ BREAKERS = {
 }
 
 MAX_GONE = 10
+MAX_UNROUTED = 5
 # How many of the services at one address are named.
 MAX_SHARING = 8
 
@@ -129,6 +130,8 @@ class Explanation(msgspec.Struct, frozen=True):
     of_syncs: tuple[Finding, ...] = ()
     # The last loss of each service on a host that still has other instances.
     lost: Mapping[str, Finding] = {}
+    # The healthy ones among ``instances`` that their policy gives no calls.
+    unrouted: tuple[Instance, ...] = ()
 
 
 def findings_of(known: Explanation, settings: CheckSettings) -> Iterator[Finding]:
@@ -149,6 +152,7 @@ def findings_of(known: Explanation, settings: CheckSettings) -> Iterator[Finding
     for name in known.panicking:
         text = f"{name}: all healthy instances are cut off, so they are listed anyway"
         yield finding("panic", text)
+    yield from _unrouted(known.unrouted)
     for machine in known.machines:
         yield from _of_machine(machine, known, settings)
     for instance in filter(_is_unwell, known.instances):
@@ -173,6 +177,15 @@ def findings_of(known: Explanation, settings: CheckSettings) -> Iterator[Finding
         source = f"{warned.request} from {warned.peer} at {time_of(at_ms)}"
         # The text itself says what to do.
         yield Finding("warned", f"{source}: {warned.text}", "")
+
+
+def _unrouted(instances: tuple[Instance, ...]) -> Iterator[Finding]:
+    addresses: dict[str, list[str]] = {}
+    for one in (instance.registration for instance in instances):
+        addresses.setdefault(one.name, []).append(host_port(one.host, one.port))
+    for name, own in addresses.items():
+        text = f"{name}: no route of its policy leads to {listed(own, MAX_UNROUTED)}"
+        yield finding("unrouted", text)
 
 
 def _of_replica(view: ClusterView) -> Iterator[Finding]:

@@ -30,6 +30,7 @@ from registry.model import (
     Transition,
 )
 from registry.replication.context import ReplicaContext
+from registry.selection.steps import is_routed
 from registry.services.advice import Finding, finding
 from registry.services.client_troubles import ENDED_BY_OTHER, ClientTrouble
 from registry.services.failures import LOST_FOR_MS
@@ -183,6 +184,7 @@ class Why:
             nearest=nearest,
             findings=(),
             view=self._view(),
+            unrouted=tuple(filter(self._is_unrouted, listed)),
             panicking=tuple(filter(self._is_panic, names)),
             warnings=tuple(each for each in warnings if may_show(each[0])),
             in_maintenance=frozenset(self._in_maintenance(listed)),
@@ -337,6 +339,11 @@ class Why:
         for host in dict.fromkeys(each.registration.host for each in instances):
             if reason := self._look_up_failure(host):
                 yield host, reason
+
+    def _is_unrouted(self, instance: Instance) -> bool:
+        registration = instance.registration
+        routes = self.catalog.policy_in_force(registration.name).routes
+        return instance.status is Status.HEALTHY and not is_routed(registration, routes)
 
     def _is_panic(self, name: str) -> bool:
         view = self.catalog.service(name)

@@ -6,7 +6,7 @@ import pytest
 
 from registry.catalog.commands import Drain, Key
 from registry.catalog.limits import MAX_HISTORY_OF_SERVICE
-from registry.catalog.policy import Policy
+from registry.catalog.policy import Policy, Route, Share, Subset
 from registry.model import BreakerState, Check, ServiceName, Status
 from registry.replication.upgrade import FINALIZE
 from registry.services.why import MAX_INSTANCES, MAX_NAMES
@@ -352,3 +352,25 @@ async def test_a_policy_change_is_only_in_the_history_of_the_service() -> None:
     assert of_service.history[0].after == "policy:set"
     assert of_service.gone == of_instance.gone == ()
     assert [t.after for t in of_instance.history] == ["healthy"]
+
+
+V1, V2, V3 = (Subset(version=f"v{number}") for number in (1, 2, 3))
+
+
+@pytest.mark.parametrize(
+    ("routes", "is_named"),
+    [
+        ((Route(split=(Share(V2, 90), Share(V3, 10))),), True),
+        ((Route(subset=V2), Route(subset=V1)), True),
+        ((Route(split=(Share(V1, 10), Share(V2, 90))),), False),
+        ((Route({"user": "test"}, V2),), False),
+        ((Route({"user": "test"}, V1), Route(subset=V2)), False),
+    ],
+)
+async def test_an_instance_that_fits_no_route_is_named(routes, is_named) -> None:
+    asked = Asked()
+    asked.driver.register("a", version="v1")
+    asked.driver.set_policy("web", Policy(routes=routes))
+    texts = [one.text for one in (await asked.why.explain("web")).findings]
+
+    assert texts == ["web: no route of its policy leads to web-1:8500"] * is_named
