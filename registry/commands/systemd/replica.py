@@ -1,5 +1,6 @@
 """Installs a replica: first all checks, then the files, then the start."""
 
+import re
 from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
@@ -24,6 +25,7 @@ from registry.commands.systemd.host import (
 from registry.config.load import load, read_unchecked
 from registry.config.rules import LONE_NODE_ID
 from registry.config.settings import Config
+from registry.texts.enumerations import listed
 
 USER = "service-registry"
 UNIT = "service-registry.service"
@@ -73,6 +75,7 @@ def install(
     _check_settings(host, trial, account if data.exists() and not credentials else None)
     if folder is not None:
         _check_advertised_name(load(trial, directory=host.root).config)
+    _check_same_cluster(read_unchecked(former), read_unchecked(trial), file)
 
     if account is None:
         options = ("--system", "--user-group", "--shell", "/usr/sbin/nologin")
@@ -141,6 +144,31 @@ def _check_same_replica(former: Mapping[str, str], node_id: str) -> None:
             f" {node_id}. If it never joined a cluster, stop it, empty {data}, and try"
             " again. Otherwise see docs/members.md"
         )
+
+
+def _check_same_cluster(former: Config, new: Config, file: Path) -> None:
+    """Refuse options that would cut a replica with data off from its cluster."""
+    if not any(Path(former.cluster.data_dir).glob("wal-*")):
+        return
+    if dropped := sorted(former.cluster.peers.keys() - new.cluster.peers.keys()):
+        raise WrongSetting(
+            f"--peers lacks {listed(dropped)}, so the replica might not start again. If"
+            f" you have removed members (docs/members.md), edit {file}"
+        )
+    installed, given = (one.cluster.raft_tls_ca_file for one in (former, new))
+    trusted = _authorities(installed)
+    if trusted and trusted.isdisjoint(_authorities(given)):
+        raise WrongSetting(
+            f"{given} has none of the authorities in {installed}, so clients and other"
+            " replicas would refuse this replica. Use the folder in which this"
+            " cluster's certificates were made, or see"
+            " docs/certificates.md#change-the-authority"
+        )
+
+
+def _authorities(file: str) -> set[bytes]:
+    pem = Path(file).read_bytes() if Path(file).is_file() else b""
+    return set(re.findall(rb"BEGINCERTIFICATE-+([^-]+)", b"".join(pem.split())))
 
 
 def _check_settings(

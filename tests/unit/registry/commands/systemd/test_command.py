@@ -190,6 +190,18 @@ def test_the_node_id_changes_only_without_data(machine: FakeMachine) -> None:
     assert "this machine is replica b" in machine.refused("install --node-id c", 2)
 
 
+def test_a_member_is_not_cut_off_from_its_cluster(machine: FakeMachine) -> None:
+    machine.run(SECURE)
+    machine.put("var/lib/service-registry/wal-0000000000000001.log")
+    tokens = machine.put("other/tokens.toml", Path("tokens.toml").read_text())
+    with chdir(tokens.parent):
+        CliRunner().invoke(root, "certificate create a=host1")
+        assert "none of the authorities" in machine.refused(SECURE, 2)
+
+    assert "lacks b, c" in machine.refused("install --peers a=host1:8101", 2)
+    machine.run(f"{SECURE} --peers {PEERS},d=host4:8101,e=host5:8101")
+
+
 @pytest.mark.parametrize("line", [SECURE, BACKUP])
 def test_an_unfit_machine_is_refused(machine: FakeMachine, line: str) -> None:
     python = machine.host.program.with_name("python")
