@@ -38,7 +38,9 @@ CLUSTER_WELL = "the cluster is well"
 FOUND = failures.CommandFailed.exit_code
 ALL_SILENT = (
     "start the replicas that are down. If one ends again, its log says why: `journalctl"
-    " --unit service-registry` on its machine, or the log of its container"
+    " --unit service-registry` on its machine, or the log of its container. If these"
+    " are not your addresses: docs/operations.md#prepare-your-terminal. If all"
+    " disks are lost: docs/operations.md#restore-a-snapshot"
 )
 # These findings are worth knowing, but the cluster is still well.
 NOTES = frozenset(

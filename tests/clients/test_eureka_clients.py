@@ -5,14 +5,12 @@ URLs. The first instance is the caller that the test looks at.
 """
 
 import re
-import shutil
 import signal
 import sys
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from functools import partial
-from pathlib import Path
 
 import pytest
 
@@ -86,8 +84,7 @@ class Spring(Client):
     def trust(self, ca_file: str) -> dict[str, str]:
         shown = block_with("bash", "keytool", "docs/languages.md")
         script = replaced(shown, {"ca.pem": ca_file}) + 'echo "$JAVA_TOOL_OPTIONS"'
-        home = Path(str(shutil.which("java"))).resolve().parents[1]
-        printed = Shell(self.site.folder).run(script, JAVA_HOME=str(home))
+        printed = Shell(self.site.folder).run(script)
         return {"JAVA_TOOL_OPTIONS": printed.strip()}
 
     def start(self, port: int) -> Program:

@@ -54,8 +54,7 @@ def java(site: Site) -> Command:
 
 def java_trust_options(site: Site, shell: Shell) -> str:
     script = replaced(block_with("bash", "keytool", PAGE), {"ca.pem": site.ca_file})
-    home = Path(str(shutil.which("java"))).resolve().parents[1]
-    return shell.run(script + 'echo "$JAVA_TOOL_OPTIONS"', JAVA_HOME=str(home)).strip()
+    return shell.run(script + 'echo "$JAVA_TOOL_OPTIONS"').strip()
 
 
 def dotnet(site: Site) -> Command:
