@@ -80,7 +80,7 @@ def import_(
     url: str,
     output: str,
 ) -> None:
-    """Copy the services of another registry, such as Eureka or Consul.
+    """Copy the services of Eureka, Consul or another registry.
 
     EARLIER_URL is the source: the registry that you move away from. It may also be
     "the earlier registry" (--from earlier): this product's predecessor, written in
