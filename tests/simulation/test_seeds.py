@@ -61,6 +61,14 @@ def test_a_restored_cluster_never_begins_without_its_state() -> None:
     assert done.returncode == 0, done.stdout[-20_000:] + done.stderr[-5_000:]
 
 
+@pytest.mark.tools
+def test_a_cluster_that_shrank_to_one_needs_no_second_opinion() -> None:
+    seed = ("--seeds", "1", "--start", "4600000", "--seconds", "15")
+    done = run(*seed, "--workload", "moving")
+
+    assert done.returncode == 0, done.stdout[-20_000:] + done.stderr[-5_000:]
+
+
 def test_seed_repeats_exactly() -> None:
     arguments = ("--seeds", "2", "--start", "1000", "--seconds", "15", "--digest")
     first, second = (run(*arguments).stdout.splitlines()[:2] for _ in range(2))

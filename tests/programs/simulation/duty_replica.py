@@ -62,8 +62,7 @@ class SignedConsensus(ReplicaConsensus):
         self, command: bytes, *, deadline_s: float, schema: int = 1
     ) -> Applied[bytes]:
         """Propose; what is answered must be true."""
-        term = self._replica.status().term
-        signed = self._lease_judge.sign(self._node_id, term, command)
+        signed = self._signed(command)
         try:
             applied = await super().propose(
                 signed, deadline_s=deadline_s, schema=schema
@@ -84,10 +83,15 @@ class SignedConsensus(ReplicaConsensus):
         schema: int = 1,
     ) -> Applied[list[bytes]]:
         """Sign each command. The workload ``catalog`` judges the answers to groups."""
-        term = self._replica.status().term
-        signed = [self._lease_judge.sign(self._node_id, term, c) for c in commands]
+        signed = [self._signed(command) for command in commands]
         return await super().propose_all(
             signed, withdrawn, deadline_s=deadline_s, schema=schema
+        )
+
+    def _signed(self, command: bytes) -> bytes:
+        status = self._replica.status()
+        return self._lease_judge.sign(
+            self._node_id, status.term, command, is_alone=len(status.voters) == 1
         )
 
 

@@ -74,6 +74,8 @@ class Decision:
     at_s: float
     # How much time had been good for writes by then.
     able_s: float
+    # The proposer was the only voter, so it could ask for no second opinion.
+    is_alone: bool = False
 
 
 @dataclass(slots=True)
@@ -118,13 +120,15 @@ class LeaseJudge:
 
     # -- what it hears
 
-    def sign(self, node_id: str, term: int, command: bytes) -> bytes:
+    def sign(self, node_id: str, term: int, command: bytes, *, is_alone: bool) -> bytes:
         """Note the proposer and the time; return the command as it goes into the log.
 
         Two proposals of one command are told apart, as those of two clients are.
         """
         nonce = next(self._nonces).to_bytes(NONCE_BYTES, "big")
-        self._proposed[nonce] = Decision(node_id, term, self._now_s(), self.able_s())
+        self._proposed[nonce] = Decision(
+            node_id, term, self._now_s(), self.able_s(), is_alone
+        )
         return nonce + command
 
     def able_s(self) -> float:
@@ -223,7 +227,7 @@ class LeaseJudge:
         sight = self._sight(key)
         within_s = service.traits.check_takes_s + OPINION_S
         since_s = decision.at_s - within_s
-        if self.replicas == 1 or sight.failed_s >= since_s:
+        if decision.is_alone or sight.failed_s >= since_s:
             return
         self._judge.violated(
             f"{decision.node_id} calls {service.label} unhealthy ({command.cause}), "
