@@ -9,7 +9,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-# Of an authority. The chart's certificates last as long, as nothing renews them.
+# The life of an authority, and of the chart's certificates, which nothing renews.
 LIFETIME = timedelta(days=3650)
 # For nodes whose clocks are behind.
 VALID_SINCE = timedelta(hours=1)

@@ -120,7 +120,9 @@ class LeaseJudge:
 
     # -- what it hears
 
-    def sign(self, node_id: str, term: int, command: bytes, *, is_alone: bool) -> bytes:
+    def sign(
+        self, node_id: str, term: int, command: bytes, *, is_alone: bool = False
+    ) -> bytes:
         """Note the proposer and the time; return the command as it goes into the log.
 
         Two proposals of one command are told apart, as those of two clients are.

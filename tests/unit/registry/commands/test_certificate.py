@@ -3,7 +3,6 @@
 import contextlib
 import errno
 import os
-import shutil
 import ssl
 import subprocess
 from datetime import UTC, datetime
@@ -195,7 +194,6 @@ def test_half_an_authority_is_refused(
     assert reason in refusal(line)
 
 
-@pytest.mark.skipif(not shutil.which("openssl"), reason="needs openssl")
 def test_renew_takes_what_openssl_made() -> None:
     subprocess.run(["sh", "-ec", BY_OPENSSL], check=True, capture_output=True)
 
