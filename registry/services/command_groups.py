@@ -34,7 +34,7 @@ class _Group(msgspec.Struct):
 
 
 class CommandGroups:
-    """The commands of one turn of the loop share a task and a proposal."""
+    """The commands of two turns of the loop share a task and a proposal."""
 
     def __init__(
         self, proposals: Proposals, queue: RegistrationQueue | None = None
@@ -65,6 +65,9 @@ class CommandGroups:
         return group.answer, len(group.commands) - 1
 
     async def _propose(self, group: _Group) -> None:
+        # A burst's first request wakes the loop, and the others are read a turn later.
+        # Without this wait they would need another entry of the log.
+        await asyncio.sleep(0)
         self._open.clear()
         count, deadline_s = len(group.commands), group.deadline_s
         try:
