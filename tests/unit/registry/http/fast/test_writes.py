@@ -100,8 +100,10 @@ async def test_a_group_is_bounded_by_number_and_bytes(count, text_chars, entries
 
 @pytest.mark.parametrize(("fields", "entries"), [({}, 1), ({"ignored": "x" * 1024}, 2)])
 async def test_only_small_bodies_use_less_than_a_start_of_the_turn(fields, entries):
-    writes = _writes(UseCases())
-    count = 2 * SHARES[Priority.REGISTRATION].starts
+    share = Share(16, 1, 5.0, small_costs=SHARES[Priority.REGISTRATION].small_costs)
+    writes = _writes(UseCases(), shares={**SHARES, Priority.REGISTRATION: share})
+    # A group takes the commands of two turns.
+    count = 4 * share.starts
     clients = [Client(writes, port=1 + n, **fields) for n in range(count)]
 
     assert len({(await client.told())[1] for client in clients}) == entries
@@ -177,17 +179,17 @@ async def test_heartbeats_of_one_renew_get_their_own_answers(refuses):
 async def test_the_deadline_of_a_registration_begins_after_the_queue():
     clock = FakeClock()
     cases = UseCases(clock=clock)
-    writes = _writes(cases, shares=ONE_BY_ONE)
-    first, second = Client(writes), Client(writes)
-    await asyncio.sleep(0)
-    await asyncio.sleep(0)
+    writes = _writes(cases, shares={**SHARES, Priority.REGISTRATION: Share(1, 4, 60.0)})
+    first, *_, last = (Client(writes) for _ in range(5))
+    for _ in range(3):  # Until the first one is proposed.
+        await asyncio.sleep(0)
     clock.advance(30.0)
     cases.consensus.has_leader = False
     await _turns()
-    assert not second.received.done()
+    assert not last.received.done()
     await cases.consensus.elect()
 
-    assert [(await client.told())[0] for client in (first, second)] == [200, 200]
+    assert [(await client.told())[0] for client in (first, last)] == [200, 200]
 
 
 async def test_an_address_without_a_machine_gets_a_warning():

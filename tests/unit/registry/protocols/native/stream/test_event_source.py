@@ -18,7 +18,7 @@ def kind_and_data(event: bytes) -> tuple[str, dict[str, object]]:
 
 async def test_all_events_show_the_state_at_one_index() -> None:
     cases = UseCases()
-    for port in range(1, SLICE + 1):
+    for port in range(1, 2 * SLICE + 1):
         await cases.register("many", port)
     service_id: ServiceId = await cases.register("web")
     changes = cases.watch.since(0)
