@@ -88,8 +88,8 @@ COMPLAINTS = {
 }
 
 _NEW_CERTIFICATE = (
-    "replace the certificate and its key as in docs/security.md#renew-the-certificates;"
-    " no restart is needed"
+    "replace the certificate and its key; no restart is needed:"
+    " docs/security.md#renew-the-certificates"
 )
 _LOST_DISKS = (
     "If their disks are lost for good, go on with a survivor:"

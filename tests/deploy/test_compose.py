@@ -32,7 +32,7 @@ def test_one_command_starts_three_replicas(tmp_path: Path) -> None:
         assert all(map(_is_ready, urls.values()))
         here = {"http://localhost:8100": urls["a"], "http://localhost:8110": urls["b"]}
         said = Shell(tmp_path).run(replaced(lines, here))
-        (service_id,) = listed(urls["c"], "my-service")
+        (service_id,) = listed(urls["a"], "my-service")
         wait_listed(urls.values(), "my-service", {service_id})
         project.execute("a", "registry", "doctor")
         assert project.services() == {"key", *replicas}
