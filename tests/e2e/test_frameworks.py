@@ -5,6 +5,7 @@ import re
 import signal
 import subprocess
 import sys
+import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -13,6 +14,7 @@ import pytest
 
 from registry.addresses import host_port
 from registry.client import Registry
+from tests.support.fakes.web_server import HANG_UP, web_server
 from tests.support.pages import TOP, block_with, blocks, replaced
 from tests.support.processes.cluster import process_cluster
 from tests.support.processes.http import ask
@@ -185,6 +187,30 @@ def test_workers_answer_from_before_the_listing_until_after_it(site: Site) -> No
 
         # The second call needs a new worker.
         assert [ask(site.url, "/stock").status for _ in range(2)] == [200, 200]
+
+
+def test_a_stop_drains_even_if_the_registration_has_no_answer_yet(site: Site) -> None:
+    """Callers may know the instance before it knows that it is listed."""
+    registered, left = threading.Event(), threading.Event()
+
+    def answer(method: str, path: str, body: bytes) -> tuple[int, str]:
+        if path == "/register":
+            registered.set()
+            left.wait(PATIENCE_S)
+            return HANG_UP
+        if method == "DELETE":
+            left.set()
+        return 200, "{}"
+
+    with web_server(answer) as url:
+        site.add_option(f"urls={url!r}, host={LOOPBACK!r}, drain_s=600")
+        with site.running(gunicorn(FLASK, "--workers 1 --max-requests 1")) as master:
+            assert registered.wait(PATIENCE_S)
+            master.terminate()
+            assert left.wait(PATIENCE_S)
+
+            # Each call needs a new worker, and so a turn of the master's loop.
+            assert [ask(site.url, "/health").status for _ in range(4)] == [200] * 4
 
 
 def test_hup_brings_new_options_and_a_killed_master_is_a_crash(site: Site) -> None:

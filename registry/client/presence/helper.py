@@ -50,17 +50,19 @@ async def _follow(parent_pid: int) -> None:
         _log.critical("%s", error)
         return
     kept: list[Kept[Any]] = []
+    # Callers may know the instance as soon as its registration is sent.
+    sent = asyncio.Event()
     async with registry:
         while "crash" not in order:
             registering = asyncio.create_task(
-                _register(registry, writer, kept, **order)
+                _register(registry, writer, kept, sent, **order)
             )
             order = await _next_order(reader, parent_pid)
             registering.cancel()
         registry.registrations.crashed(order["crash"])
     # The parent serves until this process ends. The wait is over if it is killed.
     with suppress(TimeoutError):
-        async with asyncio.timeout(order["drain_s"] if kept else 0.0):
+        async with asyncio.timeout(order["drain_s"] if sent.is_set() else 0.0):
             await _next_order(reader, parent_pid)
     writer.close()
 
@@ -80,6 +82,7 @@ async def _register(
     registry: AsyncRegistry,
     writer: asyncio.StreamWriter,
     kept: list[Kept[Any]],
+    sent: asyncio.Event,
     *,
     bind: str | list[Any],
     urls: object,
@@ -88,6 +91,7 @@ async def _register(
     """Register once a worker runs, and then end the registration before."""
     while not await _is_accepting(bind):
         await asyncio.sleep(LOOK_EVERY_S)
+    sent.set()
     try:
         kept.append(await registry.keep_registered(**options | {"drain_s": 0.0}))
         _tell(writer, "id", kept[-1].service_id)
