@@ -1,6 +1,7 @@
 """`registry policy NAME`: show, edit, set and reset how a service is routed to."""
 
 import json
+from contextlib import suppress
 from tempfile import mkstemp
 from typing import IO, TYPE_CHECKING
 
@@ -10,7 +11,7 @@ from registry.catalog.policy import DEFAULT
 from registry.commands.answer import JsonAnswer
 from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.known_names import service_names
-from registry.commands.output import print_json, print_result, print_table, say
+from registry.commands.output import plain, print_json, print_result, print_table, say
 from registry.commands.replicas import ask, parse_urls, path_of, target_options
 from registry.commands.services import NOTHING_REGISTERED, is_known
 from registry.routing.policies.document import Document, difference, full
@@ -98,8 +99,7 @@ def set_(file: IO[bytes], url: str, output: str) -> None:
     if answer.status == 400:
         detail = "\n  ".join(["the policy is not valid", *mistakes_of(answer)])
         raise CommandFailed(detail, answer.document())
-    _done(answer, output, "policy set")
-    _warn_if_unknown(urls)
+    _report_set(urls, answer, output)
 
 
 @policy.command()
@@ -139,11 +139,11 @@ def edit(url: str, output: str) -> None:
             position, theirs = answer.field("position"), policy_of(answer)
             # If the policy is ours, an earlier try worked, and its answer was lost.
             if differing(theirs) == differing(wanted):
-                return _done(answer, output, "policy set")
+                return _report_set(urls, answer, output)
             comments = [CHANGED, *text_of(differing(theirs)).splitlines()]
             continue
         if answer.status != 400:
-            return _done(answer, output, "policy set")
+            return _report_set(urls, answer, output)
         comments = mistakes_of(answer)
     if comments != [HEAD]:
         _keep(text)
@@ -228,6 +228,16 @@ def _keep(text: str) -> None:
 
 def _done(answer: JsonAnswer, output: str, what: str) -> None:
     print_result(output, answer.body, f"{_name()}: {what}")
+
+
+def _report_set(urls: list[str], answer: JsonAnswer, output: str) -> None:
+    """Say that the policy is set, and warn of a mistyped name or version."""
+    _done(answer, output, "policy set")
+    _warn_if_unknown(urls)
+    with suppress(CommandFailed):  # The token may lack the right to look up.
+        for found in ask(urls, "GET", path_of("why", q=_name())).items("findings"):
+            if found.get("code") == "unrouted":
+                say(f"registry: {plain(found.get('text'))}", err=True)
 
 
 def _warn_if_unknown(urls: list[str]) -> None:

@@ -1,15 +1,19 @@
 """`registry policy` against a server: shown, set, edited, reset."""
 
+import asyncio
 import json
 import sys
 import tempfile
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 
 from registry.catalog.policy import DEFAULT
+from registry.commands.root import root
 from registry.routing.policies.document import full
 from tests.integration.api.policies_app import Served, open_ms, served
+from tests.support.api.harness import running
 
 PATH = "/services/web/policy"
 FAST = {"breaker": {"open_ms": 1_000}}
@@ -104,6 +108,25 @@ async def test_a_policy_is_set_from_a_file_and_reset(tmp_path: Path) -> None:
     assert now.json["retry"] == full(DEFAULT)["retry"]
     assert reset.output == "web: all defaults\n"
     assert then.json["default"] is True
+
+
+@pytest.mark.parametrize("verb", ["set -", "edit"])
+@pytest.mark.parametrize(("version", "warns"), [("v1", False), ("V1", True)])
+async def test_a_policy_that_leaves_out_an_instance_is_set_with_a_warning(
+    editing: Editing, verb: str, version: str, warns: bool
+) -> None:
+    text = json.dumps({"routes": [{"subset": {"version": version}}]})
+    editing.saves(text)
+    async with running() as at:
+        await at.register({"name": "web", "host": "web-1", "port": 80, "version": "v1"})
+        command = f"policy web {verb} --url {at.url}"
+        result = await asyncio.to_thread(
+            CliRunner().invoke, root, command, input=text, env=editing.env
+        )
+
+    assert result.exit_code == 0
+    assert result.stdout.endswith("web: policy set\n")
+    assert ("no route of its policy leads to web-1:80" in result.stderr) == warns
 
 
 async def test_each_mistake_in_a_file_has_a_line() -> None:
