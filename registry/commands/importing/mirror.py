@@ -38,6 +38,10 @@ RETRY_REFUSED_S = 30.0
 RENEWALS_PER_LEASE = 3
 # The result of an instance before the first try to copy it.
 NEW = ""
+ONLY_THERE = (
+    "it has left this registry, but the source still lists it. If it has moved back,"
+    " deregister it there and register it again"
+)
 
 
 @dataclass(slots=True)
@@ -333,10 +337,7 @@ class MarkedMirror(Mirror[D]):
 
     def _needs_work(self, tracked: Tracked[D], local: Registrant[D] | None) -> bool:
         if tracked.result in (MOVED, ENDED):
-            if local is not None:
-                tracked.stamp = tracked.record.stamp
-            elif tracked.is_listed and tracked.stamp != tracked.record.stamp:
-                tracked.result = NEW
+            self._follow_released(tracked, is_here=local is not None)
             return tracked.result == NEW
         if local is not None and (local.is_claimed or not local.copy_mark):
             return True
@@ -350,6 +351,18 @@ class MarkedMirror(Mirror[D]):
             return tracked.is_listed
         is_changed = tracked.record.details != tracked.written.details
         return local is None or is_changed or self._may_remove(tracked)
+
+    def _follow_released(self, tracked: Tracked[D], *, is_here: bool) -> None:
+        """Follow an instance that has moved or ended, and so has no copy."""
+        if is_here:
+            tracked.stamp = tracked.record.stamp
+            if tracked.note == ONLY_THERE:
+                self._become(tracked, MOVED)
+        elif tracked.is_listed and tracked.stamp != tracked.record.stamp:
+            tracked.result = NEW
+        elif tracked.is_listed and tracked.result == MOVED:
+            # A leftover looks the same as a registration that was only repeated.
+            self._become(tracked, ENDED, ONLY_THERE)
 
     def _may_remove(self, tracked: Tracked[D]) -> bool:
         return tracked.has_left and tracked.spared_until_s <= self._now_s()

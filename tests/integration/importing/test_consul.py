@@ -199,6 +199,26 @@ async def test_what_has_ended_here_returns_only_by_a_new_registration() -> None:
         assert await listed(rig.here, "web") == [f"{A}:80"]
 
 
+async def test_moved_service_that_only_the_source_lists_is_reported_once() -> None:
+    async with rig_of("consul") as rig:
+        await register(rig.there)
+        await rig.start()
+        rig.told()
+        for _ in range(2):
+            await register(rig.here)
+            await rig.look()
+            assert rig.told() == [("web", "moved")]
+            await put(rig.here, "service/deregister/web")
+            await register(rig.there)
+            await rig.look()
+            assert rig.told() == [("web", "ended")]
+
+        await put(rig.there, "service/deregister/web")
+        await register(rig.there)
+        await rig.look()
+        assert rig.told() == [("web", "copied")]
+
+
 async def test_second_run_tells_copies_from_what_has_moved() -> None:
     async with rig_of("consul") as rig:
         for host in (A, B):
