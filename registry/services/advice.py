@@ -301,7 +301,7 @@ ADVICE = {
     " that it is healthy",
     "draining": "registry undrain {id}",
     "unrouted": "callers that follow the policy send nothing there. If they should,"
-    " compare the instance's version and tags with `registry policy NAME`",
+    " compare the instance's version and tags with `registry policy {name}`",
     "panic": "look at what its instances have in common, such as a new version or a"
     " slow database; `registry breakers` lists them",
     "breaker_open": "see its log. After a while it gets a few trial calls, and it is"

@@ -185,7 +185,7 @@ def _unrouted(instances: tuple[Instance, ...]) -> Iterator[Finding]:
         addresses.setdefault(one.name, []).append(host_port(one.host, one.port))
     for name, own in addresses.items():
         text = f"{name}: no route of its policy leads to {listed(own, MAX_UNROUTED)}"
-        yield finding("unrouted", text)
+        yield finding("unrouted", text, name=shlex.quote(name))
 
 
 def _of_replica(view: ClusterView) -> Iterator[Finding]:
