@@ -193,6 +193,9 @@ ADVICE = {
     "two_clusters": "name only the replicas of one cluster with --url. If they should"
     " form one cluster, give each its own node id, and all the same"
     " SERVICE_REGISTRY_PEERS",
+    "member_alone": "if the others have the right catalog, give {node_id} their"
+    " SERVICE_REGISTRY_PEERS (`registry systemd install --peers`). Then"
+    f" {_EMPTY_IT}. Writes that it took alone are lost",
     "raft_key_in_use": "keep the key. The log of {node_id} says why the certificate was"
     " not accepted: `A peer is connected by the Raft key only`",
     "raft_key_missed": "give each of them a certificate. Until then, put the key back"

@@ -1,5 +1,6 @@
 """What commands say of replicas that are cut off, or do not know each other."""
 
+import shutil
 import signal
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -63,3 +64,23 @@ def test_replicas_that_do_not_know_each_other_are_no_cluster(
 
     assert said.exit_code == 1
     assert "these replicas belong to 2 clusters" in said.output
+    assert "runs alone" not in said.output
+
+
+def test_a_member_that_was_rebuilt_without_its_peers_is_named(tmp_path: Path) -> None:
+    with process_cluster(tmp_path) as cluster:
+        stray, urls = cluster["b"], ",".join(cluster.urls)
+
+        def rebuild(peers: str) -> None:
+            stray.kill()
+            shutil.rmtree(stray.settings["SERVICE_REGISTRY_DATA_DIR"])
+            stray.settings["SERVICE_REGISTRY_PEERS"] = peers
+            stray.start()
+
+        peers = stray.settings["SERVICE_REGISTRY_PEERS"]
+        rebuild(peers.split(",")[1])
+        wait_until(lambda: "b runs alone" in run(urls, "doctor").output, "the finding")
+
+        rebuild(peers)
+        wait_until(lambda: stray.is_ready, "its return")
+        assert "runs alone" not in run(urls, "doctor").output

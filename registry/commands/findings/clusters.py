@@ -57,7 +57,24 @@ def clusters(state: ClusterState) -> Iterator[Finding]:
         yield finding(OTHER_CLUSTER, f"{text} {in_words(by)}")
     elif len(ids) > 1 and not reported:
         text = f"these replicas belong to {len(ids)} clusters: {listed(sorted(ids))}"
+        yield from _members_alone(state)
         yield finding("two_clusters", text)
+
+
+def _members_alone(state: ClusterState) -> Iterator[Finding]:
+    """Members of a working cluster that were started without their peers."""
+    for one in (status for status in state.statuses if len(status.members) == 1):
+        others = sorted(
+            status.node_id
+            for status, member in state.views
+            if member.node_id == one.node_id != status.node_id
+            and status.cluster_id != one.cluster_id
+            and status.hears_leader
+        )
+        if others:
+            text = f"{one.node_id} runs alone, with a catalog of its own, although it"
+            text = f"{text} is a member of the cluster of {in_words(others)}"
+            yield finding("member_alone", text, node_id=one.node_id)
 
 
 def histories(state: ClusterState) -> Iterator[Finding]:

@@ -718,6 +718,7 @@ def test_every_finding_has_a_row_here() -> None:
         "clusters_not_compared",
         "histories_differ",
         "locked_out",
+        "member_alone",
         "not_asked",
         "not_started",
         "not_yet_started",
