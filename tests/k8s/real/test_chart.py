@@ -130,8 +130,17 @@ def test_pod_registers_only_the_name_of_its_service_account(blue):
     blue.paste(f"kubectl apply -f - <<< {shlex.quote(pod)}")
 
     wait_until(lambda: blue.lists("payments"), "the pod", deadline_s=VOLUMES_S)
-    with pytest.raises(AssertionError, match="may not do this for orders"):
-        blue.paste("kubectl -n shop exec payments -- registry register orders a 80")
+    # Each replica gets the new entry, and then the issuer's keys, in its own time.
+    for command, said in (
+        ("services payments", "healthy"),
+        ("register orders a 80", "may not do this for orders"),
+    ):
+        line = f"kubectl -n shop exec payments -- registry {command} 2>&1 || true"
+        wait_until(
+            lambda line=line, said=said: said in blue.paste(line),
+            said,
+            deadline_s=VOLUMES_S,
+        )
 
 
 def test_sync_lists_a_pod_and_lets_it_call_a_registered_service(blue):
