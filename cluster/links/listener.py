@@ -176,7 +176,12 @@ class Listener:
             link.ended.add_done_callback(partial(self._forget, link))
             task = self._loop.create_task(self._serve(sock, link))
             self._tasks.add(task)
-            task.add_done_callback(self._tasks.discard)
+            task.add_done_callback(partial(self._on_served, sock))
+
+    def _on_served(self, sock: socket.socket, task: asyncio.Task[None]) -> None:
+        self._tasks.discard(task)
+        if task.cancelled():  # Perhaps before its first step, so it closed nothing.
+            sock.close()
 
     def _pause(self, listening: socket.socket) -> None:
         self._loop.remove_reader(listening)

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import os
 import resource
+import select
 import socket
 import ssl
 from collections.abc import Mapping
@@ -265,3 +266,19 @@ class descriptors:  # noqa: N801
 
     def __exit__(self, *_: object) -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, self._before)
+
+
+def test_a_stop_closes_a_connection_that_was_accepted_in_the_same_turn(
+    run: Run,
+) -> None:
+    async def scenario() -> None:
+        async with replicas("a", KEYED) as (a,):
+            listener = a.links._listener
+            with socket.create_connection(("127.0.0.1", a.links.port), 10) as visitor:
+                select.select(listener._sockets, [], [], 10)
+                listener._accept(*listener._sockets)
+                assert listener.strangers
+                await listener.close()
+                assert visitor.recv(1) == b""
+
+    run(scenario())
