@@ -18,6 +18,7 @@ from registry.protocols.xds.grpc.stream import Bounds
 from tests.support.api.harness import LOOPBACK, Harness, running
 from tests.support.api.use_cases import UseCases
 from tests.support.dns_bed import ScriptedResolver
+from tests.support.processes.ports import reserved_port
 from tests.support.xds_client import OPTIONS, XdsStream
 
 
@@ -71,7 +72,9 @@ async def serving(
             group.create_task(api.context.hosts.run())
             group.create_task(frontend.run())
 
-    async with running(protocols=[xds], config=config_of(0), parts=parts) as api:
+    # A replica that is cut off closes its port. No other test may get it meanwhile.
+    config = config_of(reserved_port())
+    async with running(protocols=[xds], config=config, parts=parts) as api:
         (frontend,) = api.frontends
         assert isinstance(frontend, XdsFrontend)
         await frontend.start()
