@@ -9,4 +9,4 @@ resources:
   - installed.yaml
 images:
   - name: service-registry
-    newTag: 0.3.0
+    newTag: 0.4.0
