@@ -162,6 +162,18 @@ class Copy(
     trouble: str
 
 
+class Bar(
+    msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
+):
+    """A name that does not reach a registration: see ``catalog.name_claims``."""
+
+    # The claim that it did not get.
+    name: ServiceName
+    tag: str
+    # The service that had the name first.
+    senior: ServiceName
+
+
 class InstanceDescription(msgspec.Struct, frozen=True, gc=False):
     """What a service says of its instance when it registers.
 
@@ -197,6 +209,8 @@ class InstanceDescription(msgspec.Struct, frozen=True, gc=False):
     origin: str = ""
     # Schema 10.
     copy: Copy | None = None
+    # Ignored before schema 12: further names by which Eureka's clients find it.
+    other_names: tuple[ServiceName, ...] = ()
 
     @property
     def protocol(self) -> str:
@@ -248,6 +262,8 @@ class Registration(
     initial_status: Status = Status.HEALTHY
     # True if it ended the registrations of other services at its address.
     exclusive: bool = False
+    # Schema 12.
+    bars: tuple[Bar, ...] = ()
 
     @property
     def probed(self) -> Check | None:

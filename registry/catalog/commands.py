@@ -34,6 +34,7 @@ BRINGS = {
     " bodies of failed checks, two services at an exclusive address",
     10: "`registry sync`: copies of pods, containers and files",
     11: "services that are down, and who calls whom",
+    12: "no token takes over a name, or erases a tombstone, of another token's service",
 }
 # From this schema on, the catalog compares addresses by value.
 ADDRESSES_BY_VALUE = 6
@@ -42,6 +43,7 @@ LENIENT_CHECKS = 8
 SEPARATE_INSTANCES = 9
 SYNCS = 10
 OUTAGES = 11
+GUARDED_NAMES = 12
 # The newest schema that this version writes and understands.
 SCHEMA = max(BRINGS)
 
@@ -98,6 +100,9 @@ class Register(
     expected: int = -1
     # Schema 10, for a copy.
     fence: Fence = (0, 0)
+    # Ignored before schema 12: the other services that its token may register, as names
+    # and prefixes with `*`, as far as they matter (see ``name_claims``). None: all.
+    rights: tuple[str, ...] | None = None
 
 
 class Deregister(Command, frozen=True, gc=False, tag="deregister", kw_only=True):

@@ -9,6 +9,7 @@ passes them to its listeners.
 """
 
 from collections.abc import Iterator
+from hashlib import sha256
 from itertools import islice
 
 from msgspec.structs import replace
@@ -18,6 +19,7 @@ from registry.catalog import (
     cause_texts,
     event_log,
     merging,
+    name_claims,
     named_checks,
     sync_handlers,
 )
@@ -119,7 +121,10 @@ def register(
     if full is not None:
         return Outcome(full)
     when = When(position, command.at_ms)
-    registration = _placed(state, _registration_of(state, position, command), when)
+    registration = _registration_of(state, position, command)
+    if command.rights is not None and state.guards_names:
+        registration = _within_rights(state, registration, command.rights)
+    registration = _placed(state, registration, when)
     status, cause = command.initial_status, cause_texts.REGISTERED
     slot = state.slot(instance_key(registration))
     if slot is not None and _keeps(slot.status, status):
@@ -149,6 +154,8 @@ def _registration_of(state: State, position: int, command: Register) -> Registra
         command = replace(
             command, is_separate=False, shares_address=False, machine=(), origin=""
         )
+    if command.other_names and not state.guards_names:
+        command = replace(command, other_names=())
     return Registration(
         *shared_description(command),
         service_id=command.service_id,
@@ -159,6 +166,25 @@ def _registration_of(state: State, position: int, command: Register) -> Registra
         initial_status=Status.HEALTHY if command.schema < 2 else command.initial_status,
         exclusive=command.exclusive and not command.shares_address,
     )
+
+
+def _within_rights(
+    state: State, new: Registration, rights: tuple[str, ...]
+) -> Registration:
+    """Keep a registration from taking what belongs to other tokens' services."""
+    ended = state.ended.get(new.service_id)
+    if ended and not name_claims.covers((new.name, *rights), ended.registration.name):
+        free_id = ServiceId(f"{new.service_id[:100]}~{new.generation:x}")
+        taken = (state.leases, state.gone.entries, state.ended.entries)
+        while any(free_id in ids for ids in taken):
+            free_id = ServiceId(f"{new.service_id[:100]}~{_digest(free_id)}")
+        state.ended.rename(new.service_id, free_id, new.generation)
+    bars = state.claims.bars(new, rights)
+    return replace(new, bars=bars) if bars else new
+
+
+def _digest(text: str) -> str:
+    return sha256(text.encode()).hexdigest()[:16]
 
 
 def _placed(state: State, registration: Registration, when: When) -> Registration:
@@ -531,6 +557,8 @@ def _revive(state: State, service_id: ServiceId, when: When) -> Code:
         return Code.UNKNOWN_SERVICE_ID
     if not state.separates and _is_replaced(state, former.registration):
         return Code.UNKNOWN_SERVICE_ID
+    if state.guards_names and state.claims.would_compete(former.registration):
+        return Code.UNKNOWN_SERVICE_ID  # Only a Register tells the rights of its token.
     full = _full_for(state, former.registration.name, former.size_bytes, kept)
     if full is not None:
         return full
@@ -635,12 +663,14 @@ def _cause_of_expiry(lease: Lease, after_s: float) -> str:
 
 def forget(state: State, position: int, command: Forget) -> Outcome:
     """Remove ended registrations, and drains without an instance, that are older than
-    ``before``: oldest first, a bounded number. Callers and outages end likewise.
+    ``before``: oldest first, a bounded number. Callers, outages and claims on names
+    end likewise.
     """
     # Not counted: after an upgrade, replicas may remember different ended ones.
     state.ended.forget_before(command.before, FORGOTTEN_AT_ONCE)
     state.outages.lapse_before(command.before, FORGOTTEN_AT_ONCE)
     state.callers.forget_before(command.before, FORGOTTEN_AT_ONCE, position)
+    state.claims.forget_before(command.before, FORGOTTEN_AT_ONCE)
     left = FORGOTTEN_AT_ONCE
     left -= state.gone.forget_before(command.before, left)
     absent = [

@@ -92,7 +92,9 @@ MAX_GONE_BYTES = 256 * 1024**2
 # Registrations that were deregistered, replaced or displaced, for `registry why`.
 MAX_ENDED = 20_000
 MAX_ENDED_BYTES = 64 * 1024**2
-# How long both kinds are remembered, in lease time: a day.
+# Names and tags that no registration has any more, and that their service still holds.
+MAX_LEFT_CLAIMS = 50_000
+# How long these three kinds are remembered, in lease time: a day.
 GONE_FOR_S = 86_400.0
 
 # One exclusive Register ends at most so many registrations of other services at its
@@ -155,6 +157,7 @@ class Limits:
     dependencies: int = MAX_DEPENDENCIES
     callers: int = MAX_CALLERS
     unknown_dependencies: int = MAX_UNKNOWN_DEPENDENCIES
+    left_claims: int = MAX_LEFT_CLAIMS
 
 
 LIMITS = Limits()

@@ -76,6 +76,7 @@ class _PlainRegister(
     exclusive: bool = False
     origin: str = ""
     is_separate: bool = False
+    rights: tuple[str, ...] | None = None
     # The following are understood only in a separate registration.
     checks: tuple[NamedCheck, ...] = ()
     annotations: tuple[tuple[str, str], ...] = ()
@@ -104,6 +105,7 @@ def register_new(
     room_bytes = state.limits.bytes - state.bytes
     healthy, index = Status.HEALTHY, position >> POSITION_BITS
     blocked, separates = state.machines.blocking.entries, state.separates
+    claims, guards_names = state.claims, state.guards_names
     position += first
     keys: list[Key] = []
     transitions: list[tuple[ServiceName, Transition]] = []
@@ -160,7 +162,11 @@ def register_new(
             ttl_seconds=ttl_s and shared_seconds(ttl_s),
             initial_status=healthy if sent.schema < 2 else status,
         )
+        rights = sent.rights
+        if guards_names and rights is not None and claims.bars(registration, rights):
+            break
         leases[service_id] = Lease(registration, position, at_ms, size_bytes)
+        claims.add(registration, position if guards_names else 0)
         if sent.is_separate:
             shown = _separate(state, key, registration, status)
             status = shown.status

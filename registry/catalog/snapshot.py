@@ -3,7 +3,8 @@
     chunk 1   Header: format and schema, the indices, how many items of each kind follow
     then      Services, Drains, Breakers, Results, Bodies, Maintenances, Leases, Slots,
               Gones, Ended, Transitions, Policies, Events, SyncRecords, OutageRecords,
-              Pulses, Dependencies, in this order, each in as many chunks as needed
+              Pulses, Dependencies, Claims, in this order, each in as many chunks as
+              needed
 
 Each chunk is one msgpack array that begins with its kind. A snapshot holds everything
 that decides; what is derived (what readers see, names, counters) is rebuilt. Equal
@@ -24,6 +25,7 @@ import msgspec
 
 from registry.catalog.callers import Pulse
 from registry.catalog.commands import (
+    GUARDED_NAMES,
     LENIENT_CHECKS,
     NAMED_CHECKS,
     OUTAGES,
@@ -35,6 +37,7 @@ from registry.catalog.commands import (
 from registry.catalog.event_log import NEVER_SHIPPED, CatalogEvent
 from registry.catalog.interning import share, share_lease, share_transition
 from registry.catalog.limits import Limits
+from registry.catalog.name_claims import ClaimRecord
 from registry.catalog.outages import Outage
 from registry.catalog.records import Lease, PolicyRecord, SeparateSlot, Slot, key_of
 from registry.catalog.state import State
@@ -52,7 +55,7 @@ from registry.model import (
 
 FORMAT = "registry-catalog"
 # The newest snapshot schema that this version writes and understands.
-SCHEMA = OUTAGES
+SCHEMA = GUARDED_NAMES
 # The schema of a state without breakers, policies and a shipped log.
 PLAIN_SCHEMA = 2
 
@@ -192,6 +195,12 @@ class Dependencies(msgspec.Struct, frozen=True, array_like=True, tag="dependenci
     items: list[Dependency]
 
 
+class Claims(msgspec.Struct, frozen=True, array_like=True, tag="claims"):
+    """Claims on names that have a rival, or no registration. Schema 12."""
+
+    items: list[ClaimRecord]
+
+
 Chunk = (
     Header
     | Services
@@ -211,6 +220,7 @@ Chunk = (
     | OutageRecords
     | Pulses
     | Dependencies
+    | Claims
 )
 
 _encoder = msgspec.msgpack.Encoder()
@@ -260,6 +270,7 @@ def write(state: State) -> Iterator[bytes]:
         (OutageRecords, list(state.outages.items())),
         (Pulses, sorted(state.callers.pulses.items())),
         (Dependencies, list(state.callers.entries.values())),
+        (Claims, state.claims.records()),
     ]
     return _chunks(header, names, indices, sections)
 
@@ -278,6 +289,8 @@ def _slots_of(state: State) -> list[Slot]:
 
 
 def _schema(state: State) -> int:
+    if state.claims.since or state.claims.left:
+        return GUARDED_NAMES
     if state.outages or state.callers:
         return OUTAGES
     if state.syncs.records:
@@ -292,6 +305,8 @@ def _schema(state: State) -> int:
 
 
 def _schema_of(registration: Registration) -> int:
+    if registration.bars or registration.other_names:
+        return GUARDED_NAMES
     if registration.copy is not None:
         return SYNCS
     if (
@@ -404,6 +419,9 @@ class Reader:
         elif isinstance(chunk, Dependencies):
             for dependency in chunk.items:
                 self._state.callers.put(dependency)
+        elif isinstance(chunk, Claims):
+            for record in chunk.items:
+                self._state.claims.load(record)
         elif isinstance(chunk, Events):
             self._state.events.entries.extend(chunk.items)
         elif isinstance(chunk, Transitions):
@@ -483,6 +501,7 @@ class Reader:
         self._state.leases[lease.registration.service_id] = lease
         self._state.bytes += lease.size_bytes
         self._state.syncs.add(registration)
+        self._state.claims.add(registration, 0)
         if registration.annotations:
             self._state.substitutes.add(registration)
             self._state.annotated.add(registration)

@@ -18,6 +18,7 @@ These maps decide everything, and a snapshot holds exactly them:
     syncs     name               -> SyncRecord
     outages   name               -> Outage   of services that list no instance
     callers   (service, caller)  -> Dependency
+    claims    (name, tag)        -> since when it has a rival, or has no registration
     history   the last transitions of each service
     events    those that may not be in a shipped log yet
 
@@ -51,6 +52,7 @@ from registry.catalog.cause_texts import (
 )
 from registry.catalog.commands import (
     ADDRESSES_BY_VALUE,
+    GUARDED_NAMES,
     OUTAGES,
     SEPARATE_INSTANCES,
     InstanceKey,
@@ -68,6 +70,7 @@ from registry.catalog.indexes import (
 )
 from registry.catalog.limits import Limits
 from registry.catalog.machines import Machines, matches, reach_of
+from registry.catalog.name_claims import NameClaims
 from registry.catalog.named_checks import (
     CheckResults,
     Results,
@@ -130,6 +133,7 @@ class State:
         self.syncs = Syncs()
         self.outages = Outages(limits.outages)
         self.callers = Callers(limits)
+        self.claims = NameClaims(limits.left_claims)
         self.gone = GoneList(max_count=limits.gone, max_bytes=limits.gone_bytes)
         self.ended = GoneList(max_count=limits.ended, max_bytes=limits.ended_bytes)
         self.drains: OrderedDict[Key, Drain] = OrderedDict()
@@ -170,6 +174,11 @@ class State:
     def knows_outages(self) -> bool:
         """True if the rules of schema 11 hold."""
         return self.schema >= OUTAGES
+
+    @property
+    def guards_names(self) -> bool:
+        """True if no token takes over another token's names or tombstones."""
+        return self.schema >= GUARDED_NAMES
 
     def begin_cluster_at(self, index: int) -> None:
         """Mark every service as changed at ``index``; see ``CatalogMachine``."""
@@ -297,7 +306,9 @@ class State:
             ids = (*self._others(slot, service_id, when), service_id)
         self.leases[service_id] = lease
         self.bytes += lease.size_bytes
+        self.claims.add(registration, self._claims_at(when))
         if former is not None:
+            self.claims.remove(former.registration, self._claims_at(when))
             self.substitutes.remove(former.registration)
             self.annotated.remove(former.registration)
             self.syncs.remove(former.registration)
@@ -402,9 +413,13 @@ class State:
         self.show(own, when, split_from=shared)
         self._leave(former, when, "")
 
-    def _pop_lease(self, service_id: ServiceId) -> Lease:
+    def _claims_at(self, when: When) -> int:
+        return when.position if self.schema >= GUARDED_NAMES else 0
+
+    def _pop_lease(self, service_id: ServiceId, when: When) -> Lease:
         lease = self.leases.pop(service_id)
         self.bytes -= lease.size_bytes
+        self.claims.remove(lease.registration, self._claims_at(when))
         if lease.registration.annotations:
             self.substitutes.remove(lease.registration)
             self.annotated.remove(lease.registration)
@@ -432,13 +447,13 @@ class State:
 
         The caller takes it off the instance, which has this ``status``.
         """
-        lease = self._pop_lease(service_id)
+        lease = self._pop_lease(service_id, when)
         self.log_event(DEREGISTERED, lease.registration, when, DISPLACED)
         self.ended.remember(gone_of(lease, status, DISPLACED, when))
 
     def remove(self, service_id: ServiceId, when: When, cause: str) -> Lease:
         """Remove a registration; its instance disappears with the last one."""
-        lease = self._pop_lease(service_id)
+        lease = self._pop_lease(service_id, when)
         self._leave(lease.registration, when, cause)
         return lease
 
@@ -696,7 +711,7 @@ class State:
         indexes = (
             self.addresses, self.breakers, self.history, self.names, self.events,
             self.results, self.substitutes, self.annotated, self.machines, self.syncs,
-            self.outages, self.callers,
+            self.outages, self.callers, self.claims,
         )  # fmt: skip
         for index in indexes:
             index.discard(count)

@@ -9,9 +9,10 @@ are bounded by number and bytes, and drop the oldest first. The leader ends them
 from collections import OrderedDict
 
 import msgspec
+from msgspec.structs import replace
 
 from registry.catalog.cause_texts import REPLACED
-from registry.catalog.indexes import Substitutes
+from registry.catalog.indexes import STANDS_FOR, Substitutes, stands_for
 from registry.catalog.records import Lease, When
 from registry.model import Drain, Registration, ServiceId, Status
 
@@ -127,6 +128,19 @@ class GoneList:
             if not owners:
                 self.by_check.pop(check_id, None)
         return True
+
+    def rename(self, service_id: ServiceId, free_id: ServiceId, position: int) -> None:
+        """Give a tombstone a substitute id, as another token's service takes its own.
+
+        It becomes the newest, so that the positions stay in order.
+        """
+        gone = self.entries[service_id]
+        pairs = gone.registration.annotations
+        if not stands_for(gone.registration):
+            pairs += ((STANDS_FOR, service_id),)
+        registration = replace(gone.registration, service_id=free_id, annotations=pairs)
+        self.forget(service_id)
+        self.add(replace(gone, registration=registration, position=position))
 
     def forget_before(self, position: int, max_count: int) -> int:
         """Remove some tombstones from before a position; return how many."""

@@ -23,6 +23,7 @@ from registry.catalog.callers import Callers
 from registry.catalog.commands import InstanceKey, Key, Register
 from registry.catalog.indexes import host_value
 from registry.catalog.machines import names_of
+from registry.catalog.name_claims import SPELLING, NameClaims, barred_by
 from registry.catalog.outages import Outage, Outages, ServiceState
 from registry.catalog.outcomes import Code
 from registry.catalog.policy import DEFAULT, Policy
@@ -366,6 +367,18 @@ class Catalog:
         """Who calls whom. Read-only, and valid until the next entry."""
         return self._state.callers
 
+    @property
+    def claims(self) -> NameClaims:
+        """Which service had each name first. Read-only; valid until the next entry."""
+        return self._state.claims
+
+    def senior_of(self, name: str, tag: str = SPELLING) -> str:
+        """Return the service that bars all instances from a claim; empty: none does."""
+        service = self._state.services.get(ServiceName(name))
+        if service is None or self._state.claims.is_registered(name, tag):
+            return ""
+        return barred_by(next(iter(service.shown.values())).registration, tag)
+
     def state_of(self, name: str) -> ServiceState:
         """Return how a service is doing."""
         if (outage := outage_of(self._state, ServiceName(name))) is not None:
@@ -458,6 +471,7 @@ class Catalog:
         idle = (d.idle_since for k, d in state.drains.items() if k not in state.slots)
         oldest = [state.gone.oldest(), state.ended.oldest(), min(idle, default=0)]
         oldest += [state.outages.oldest(), state.callers.oldest()]
+        oldest.append(state.claims.oldest())
         return min(filter(None, oldest), default=0)
 
     def history(self, name: str) -> tuple[Transition, ...]:

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Sequence
 
+from registry.catalog.name_claims import SPELLING
 from registry.catalog.views import Catalog
 from registry.fields import NAME
 
@@ -13,9 +14,15 @@ def absent(
 
     These are the services that have vanished, or else the name itself if it is valid.
     """
-    if vanished := [*filter(may_see, catalog.outages.spelled(name))]:
+    if vanished := [*filter(may_see, vanished_as(catalog, name))]:
         return vanished
     return [name] if NAME.fullmatch(name) and may_see(name) else []
+
+
+def vanished_as(catalog: Catalog, name: str, claim: str = SPELLING) -> list[str]:
+    """Return the services that list no instance, and that a name in any case means."""
+    spelled, seniors_of = catalog.outages.spelled(name), catalog.claims.seniors_of
+    return [one for one in spelled if not (seniors_of(one) or seniors_of(one, claim))]
 
 
 class Spellings:
@@ -30,6 +37,11 @@ class Spellings:
         """Return the services that have this name in lower case."""
         others = self._capitalized.get(lower, ())
         return (lower, *others) if self._catalog.counts(lower)[0] else others
+
+    def unbarred(self, lower: str) -> tuple[str, ...]:
+        """Like ``of``, without the services that this name does not reach at all."""
+        senior_of = self._catalog.senior_of
+        return tuple([name for name in self.of(lower) if not senior_of(name)])
 
     def follow(self, name: str) -> None:
         """Update the spellings after a service may have appeared or disappeared."""

@@ -18,7 +18,7 @@ from registry.errors import (
 )
 from registry.http.access.grants import EVERY, Right
 from registry.http.access.rules import Rule
-from registry.http.guard import caller_of, judged_grant, origin_of, permit
+from registry.http.guard import caller_of, judged_grant, may, origin_of, permit
 from registry.http.request import Request
 from registry.http.warnings import Warn, ignore
 from registry.labels import LABEL_NAMES
@@ -26,6 +26,7 @@ from registry.model import FROM_ELSEWHERE, NamedCheck, Registration, Registratio
 from registry.protocols.frontend import Context
 from registry.protocols.registrations import registration
 from registry.protocols.scope import Scope
+from registry.services.barred_names import barred_texts
 from registry.services.discovery import CONSISTENT
 
 # Only one of several concurrent writes wins each round, and a service may add all its
@@ -74,6 +75,17 @@ class Rights:
             return (EVERY,)
         return grant.services.get(Right.REGISTER, ())
 
+    def if_narrow(self) -> tuple[str, ...] | None:
+        """Return ``services``, or None if the client may register every service."""
+        return None if self.covers_all() else self.services()
+
+    def bars_of(self, registration: Registration | None) -> list[str]:
+        """Return a warning for each name that does not reach a new registration."""
+        if registration is None or not registration.bars:
+            return []
+        sees = partial(may, self._request, Right.DISCOVER)
+        return list(barred_texts(registration, sees))
+
     def confined(self, request: RegistrationRequest) -> RegistrationRequest:
         """Return a registration whose probes have no more rights than this client.
 
@@ -119,12 +131,20 @@ class BaseWriter:
         await self._context.discovery.reach(CONSISTENT, deadline_s=self._deadline_s)
 
     async def _register(
-        self, request: RegistrationRequest, *, may_replace: bool = True
+        self,
+        request: RegistrationRequest,
+        *,
+        may_replace: bool = True,
+        is_change: bool = False,
     ) -> None:
+        """``is_change``: the client has sent only a part of the registration."""
         # Only a client with the right for all services may end others at its address.
         # Services without a port share no address.
-        may_replace = may_replace and request.port != 0 and self._rights.covers_all()
+        rights = self._rights.if_narrow()
+        may_replace = may_replace and request.port != 0 and rights is None
         before = self._catalog.registration(request.service_id or "")
+        if is_change and before and before.bars:
+            rights = ()  # An operator's change does not vouch for the registration.
         confined = self._rights.confined(request)
         if (
             before
@@ -133,11 +153,14 @@ class BaseWriter:
         ):
             # Another client may have aimed that probe at this one's private pages.
             confined = replace(confined, origin="")
-        await self._registrar.register(
+        service_id, _ = await self._registrar.register(
             confined,
             deadline_s=self._deadline_s,
             may_replace=may_replace,
+            rights=rights,
         )
+        for text in self._rights.bars_of(self._catalog.registration(service_id)):
+            self._warn(text)
 
     async def _end(self, ending: Registration) -> None:
         await self._registrar.deregister(

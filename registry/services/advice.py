@@ -305,6 +305,9 @@ ADVICE = {
     "draining": "registry undrain {id}",
     "unrouted": "callers that follow the policy send nothing there. If they should,"
     " compare the instance's version and tags with `registry policy {name}`",
+    "name_barred": "give the service or its tag another name. If both services belong"
+    " together, let its token register both, and register it again"
+    " (docs/tokens.md#names-that-reach-several-services)",
     "panic": "look at what its instances have in common, such as a new version or a"
     " slow database; `registry breakers` lists them",
     "breaker_open": "see its log. After a while it gets a few trial calls, and it is"

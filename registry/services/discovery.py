@@ -95,6 +95,8 @@ class ServiceCounts:
     name: str
     instances: int
     healthy: int
+    # Another spelling that had the name first, and bars this service; usually empty.
+    barred_by: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -292,7 +294,7 @@ class Discovery:
 
     def _count(self, name: str) -> ServiceCounts:
         instances, healthy = self._catalog.counts(name)
-        return ServiceCounts(name, instances, healthy)
+        return ServiceCounts(name, instances, healthy, self._catalog.senior_of(name))
 
     async def _wait_for(self, index: int, deadline_s: float) -> None:
         if not await self._consensus.wait_applied(index, deadline_s=deadline_s):

@@ -132,6 +132,8 @@ class Explanation(msgspec.Struct, frozen=True):
     lost: Mapping[str, Finding] = {}
     # The healthy ones among ``instances`` that their policy gives no calls.
     unrouted: tuple[Instance, ...] = ()
+    # The names that do not reach instances, as another token's service had them first.
+    barred: tuple[Finding, ...] = ()
 
 
 def findings_of(known: Explanation, settings: CheckSettings) -> Iterator[Finding]:
@@ -153,6 +155,7 @@ def findings_of(known: Explanation, settings: CheckSettings) -> Iterator[Finding
         text = f"{name}: all healthy instances are cut off, so they are listed anyway"
         yield finding("panic", text)
     yield from _unrouted(known.unrouted)
+    yield from known.barred
     for machine in known.machines:
         yield from _of_machine(machine, known, settings)
     for instance in filter(_is_unwell, known.instances):

@@ -29,6 +29,7 @@ from registry.catalog.commands import (
     SetMaintenance,
     SetStatus,
 )
+from registry.catalog.name_claims import covers, rights_that_matter
 from registry.catalog.named_checks import failing_probes, status_by_results
 from registry.catalog.outcomes import Code
 from registry.catalog.records import Slot
@@ -293,19 +294,21 @@ class Registrar:
         *,
         deadline_s: float,
         may_replace: bool = True,
+        rights: tuple[str, ...] | None = None,
         is_abandoned: Callable[[], bool] = lambda: False,
     ) -> tuple[ServiceId, int]:
         """Make or replace a registration. Returns its id as well as the index.
 
         ``may_replace``: whether it may end the registrations of other services at its
         address, if addresses are exclusive. If ``is_abandoned`` when it would be
-        proposed, it is not made: ClientGone.
+        proposed, it is not made: ClientGone. ``rights``: the services that its token
+        may register; None: all.
 
         Raises a leaf of NotReplicated, OutcomeUnknown (with the id to retry under),
         ServiceIdTaken, CatalogFull, AddressDenied, RegistrationChanged, or InvalidField
         for a kind of check.
         """
-        command = self._command(request, may_replace)
+        command = self._command(request, may_replace, rights)
         service_id = command.service_id
         group, place = self._registrations.add(command, is_abandoned, deadline_s)
         try:
@@ -320,13 +323,18 @@ class Registrar:
         return service_id, index
 
     async def register_copy(
-        self, request: RegistrationRequest, fence: Fence | None, *, deadline_s: float
+        self,
+        request: RegistrationRequest,
+        fence: Fence | None,
+        *,
+        deadline_s: float,
+        rights: tuple[str, ...] | None = None,
     ) -> None:
         """Make or replace the copy of a sync; without a fence, only check it.
 
         Raises like ``register``, or SelfRegistered or SyncHeld.
         """
-        command = self._command(request, may_replace=False)
+        command = self._command(request, may_replace=False, rights=rights)
         service_id = command.service_id
         try:
             if fence is not None:
@@ -340,7 +348,12 @@ class Registrar:
                 f" sync: choose another id, or run `registry deregister {service_id}`"
             ) from None
 
-    def _command(self, request: RegistrationRequest, may_replace: bool) -> Register:
+    def _command(
+        self,
+        request: RegistrationRequest,
+        may_replace: bool,
+        rights: tuple[str, ...] | None,
+    ) -> Register:
         """Choose the id and fill in the defaults."""
         for check in request.checks:
             if not check.is_reported:
@@ -363,8 +376,22 @@ class Registrar:
             initial_status=request.initial_status or status,
             exclusive=settings.exclusive and may_replace and bool(request.name),
             expected=request.expected,
+            rights=rights and self._that_matter(rights, request),
         )
         return with_schema(command)
+
+    def _that_matter(
+        self, rights: tuple[str, ...], request: RegistrationRequest
+    ) -> tuple[str, ...]:
+        """Leave out the rights that the catalog will not ask for."""
+        name = request.name
+        if rights == (name,):
+            return ()
+        found = rights_that_matter(rights, name, request.tags, request.other_names)
+        last = self._catalog.last_holder(request.service_id or "")
+        if last is not None and last.name != name and covers(rights, last.name):
+            return (*found, last.name)
+        return found
 
     def _usable(self, lenient: Check, host: str) -> Check | None:
         """Return what can be stored of a lenient check. It is never refused.

@@ -32,6 +32,7 @@ from registry.model import (
 from registry.replication.context import ReplicaContext
 from registry.selection.steps import is_routed
 from registry.services.advice import Finding, finding
+from registry.services.barred_names import barred_findings
 from registry.services.client_troubles import ENDED_BY_OTHER, ClientTrouble
 from registry.services.failures import LOST_FOR_MS
 from registry.services.findings import Explanation, findings_of, gone_text, is_well
@@ -185,6 +186,7 @@ class Why:
             findings=(),
             view=self._view(),
             unrouted=tuple(filter(self._is_unrouted, listed)),
+            barred=barred_findings(found, sees),
             panicking=tuple(filter(self._is_panic, names)),
             warnings=tuple(each for each in warnings if may_show(each[0])),
             in_maintenance=frozenset(self._in_maintenance(listed)),

@@ -36,8 +36,11 @@ LIMITS = Limits(
     dependencies=6,
     callers=2,
     unknown_dependencies=1,
+    left_claims=3,
 )
 NAMES = ("web", "web-admin", "db")
+# These compete with NAMES, and with each other, in other protocols.
+RIVALS = ("web", "Web", "WEB", "db", "blue.web", "blue.Web", "a.blue.web")
 IDS = tuple(f"id-{number}" for number in range(14))
 RECORDS = ("machine/1", "machine/2", "machine/3")
 HOSTS = ("fd00::a", "fd00::a", "[FD00:0::A]", "node-1", "node-1", "Node-1", "10.0.0.7")
@@ -63,6 +66,7 @@ class RandomCommands:
             self._register: 8,
             self._register_new: 3,
             self._register_separate: 2,
+            self._register_rival: 4,
             self._record: 1.5,
             self._deregister: 2,
             self._renew: 3,
@@ -127,6 +131,17 @@ class RandomCommands:
         new = self._register_new()
         return replace(
             self._register(), service_id=new.service_id, port=new.port, is_separate=True
+        )
+
+    def _register_rival(self) -> commands.Register:
+        new, pick = self._register_new(), self._pick
+        return replace(
+            new,
+            name=pick(RIVALS),
+            service_id=pick((new.service_id, pick(IDS))),
+            tags=pick(((), ("Blue",), ("a", "a.blue"))),
+            other_names=pick(((), (), (), ("web",))),
+            rights=pick((None, (), (), ("web",), ("W*", "blue.*"))),
         )
 
     def _register(self) -> commands.Register:

@@ -8,6 +8,7 @@ from random import randrange
 from sys import getsizeof
 
 from registry.cache import Cache
+from registry.catalog.name_claims import SPELLING, barred_by
 from registry.catalog.views import Catalog
 from registry.model import Instance, Registration
 from registry.protocols.dns.records import AAAA, ANY, SRV, A, RecordSet, Renderer
@@ -28,6 +29,8 @@ TYPES = frozenset((*_ADDRESS_BYTES, SRV))
 
 # Services that differ only in letter case: DNS treats them as one.
 Names = tuple[str, ...]
+# The arguments of ``Listings.of``.
+_Key = tuple[Names, str, int, str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,8 +59,8 @@ class Listings:
         self._hosts = hosts
         self._renderer = renderer
         # Each value is valid while its services have the indexes that stand beside it.
-        self._listings: Cache[tuple[Names, str, int], tuple[list[int], Listing]] = (
-            Cache(MAX_RECORDS_BYTES, overhead=_ENTRY_BYTES)
+        self._listings: Cache[_Key, tuple[list[int], Listing]] = Cache(
+            MAX_RECORDS_BYTES, overhead=_ENTRY_BYTES
         )
         self._tags: Cache[Names, tuple[list[int], frozenset[str]]] = Cache(
             MAX_TAGS_BYTES, overhead=_ENTRY_BYTES
@@ -73,25 +76,28 @@ class Listings:
         self._listings.clear()
         self._tags.clear()
 
-    def of(self, names: Names, tag: str, kind: int) -> Listing:
-        """Return the records of one of ``TYPES``; an empty ``tag`` means all."""
-        key = (names, tag, kind)
+    def of(self, names: Names, tag: str, kind: int, claim: str = SPELLING) -> Listing:
+        """Return the records of one of ``TYPES``; an empty ``tag`` means all.
+
+        Instances that are barred from the ``claim`` are left out.
+        """
+        key = (names, tag, kind, claim)
         stamp = [*map(self._catalog.service_index, names)]
         cached = self._listings.get(key)
         found = cached[1] if cached and cached[0] == stamp else None
         if found is None or found.hosts_version not in (None, self._hosts.version):
-            found = self._render(self._chosen(names, tag, kind), kind)
+            found = self._render(self._chosen(*key), kind)
             size_bytes = 0 if found.records is None else found.records.size_bytes
             size_bytes += getsizeof(found.hosts)
             self._listings.put(key, (stamp, found), size_bytes)
         return found
 
-    def hosts(self, names: Names, tag: str) -> tuple[str, ...]:
+    def hosts(self, names: Names, tag: str, claim: str) -> tuple[str, ...]:
         """Return the hosts of listed instances, which need not be resolved."""
-        cached = self._listings.get((names, tag, A))
+        cached = self._listings.get((names, tag, A, claim))
         if cached and cached[0] == [*map(self._catalog.service_index, names)]:
             return cached[1].hosts
-        return self.of(names, tag, A).hosts
+        return self.of(names, tag, A, claim).hosts
 
     def of_hosts(self, hosts: tuple[str, ...], kind: int) -> Listing:
         """Return the address records of a node. They are not cached."""
@@ -113,12 +119,16 @@ class Listings:
             self._tags.put(names, (stamp, found), size_bytes)
         return found
 
-    def _chosen(self, names: Names, tag: str, kind: int) -> list[Registration]:
+    def _chosen(
+        self, names: Names, tag: str, kind: int, claim: str
+    ) -> list[Registration]:
         """Return the instances to answer with. If there are too many, a random run."""
 
         def is_wanted(instance: Instance) -> bool:
             registration = instance.registration
             if kind == SRV and not registration.port:
+                return False
+            if registration.bars and barred_by(registration, claim):
                 return False
             return not tag or tag in _in_lower_case(registration.tags)
 

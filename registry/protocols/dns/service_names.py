@@ -3,11 +3,12 @@
 from collections.abc import Callable, Iterator, Sequence
 from string import ascii_lowercase, digits
 
+from registry.catalog.name_claims import is_claimed
 from registry.catalog.views import Catalog
 from registry.pacer import Pacer
 from registry.protocols.catalog_scan import CatalogScan
 from registry.protocols.dns.dotted_names import DottedNames
-from registry.protocols.spellings import Spellings
+from registry.protocols.spellings import Spellings, vanished_as
 
 # A search for similar names takes up to a millisecond or two.
 MAX_SEARCHES_PER_S = 20
@@ -31,12 +32,22 @@ class ServiceNames:
         self.scan = CatalogScan(self.follow, pacer.lane("DNS names"))
 
     def spellings(self, name: str) -> tuple[str, ...]:
-        """Return the services that have this name in lower case."""
-        return self._spellings.of(name)
+        """Return the services that this name in lower case reaches."""
+        return self._spellings.unbarred(name)
 
-    def meant_by(self, name: str) -> Sequence[str]:
-        """Like ``spellings``, or else the vanished services of this name."""
-        return self._spellings.of(name) or tuple(self._catalog.outages.spelled(name))
+    def have_claim(self, names: Sequence[str], tag: str) -> bool:
+        """True unless another service had the DNS name with this tag first."""
+        has_claim = self._catalog.claims.is_registered
+        return not is_claimed(names[0], tag) or any(has_claim(n, tag) for n in names)
+
+    def meant_by(self, name: str, claim: str) -> Sequence[str]:
+        """Return the services that a name means, or else those that have vanished.
+
+        ``claim`` is WHOLE if the name may also be a tag and a service; else SPELLING.
+        """
+        if names := self.spellings(name):
+            return names if self.have_claim(names, claim) else ()
+        return vanished_as(self._catalog, name, claim)
 
     def similar_to(self, name: str) -> tuple[str, ...]:
         """Return the services that are one typo away; none beyond the limits."""
@@ -59,7 +70,7 @@ class ServiceNames:
         self._spellings.follow(name)
         if "." in name:
             lower = name.lower()
-            self.dotted.update(lower, exists=bool(self.spellings(lower)))
+            self.dotted.update(lower, exists=bool(self._spellings.of(lower)))
 
 
 def _edits(name: str) -> Iterator[str]:

@@ -17,6 +17,7 @@ from enum import Enum
 from ipaddress import ip_address
 from typing import NamedTuple
 
+from registry.catalog.name_claims import SPELLING, WHOLE
 from registry.fields import NAME
 from registry.protocols.dns import listings
 from registry.protocols.dns.listings import Listings, Names
@@ -58,6 +59,8 @@ class _Instances(NamedTuple):
     names: Names
     # Empty: all instances.
     tag: str = ""
+    # What an instance must not be barred from: see ``catalog.name_claims``.
+    claim: str = SPELLING
 
 
 class _Node(NamedTuple):
@@ -109,8 +112,8 @@ class Zone:
                 return self._address(address, kind)
             case _Node(hosts):
                 listing = self._listings.of_hosts(hosts, kind)
-            case _Instances(names, tag) if kind in listings.TYPES:
-                listing = self._listings.of(names, tag, kind)
+            case _Instances(names, tag, claim) if kind in listings.TYPES:
+                listing = self._listings.of(names, tag, kind, claim)
             case _:
                 return Lack.NO_DATA
         return listing.records or (Lack.UNKNOWN if listing.is_unknown else Lack.NO_DATA)
@@ -125,13 +128,15 @@ class Zone:
             labels = labels[:-1]
         if is_service := labels[-1:] == (SERVICES_LABEL,):
             labels = labels[:-1]
+        claim = WHOLE
         if len(labels) > 1 and labels[0][:1] == labels[-1][:1] == "_":
-            labels = (labels[0][1:], *labels[1:-1])
+            labels, claim = (labels[0][1:], *labels[1:-1]), SPELLING
         elif not is_service:
             return ()
         for cut in range(len(labels)):
-            if names := self._services.meant_by(".".join(labels[cut:])):
+            if names := self._services.meant_by(".".join(labels[cut:]), claim):
                 return names
+            claim = SPELLING
         if len(labels) > 1 and (similar := self._services.similar_to(labels[-1])):
             has_tag = ".".join(labels[:-1]) in self._listings.tags(similar)
             labels = labels[-1:] if has_tag else labels
@@ -158,8 +163,8 @@ class Zone:
                 return (str(ip_address(address)),)
             case _Node(hosts):
                 return hosts
-            case _Instances(names, tag):
-                return self._listings.hosts(names, tag)
+            case _Instances(names, tag, claim):
+                return self._listings.hosts(names, tag, claim)
         return ()
 
     def _meaning(self, labels: tuple[str, ...]) -> _Meaning:
@@ -191,16 +196,16 @@ class Zone:
         return Lack.NO_DATA if self._nodes.dotted.is_parent(name) else Lack.NO_NAME
 
     def _service(self, labels: tuple[str, ...]) -> _Meaning:
-        """Names and tags may have dots: the longest name of a service wins."""
-        whole = ".".join(labels)
-        if names := self._services.spellings(whole):
-            return _Instances(names)
+        """Names and tags may have dots: the longest name that is not barred wins."""
+        whole, have_claim = ".".join(labels), self._services.have_claim
+        if (names := self._services.spellings(whole)) and have_claim(names, WHOLE):
+            return _Instances(names, "", WHOLE)
         is_parent = self._services.dotted.is_parent(whole)
         for cut in range(1, len(labels)):
             if names := self._services.spellings(".".join(labels[cut:])):
                 tag, tags = ".".join(labels[:cut]), self._listings.tags(names)
-                if tag in tags:
-                    return _Instances(names, tag)
+                if tag in tags and have_claim(names, tag):
+                    return _Instances(names, tag, tag)
                 ending = f".{tag}"
                 is_parent = is_parent or any(each.endswith(ending) for each in tags)
         found = self._by_rfc_2782(labels)

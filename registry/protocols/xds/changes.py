@@ -5,11 +5,11 @@ services of its failover.
 """
 
 import asyncio
-import re
 from collections.abc import Callable, Sequence
 
 from registry.catalog.commands import Key
 from registry.catalog.machine import Listener
+from registry.catalog.name_claims import PORT, SPELLING, WITH_PORT
 from registry.catalog.policy import DEFAULT, Policy
 from registry.catalog.records import PolicyRecord
 from registry.http.access.grants import EVERY
@@ -17,8 +17,6 @@ from registry.model import ServiceName
 from registry.protocols.catalog_scan import CatalogScan
 from registry.protocols.frontend import Context
 from registry.protocols.spellings import Spellings
-
-_PORT = re.compile(r":[0-9]{1,5}\Z")
 
 OnChange = Callable[[set[str] | None], None]
 
@@ -32,9 +30,9 @@ class Changes(Listener):
         self._tell = tell
         self._is_used = False
         self._spellings = Spellings(context.catalog)
-        self._scan = CatalogScan[str](
-            lambda name: self._spellings.follow(name), context.pacer.lane("xDS names")
-        )
+        self._scan = CatalogScan[str](self._read_name, context.pacer.lane("xDS names"))
+        # What ``holder_of`` has returned for the barred services.
+        self._holders: dict[str, str] = {}
         self._policies: dict[str, PolicyRecord] = {}
         # For each service, the services that fail over to it.
         self._dependents: dict[str, set[str]] = {}
@@ -71,11 +69,18 @@ class Changes(Listener):
 
     def service_at(self, target: str) -> str:
         """Return the service that a target means, with a port or in any letter case."""
-        bare = _PORT.sub("", target)
+        bare = PORT.sub("", target)
         for name in (target, bare):
             if self._catalog.counts(name)[0] or self._catalog.policy(name):
-                return name
-        return next(iter(self._spellings.of(bare.lower())), bare.lower())
+                return self.holder_of(name)
+        lower = bare.lower()
+        first = next(iter(self._spellings.of(lower)), lower)
+        return self.holder_of(first)
+
+    def holder_of(self, name: str) -> str:
+        """Return a service, or the one that had its name first if it is barred."""
+        claim = WITH_PORT if PORT.search(name) else SPELLING
+        return self._catalog.senior_of(name, claim) or name
 
     def policy_changed(self, name: ServiceName) -> None:
         if self._is_used:
@@ -100,11 +105,17 @@ class Changes(Listener):
         self.outline += 1
         self._names = self._catalog.names()
         self._spellings = Spellings(self._catalog)
+        self._holders.clear()
         self._scan.begin(self._names)
         counts = self._catalog.counts
         self._moved = {name: at for name, at in self._moved.items() if counts(name)[0]}
         for name in {*self._policies, *self._catalog.policies()}:
             self._follow_policy(name)
+
+    def _read_name(self, name: str) -> None:
+        self._spellings.follow(name)
+        if (holder := self.holder_of(name)) != name:
+            self._holders.setdefault(name, holder)
 
     def _hosts_moved(self, keys: list[Key]) -> None:
         if self._is_used:
@@ -132,15 +143,23 @@ class Changes(Listener):
         has_new_policy = [self._follow_policy(name) for name in services]
         names, former = self._catalog.names(), self._names
         concerned = services.union(*[self._dependents.get(s, ()) for s in services])
-        if any(has_new_policy) or names is not former:
+        holders = {self._follow_holder(name) for name in services} - {""}
+        if any(has_new_policy) or names is not former or holders:
             self._names = names
             self.outline += 1
-            concerned.add(EVERY)
+            concerned |= {EVERY, *holders}
             # A target that meant one of these services may now mean another one.
             for name in services:
-                bare = _PORT.sub("", name).lower()
+                bare = PORT.sub("", name).lower()
                 concerned.update((bare, *self._spellings.of(bare)))
         self._tell(concerned)
+
+    def _follow_holder(self, name: str) -> str:
+        """Return the service that a name meant before, if it means another one now."""
+        former, holder = self._holders.pop(name, name), self.holder_of(name)
+        if holder != name:
+            self._holders[name] = holder
+        return "" if holder == former else former
 
     def _follow_policy(self, name: str) -> bool:
         """Return True if the service's policy has changed."""

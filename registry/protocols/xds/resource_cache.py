@@ -238,7 +238,8 @@ class ResourceCache:
                 if (domain := service.lower()) not in taken:
                     taken.add(domain)
                     domains = [domain, f"{domain}:*"]
-                    some.append(self._virtual_host(service, domains, client))
+                    holder = self._changes.holder_of(service)
+                    some.append(self._virtual_host(holder, domains, client))
             if some:
                 routed |= routes.clusters_in(some)
                 pieces.append(b"," + encoded(some)[1:-1])

@@ -29,6 +29,7 @@ from registry.catalog.commands import (
     Undrain,
 )
 from registry.catalog.machine import CatalogMachine
+from registry.catalog.new_instances import is_register
 from registry.catalog.outcomes import Code, Outcome
 from registry.model import Check, ServiceId, ServiceName, Status
 from tests.programs.simulation.clients import Answered, Ask, Caller
@@ -45,6 +46,7 @@ from tests.programs.simulation.watched_machine import inner_of
 from tests.support.oracles import catalog_invariants
 from tests.support.oracles.history import History, Operation
 from tests.support.oracles.naive_catalog import NaiveCatalog
+from tests.support.oracles.takeovers import Takeovers
 from tests.support.simulation.node import SimNode
 
 SERVICES = 3
@@ -56,6 +58,7 @@ FORGOTTEN_AFTER_S = 2 * ID_LIVES_S
 # This one of a service's ids has a check, and an address of its own.
 CHECKED = 3
 RESPELLED_AT_ONCE = 5
+RIVALS = ("Service-0", "blue.service-0", "db", "DB", "blue.db")
 POLL_S = 0.05
 
 # What happened to one id: the kind of command, its code, its position.
@@ -70,6 +73,16 @@ class SimCatalog(CatalogMachine):
 
     # See ``WatchedMachine``.
     takes_batches = True
+    # What a registration has taken beyond its rights, as far as its handler was asked.
+    takeovers: tuple[str, ...] = ()
+
+    def apply(self, position: int, command: bytes) -> bytes:
+        if not is_register(command):
+            return super().apply(position, command)
+        judge = Takeovers(self.state, _decoder.decode(command))
+        outcome = super().apply(position, command)
+        self.takeovers += tuple(judge.found(position))
+        return outcome
 
     def content(self) -> tuple[bytes, ...]:
         """Return the snapshot without its header, which names the index."""
@@ -111,7 +124,7 @@ class CatalogWorkload:
                 self._forget: 0.05,
             }
         if self._is_upgraded:
-            kinds[self._respell] = 0.5
+            kinds |= {self._respell: 0.5, self._compete: 1.0}
         return kinds
 
     async def probe(self, node: SimNode) -> bool:
@@ -150,6 +163,24 @@ class CatalogWorkload:
         fates = await self._caller.propose_all(node, encoded)
         for command, answered in zip(commands, fates, strict=True):
             self._note_fate(command, answered)
+
+    async def _compete(self, node: SimNode) -> None:
+        """Let a narrow token register or end a name that reaches another service."""
+        pick, at_ms = self._caller.random.choice, next(self._times_ms)
+        name = ServiceName(pick(RIVALS))
+        service_id = ServiceId(f"rival-{name}-{pick('ab')}")
+        command = Register(
+            name,
+            "rival",
+            8500,
+            tags=pick(((), ("blue",))),
+            rights=pick(((), (), ("service-*",))),
+            service_id=service_id,
+            at_ms=at_ms,
+            ttl_seconds=30.0,
+        )
+        ending = Deregister(service_id=service_id, at_ms=at_ms)
+        await self._caller.propose(node, _encoder.encode(pick((command, ending))))
 
     def _some_registration(self) -> Register:
         service_id = self._some_id()
@@ -306,6 +337,8 @@ class CatalogWorkload:
         judge = self._caller.judge
         for node in nodes:
             catalog_invariants.check(catalog_of(node).state)
+            for takeover in catalog_of(node).takeovers:
+                judge.violated(takeover)
             if self._is_upgraded:
                 demand_one_spelling(catalog_of(node).catalog, judge)
         if not self._with_checks and not self._is_upgraded:

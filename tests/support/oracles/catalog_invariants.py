@@ -5,6 +5,7 @@ Tests and simulations call ``check`` after commands. It trusts the maps that dec
 change the state.
 """
 
+from collections import Counter
 from fnmatch import fnmatchcase
 
 from msgspec.structs import replace
@@ -14,6 +15,7 @@ from registry.catalog.cause_texts import in_maintenance, of_machine
 from registry.catalog.commands import InstanceKey, Key
 from registry.catalog.event_log import NEVER_SHIPPED
 from registry.catalog.indexes import INDEXED, stands_for
+from registry.catalog.name_claims import claims_of
 from registry.catalog.named_checks import shown_status
 from registry.catalog.records import POSITION_BITS, SeparateSlot, Service, Slot
 from registry.catalog.state import State
@@ -46,6 +48,7 @@ def check(state: State) -> None:
     _check_counters(state)
     _check_outages(state)
     _check_callers(state)
+    _check_claims(state)
     _check_breakers(state)
     _check_gone(state)
     _check_substitutes(state)
@@ -181,6 +184,25 @@ def _check_callers(state: State) -> None:
     _demand(len(callers) <= state.limits.dependencies, "too many dependencies")
     most = max(map(len, services.values()), default=0)
     _demand(most <= state.limits.callers + 1, "too many callers of one service")
+
+
+def _check_claims(state: State) -> None:
+    claims = state.claims
+    expected = Counter(
+        claim
+        for lease in state.leases.values()
+        for claim in claims_of(lease.registration)
+    )
+    _demand(expected.keys().isdisjoint(claims.left), "a claim has left, and is there")
+    counts = {
+        (n, tag): c for n, tags in claims.counts.items() for tag, c in tags.items()
+    }
+    _demand(counts == {**expected, **dict.fromkeys(claims.left, 0)}, "other claims")
+    _demand(all(claims.counts.values()), "a service without a claim")
+    _demand(claims.since.keys() <= counts.keys(), "the age of no claim")
+    positions = list(claims.left.values())
+    _demand(positions == sorted(positions), "claims are out of order")
+    _demand(len(positions) <= state.limits.left_claims, "too many claims")
 
 
 def _value(host: str) -> str:

@@ -100,7 +100,7 @@ class NaiveCatalog(NaiveRouting):
         fields = {
             field: getattr(command, field)
             for field in Registration.__struct_fields__
-            if field not in ("generation", "registered_at_ms")
+            if field not in ("generation", "registered_at_ms", "bars")
         }
         if command.schema == 1:  # It was not kept then.
             fields["initial_status"] = Status.HEALTHY

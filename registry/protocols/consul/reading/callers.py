@@ -57,9 +57,15 @@ class Callers:
         if is_go and self._context.clock.now_s() < self._followers.get(caller, -inf):
             return (EVERYTHING,)
         catalog, name = self._context.catalog, query.service
-        if catalog.counts(name)[0]:
+
+        def is_answered(service: str) -> bool:
+            senior = catalog.senior_of(service)
+            is_barred = senior and query.may_see(senior)
+            return bool(catalog.counts(service)[0]) and not is_barred
+
+        if is_answered(name):
             return (name,)
-        present = [n for n in self._covered.of(query) or () if n != name]
+        present = [*filter(is_answered, self._covered.of(query) or ())]
         if present or name == _SERVERS:
             return present
         return absent(catalog, name, query.may_see)

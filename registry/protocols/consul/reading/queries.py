@@ -11,6 +11,7 @@ from functools import cached_property
 import msgspec
 import orjson
 
+from registry.catalog.name_claims import barred_by
 from registry.http.access.grants import EVERY, Grant, Right
 from registry.model import Registration
 from registry.protocols.consul import annotations, nodes
@@ -103,6 +104,9 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
             meta = nodes.meta_of(entry.node)
             if any(meta.get(key) != value for key, value in self.node_meta):
                 return False
+        senior = barred_by(registration) if registration.bars and self.service else ""
+        if senior and self.may_see(senior):
+            return False
         if registration.name:
             return self.may_see(registration.name)
         is_visible = self.readable is None or is_within(registration, self.readable)

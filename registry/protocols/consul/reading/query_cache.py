@@ -77,7 +77,9 @@ class CoveredServices:
         if self._spellings is None:
             self._spellings = Spellings(self._catalog)
             self.changed(self._catalog.names())
-        others = (one for one in self._spellings.of(name.lower()) if one != name)
+        others = [one for one in self._spellings.of(name.lower()) if one != name]
+        # Barred services are followed, too, as a bar changes the answer.
+        others.sort(key=self._catalog.senior_of)
         return (name, *filter(query.may_see, others))[:MAX_SPELLINGS]
 
     def changed(self, names: Iterable[str]) -> None:

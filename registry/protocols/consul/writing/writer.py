@@ -137,7 +137,7 @@ class Writer(BaseWriter):
         holder = self._catalog.holder(chosen.service_id)
         if holder is not None and holder.name != request.name:
             await self._end_if_there(holder)  # An id cannot change its service.
-        elif before and self._client.node and changes.is_same(request, before):
+        elif before and self._client.node and _is_repeated(request, before):
             return  # Registrators repeat everything at intervals.
         neighbours = self._neighbours(request)
         ending = None
@@ -544,7 +544,7 @@ class Writer(BaseWriter):
             before = self._scope.exact(guest.service_id)
             if before and self._client.owns(before) and _is_left_behind(before, host):
                 request = changes.moved(self._former(before), host)
-                await self._register(request, may_replace=False)
+                await self._register(request, may_replace=False, is_change=True)
 
         await repeated(attempt)
 
@@ -691,7 +691,7 @@ class Writer(BaseWriter):
         request = changes.with_checks(
             self._former(before), checks, separates=self._catalog.separates
         )
-        await self._register(request, may_replace=before.exclusive)
+        await self._register(request, may_replace=before.exclusive, is_change=True)
 
     async def _write_record(
         self, request: RegistrationRequest, before: Registration | None
@@ -755,3 +755,8 @@ def _unknown_service(consul_id: str, more: str = "") -> UnknownServiceId:
 def _unknown_check(check_id: str, more: str = "") -> UnknownCheck:
     advice = more or " Ensure that the check ID is passed, not the check name."
     return UnknownCheck(f"Unknown check ID {shown(check_id)}.{advice}")
+
+
+def _is_repeated(request: RegistrationRequest, before: Registration) -> bool:
+    """A barred registration is written again, as its name may be free by now."""
+    return not before.bars and changes.is_same(request, before)

@@ -1,8 +1,11 @@
 """An instance at one moment, as Eureka's clients know it."""
 
+from collections.abc import Callable
+
 import msgspec
 
 from registry.catalog.commands import InstanceKey
+from registry.catalog.name_claims import SPELLING
 from registry.catalog.views import Catalog, is_listed
 from registry.model import Instance, Registration, Status
 from registry.protocols.eureka.stored import (
@@ -52,6 +55,12 @@ class Names(msgspec.Struct, frozen=True, gc=False):
     secure_vips: str
     # A second id that works in paths; usually empty.
     alias: str = ""
+    # A service of another token that had one of these names first; usually empty.
+    senior: str = ""
+
+    def is_shown_to(self, may_read: Callable[[str], bool]) -> bool:
+        """True if a client with these rights gets the instance."""
+        return may_read(self.service) and not (self.senior and may_read(self.senior))
 
 
 class Mirrored(msgspec.Struct, gc=False):
@@ -96,6 +105,7 @@ def entry_of(
         said.vip_address,
         said.secure_vip_address,
         said.alias,
+        next((bar.senior for bar in registration.bars if bar.tag == SPELLING), ""),
     )
     status = EurekaStatus.OUT_OF_SERVICE if is_spare else _status(sighting, said.status)
     return Mirrored(sighting, names, status, changed_s)

@@ -157,7 +157,7 @@ def _shown(
     hidden: list[Mirrored] = []
     for part in parts(entries):
         for entry in part:
-            if may_read(entry.names.service):
+            if entry.names.is_shown_to(may_read):
                 other = shown.setdefault(entry.names.identity, entry)
                 if other is not entry:
                     lower, higher = sorted((entry, other), key=rank_of)
@@ -171,7 +171,7 @@ def _deleted(state: State, may_read: MayRead) -> Steps[list[Mirrored]]:
     found: list[Mirrored] = []
     for part in parts(state.deleted):
         recent = [entry for entry in part if entry.changed_s >= state.since_s]
-        found += [entry for entry in recent if may_read(entry.names.service)]
+        found += [entry for entry in recent if entry.names.is_shown_to(may_read)]
         yield
     return found
 

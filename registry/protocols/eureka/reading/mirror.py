@@ -17,6 +17,7 @@ from msgspec.structs import replace
 
 from registry.catalog.commands import InstanceKey
 from registry.catalog.machine import Listener
+from registry.catalog.name_claims import barred_by
 from registry.catalog.records import key_of
 from registry.catalog.views import Catalog
 from registry.model import Instance, Registration, ServiceName, Status, Transition
@@ -89,7 +90,7 @@ class Mirror(Listener):
         # Deleted entries by their names, oldest first. An instance may have new names,
         # or the same names under a new key: lists go by names, not by keys.
         self._deleted: OrderedDict[Names, Mirrored] = OrderedDict()
-        # By service in lower case: how many listed instances have a weight, and which
+        # By ``_group_of``: how many listed instances have a weight, and which
         # have none. As in DNS, those without a weight are a reserve.
         self._weighted: dict[str, int] = {}
         self._reserves: dict[str, set[InstanceKey]] = {}
@@ -135,10 +136,10 @@ class Mirror(Listener):
         """Return the entries with an application, an id or a VIP address."""
         return list(self._found.get(term, {}).values())
 
-    def services(self, term: Term) -> set[str]:
-        """Return the services of the first entries that ``find`` would return."""
+    def services(self, term: Term, may_read: Callable[[str], bool]) -> set[str]:
+        """Return the services that a client gets among the first entries of a term."""
         first = islice(self._found.get(term, {}).values(), 20)
-        return {entry.names.service for entry in first}
+        return {e.names.service for e in first if e.names.is_shown_to(may_read)}
 
     def state(self) -> State:
         """Copy the whole mirror, which takes a millisecond for 50,000 entries."""
@@ -245,13 +246,14 @@ class Mirror(Listener):
         if former is None and sighting is None:
             return
         self._revision += 1
-        service = key[0].lower()
-        had_weighted = service in self._weighted
+        sightings = (None if former is None else former.sighting, sighting)
+        groups = {_group_of(each) for each in sightings if each is not None}
+        had_weighted = {group: group in self._weighted for group in groups}
         if former is not None:
             self._count(key, former, -1)
         entry = None
         if sighting is not None:
-            is_spare = _is_reserve(sighting) and service in self._weighted
+            is_spare = _is_reserve(sighting) and _group_of(sighting) in self._weighted
             entry = entry_of(sighting, changed_s, is_spare=is_spare)
             entry.is_new = former is None and self._scan is None
             entry.revision = self._revision
@@ -261,8 +263,9 @@ class Mirror(Listener):
             self._remove(key, former)
         if former is not None and (entry is None or entry.names != former.names):
             self._delete(former)
-        if had_weighted != (service in self._weighted):
-            self._reserves_due.update(self._reserves.get(service, ()))
+        for group, had in had_weighted.items():
+            if had != (group in self._weighted):
+                self._reserves_due.update(self._reserves.get(group, ()))
 
     def _add(self, key: InstanceKey, entry: Mirrored) -> None:
         self._entries[key] = entry
@@ -279,7 +282,7 @@ class Mirror(Listener):
 
     def _count(self, key: InstanceKey, entry: Mirrored, change: int) -> None:
         """Count an entry as weighted or as a reserve (1), or no longer (-1)."""
-        service = key[0].lower()
+        service = _group_of(entry.sighting)
         if _is_reserve(entry.sighting):
             reserves = self._reserves.setdefault(service, set())
             reserves ^= {key}
@@ -315,6 +318,13 @@ def _terms(names: Names) -> set[Term]:
     for by, vips in ((By.VIP, names.vips), (By.SECURE_VIP, names.secure_vips)):
         terms.update([term_of(by, vip.strip()) for vip in vips.split(",") if vip])
     return terms
+
+
+def _group_of(sighting: Sighting) -> str:
+    """Return what is equal for the instances that share the calls for a name."""
+    registration = sighting.instance.registration
+    is_barred = registration.bars and barred_by(registration)
+    return f"barred {registration.name}" if is_barred else registration.name.lower()
 
 
 def _is_reserve(sighting: Sighting) -> bool:

@@ -123,7 +123,7 @@ class Reads:
             return grant is None or grant.allows(Right.DISCOVER, service)
 
         def services(_caller: object) -> Iterable[str]:
-            present = [*filter(may_see, self._mirror.services(term))]
+            present = self._mirror.services(term, may_see)
             return present or absent(self._context.catalog, name.lower(), may_see)
 
         await self._mirror.settle()
@@ -150,7 +150,7 @@ class Reads:
             entry
             for entry in self._mirror.find(term_of(By.ID, wanted))
             if app.upper() in ("", entry.names.identity[0])
-            and may(request, Right.DISCOVER, entry.names.service)
+            and entry.names.is_shown_to(partial(may, request, Right.DISCOVER))
         ]
         if not found:
             raise _not_found(By.ID, wanted)

@@ -44,8 +44,10 @@ def request_of(sent: SentInstance, warn: Warn = ignore) -> RegistrationRequest:
     original = msgspec.structs.replace(sent.original, more_metadata=more)
     address = Address(_host(original), _port(original))
     probes = _probes(original, metadata, address)
+    names = stored.names_of(original)
     return RegistrationRequest(
-        name=stored.names_of(original)[0],
+        name=names[0],
+        other_names=names[1:],
         host=address.host,
         port=address.port,
         metadata=dict(fitting),

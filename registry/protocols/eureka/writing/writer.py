@@ -262,9 +262,8 @@ class Writer(BaseWriter):
             sent = _as_sent(before, original)
             if (changed := change(sent)) != sent:
                 status = changed.original.status
-                await self._write(
-                    request_of(changed, self._warn), status, before.generation
-                )
+                request = request_of(changed, self._warn)
+                await self._write(request, status, before.generation, is_change=True)
 
         await repeated(attempt)
 
@@ -343,14 +342,20 @@ class Writer(BaseWriter):
     # Commands
 
     async def _write(
-        self, request: RegistrationRequest, status: EurekaStatus, expected: int
+        self,
+        request: RegistrationRequest,
+        status: EurekaStatus,
+        expected: int,
+        *,
+        is_change: bool = False,
     ) -> None:
         service_id = self._service_id
         pairs = request.annotations + annotations_for(self._wanted, service_id)
         await self._register(
             structs.replace(
                 request, service_id=service_id, annotations=pairs, expected=expected
-            )
+            ),
+            is_change=is_change,
         )
         if request.shares_address and not self._catalog.separates:
             self._warn(

@@ -11,9 +11,10 @@ import re
 import orjson
 from aiohttp import web
 
+from registry.catalog.name_claims import WITH_PORT
 from registry.catalog.policy import DEFAULT, Policy
 from registry.catalog.records import PolicyRecord
-from registry.errors import InvalidField, InvalidPolicy, PolicyChanged
+from registry.errors import InvalidField, InvalidPolicy, NotPermitted, PolicyChanged
 from registry.fields import STRING, Kind, one_of, pattern_schema
 from registry.http.access.grants import Right
 from registry.http.answers import (
@@ -23,7 +24,7 @@ from registry.http.answers import (
     json_response,
     without_encoding,
 )
-from registry.http.guard import permit
+from registry.http.guard import may, permit
 from registry.http.reading.json_body import Fields, json_object
 from registry.model import ServiceName
 from registry.protocols.native.endpoints import Endpoints, handles
@@ -76,6 +77,7 @@ class PolicyApi(Endpoints):
         policy, position = _taken(fields, name)
         # Clients of this service will see instances of these services, too.
         permit(request, Right.DISCOVER, *policy.failover)
+        self._guard_name(request, name)
         deadline_s = self._context.deadline_s()
         expected = await self._expected(request, name, deadline_s)
         if position is not None:
@@ -100,6 +102,21 @@ class PolicyApi(Endpoints):
         )
         headers = self._headers(NONE, written.index)
         return json_response(_document(name, None), headers)
+
+    def _guard_name(self, request: web.Request, name: str) -> None:
+        """A policy makes a name exist for xDS, so it could take a service's calls."""
+        catalog = self._context.catalog
+        if catalog.policy(name) is not None:
+            return
+        seniors_of = catalog.claims.seniors_of
+        for senior in (*seniors_of(name), *seniors_of(name, WITH_PORT)):
+            if not may(request, Right.POLICY, senior):
+                is_seen = may(request, Right.DISCOVER, senior)
+                raise NotPermitted(
+                    f"in xDS, the name {name} reaches"
+                    f" {senior if is_seen else 'another service'}, so this policy also"
+                    f" needs that service in {Right.POLICY} in the tokens file"
+                )
 
     def _headers(self, position: int, index: int) -> dict[str, str]:
         headers = {INDEX_HEADER: str(index)}

@@ -76,7 +76,9 @@ class ServicesApi(Endpoints):
                 subject["service_id"] = wanted.service_id
         if wanted.health_endpoint or wanted.check or wanted.checks:
             wanted = Rights(request).confined(wanted)
-        if not may_replace:
+        rights = None
+        if grant is not None and not may_replace:
+            rights = grant.services.get(Right.REGISTER, ())
             permit(request, Right.REGISTER, wanted.name)
             permit_found(request, Right.REGISTER, *self._former(wanted.service_id))
         connection: Any = request.protocol
@@ -84,9 +86,14 @@ class ServicesApi(Endpoints):
             wanted,
             deadline_s=context.deadline_s(),
             may_replace=may_replace,
+            rights=rights,
             # Its client could never learn the id, and would register again.
             is_abandoned=partial(connection.has_given_up, context.clock.now_s()),
         )
+        made = None if rights is None else context.catalog.registration(service_id)
+        if made is not None and made.bars:
+            for text in Rights(request).bars_of(made):
+                warn(request, text)
         return written(service_id, "registered", index)
 
     @handles("DELETE /deregister/{service_id}")

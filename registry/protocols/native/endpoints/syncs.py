@@ -127,8 +127,13 @@ class SyncsApi(Endpoints):
                 rights.permit(copy.name)
                 warnings += self._copied_twice(name, copy)
                 await context.registrar.register_copy(
-                    rights.confined(copy), fence, deadline_s=deadline_s
+                    rights.confined(copy),
+                    fence,
+                    deadline_s=deadline_s,
+                    rights=rights.if_narrow(),
                 )
+                made = context.catalog.registration(item.service_id)
+                warnings += rights.bars_of(made)
             except _OF_ONE as error:
                 return {"code": error.code, "detail": error.detail}
             return {"warnings": warnings[:MAX_WARNINGS]} if warnings else {}

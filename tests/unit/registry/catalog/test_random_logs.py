@@ -14,6 +14,7 @@ from registry.catalog.machine import CatalogMachine
 from registry.model import Status
 from tests.support.oracles import catalog_invariants
 from tests.support.oracles.catalog_copy import CatalogCopy, announced
+from tests.support.oracles.takeovers import Takeovers
 from tests.support.random_commands import LIMITS, RandomCommands
 
 ENTRIES = 150
@@ -85,7 +86,9 @@ def run(seed):
         for place in range(random.choice((1, 1, 2, 5))):
             command, before = commands.draw(schema), own_slots(single.state)
             entry.append(msgspec.msgpack.encode(command))
+            takeovers = Takeovers(single.state, command)
             outcomes.append(single.apply((index << 8) + place, entry[-1]))
+            assert takeovers.found((index << 8) + place) == []
             catalog_invariants.check(single.state)
             assert_others_stay(command, before, own_slots(single.state))
         for machine in (batched, restored):

@@ -30,6 +30,7 @@ async def register(
 ) -> AsyncMock:
     """Return the registrar's method, after a writer has called it."""
     registrar = AsyncMock()
+    registrar.register.return_value = ("shop-1", 1)
     context = context_of(UseCases(), registrar=registrar)
     writer = BaseWriter(context, RemoteClient(covers_all=covers_all), ignore)
     request = RegistrationRequest(

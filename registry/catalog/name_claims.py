@@ -1,0 +1,297 @@
+"""Which service had a name first, where one name can reach several. Pure; schema 12.
+
+Our own API tells all services apart, but other protocols do not:
+
+    spellings   DNS, Consul, Eureka and xDS ignore letter case: `Shop` is `shop`
+    DNS names   `primary.db` is a service of that name, or the tag `primary` of `db`
+    ports       to xDS, `shop:80` is a service of that name, or `shop`
+
+1. A registration claims the spelling of its service, and a DNS name for each tag. A
+   name with a dot is also claimed in DNS, and one that ends like a port in xDS.
+2. Claims of different services on one name are rivals. The earlier claim is senior.
+   Claims from before schema 12 are all equally old.
+3. A registration whose token may not register a senior rival is *barred* from the name.
+   It does not get the claim, and readers of that name leave the registration out. The
+   bar is part of the registration, so it lasts until the client registers again.
+4. A claim outlives its last registration until ``Forget``. Otherwise a restart, or a
+   tag that moves to another instance, would hand the name to whoever asks next.
+"""
+
+import re
+from collections import OrderedDict
+from collections.abc import Iterable, Sequence
+from functools import lru_cache
+from math import inf
+
+import msgspec
+
+from registry.model import Bar, Registration, ServiceName
+
+# A service's name, and one of its tags in lower case, or one of these three.
+Claim = tuple[ServiceName, str]
+SPELLING = ""
+# The DNS name without a tag, and the name that ends like a port. No tag in lower case
+# is equal to these.
+WHOLE, WITH_PORT = "DNS", "PORT"
+PORT = re.compile(r":[0-9]{1,5}\Z")
+
+# Other tags cannot be part of a service's name.
+_PLAIN_TAG = re.compile(r"[A-Za-z0-9._:~-]{1,253}")
+# `_NAME._TAG`, as in RFC 2782.
+_SRV_NAME = re.compile(r"_(.+)\._([^.]+)")
+_ANY_TAG = ("tcp", "udp")
+_CACHED = 1_024
+
+
+class ClaimRecord(
+    msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
+):
+    """What a snapshot holds of a claim that the registrations alone do not tell."""
+
+    name: ServiceName
+    tag: str
+    # The position at which it began, if it had a rival then; else 0.
+    since: int
+    # The position at which its last registration left; 0 while it has one.
+    left_at: int
+
+
+class NameClaims:
+    """All claims. A ``position`` of 0 stores nothing, as before schema 12.
+
+    Invariant: a claim is in ``counts`` with the number of its registrations, or with 0
+    exactly if it is in ``left``. ``since`` has only such claims.
+    """
+
+    def __init__(self, max_left: int) -> None:
+        self._max_left = max_left
+        self.counts: dict[str, dict[str, int]] = {}
+        self.since: dict[Claim, int] = {}
+        # Oldest first. With more than ``max_left``, the oldest claims end early.
+        self.left: OrderedDict[Claim, int] = OrderedDict()
+        # The names in ``counts`` that have a capital letter, by their lower case.
+        self._capitalized: dict[str, set[ServiceName]] = {}
+
+    def is_registered(self, name: str, tag: str) -> bool:
+        """True if a present registration has this claim."""
+        return bool(self.counts.get(name, {}).get(tag))
+
+    def seniors_of(self, name: str, tag: str = SPELLING) -> list[ServiceName]:
+        """Return the rivals that a new claim would have; none if the claim exists."""
+        if tag in self.counts.get(name, ()):
+            return []
+        rivals = self._rivals(ServiceName(name), tag)
+        return [claim[0] for claim in sorted(rivals, key=self._seniority)]
+
+    def bars(self, new: Registration, rights: tuple[str, ...]) -> tuple[Bar, ...]:
+        """Return the bars of a registration whose token has these rights."""
+        found = []
+        for name, tag in _wanted(new.name, new.tags, new.other_names):
+            is_new = tag not in self.counts.get(name, ())
+            since = inf if is_new else self.since.get((name, tag), 0)
+            if not since:
+                continue
+            seniors = [
+                rival
+                for rival in self._rivals(name, tag)
+                if self.since.get(rival, 0) < since and not covers(rights, rival[0])
+            ]
+            if seniors:
+                found.append(Bar(name, tag, min(seniors, key=self._seniority)[0]))
+        return tuple(found)
+
+    def would_compete(self, registration: Registration) -> bool:
+        """True if a registration would begin a claim that has a rival."""
+        return any(self.seniors_of(*claim) for claim in claims_of(registration))
+
+    def add(self, registration: Registration, position: int) -> None:
+        """Count the claims of a registration."""
+        for name, tag in claims_of(registration):
+            counts = self.counts.get(name) or self._open(name)
+            count = counts.get(tag)
+            if count is None:
+                if position and self._rivals(name, tag):
+                    self.since[name, tag] = position
+                count = 0
+            elif not count:
+                del self.left[name, tag]
+            counts[tag] = count + 1
+
+    def remove(self, registration: Registration, position: int) -> None:
+        """Take back the claims of a registration that was added."""
+        for claim in claims_of(registration):
+            name, tag = claim
+            counts = self.counts[name]
+            counts[tag] -= 1
+            if counts[tag]:
+                continue
+            if not position:
+                self._end(claim)
+                continue
+            self.left[claim] = position
+            if len(self.left) > self._max_left:
+                self._end(next(iter(self.left)))
+
+    def oldest(self) -> int:
+        """Return the position of the oldest claim without a registration; 0: none."""
+        return next(iter(self.left.values()), 0)
+
+    def forget_before(self, position: int, count: int) -> None:
+        """End up to ``count`` claims that have had no registration since then."""
+        for _ in range(count):
+            if not 0 < self.oldest() < position:
+                return
+            self._end(next(iter(self.left)))
+
+    def records(self) -> list[ClaimRecord]:
+        """Return what a snapshot must hold, in the order in which ``load`` needs it."""
+        since, left = self.since, self.left
+        present = sorted(claim for claim in since if claim not in left)
+        return [
+            ClaimRecord(*claim, since.get(claim, 0), left.get(claim, 0))
+            for claim in (*present, *left)
+        ]
+
+    def load(self, record: ClaimRecord) -> None:
+        """Add a record, after all registrations. Raises ValueError."""
+        claim = name, tag = record.name, record.tag
+        if self.is_registered(name, tag) == bool(record.left_at):
+            raise ValueError(f"a snapshot contradicts itself about the name {name}")
+        if record.since:
+            self.since[claim] = record.since
+        if record.left_at:
+            (self.counts.get(name) or self._open(name))[tag] = 0
+            self.left[claim] = record.left_at
+
+    def discard(self, count: int) -> None:
+        """Free about ``count`` entries; see ``indexes``."""
+        for entries in (self.counts, self.since, self.left, self._capitalized):
+            for _ in range(min(count, len(entries))):
+                entries.popitem()
+
+    def __len__(self) -> int:
+        return len(self.counts) + len(self.since) + len(self.left)
+
+    def _open(self, name: ServiceName) -> dict[str, int]:
+        if (lower := name.lower()) != name:
+            self._capitalized.setdefault(lower, set()).add(name)
+        counts = self.counts[name] = {}
+        return counts
+
+    def _end(self, claim: Claim) -> None:
+        name, tag = claim
+        self.since.pop(claim, None)
+        self.left.pop(claim, None)
+        del self.counts[name][tag]
+        if not self.counts[name]:
+            del self.counts[name]
+            if (lower := name.lower()) != name:
+                self._capitalized[lower].remove(name)
+                if not self._capitalized[lower]:
+                    del self._capitalized[lower]
+
+    def _seniority(self, claim: Claim) -> tuple[int, Claim]:
+        return self.since.get(claim, 0), claim
+
+    def _claims(self, lower: str, tag: str) -> list[Claim]:
+        names = (ServiceName(lower), *self._capitalized.get(lower, ()))
+        return [(name, tag) for name in names if tag in self.counts.get(name, ())]
+
+    def _rivals(self, name: ServiceName, tag: str) -> list[Claim]:
+        """Return the claims of other services on the same name, in no certain order."""
+        found = (self._claims(*reading) for reading in _readings(name, tag))
+        return [claim for claims in found for claim in claims if claim[0] != name]
+
+
+def dns_name(name: str, tag: str) -> str:
+    """Return the name of a claim in front of ``.service``."""
+    return name.lower() if tag == WHOLE else f"{tag}.{name.lower()}"
+
+
+def _readings(name: str, tag: str) -> list[tuple[str, str]]:
+    """Return the claims that would be rivals of this one, with names in lower case."""
+    lower = name.lower()
+    if tag == SPELLING:
+        return [(lower, SPELLING)]
+    if tag == WITH_PORT:
+        return [(PORT.sub("", lower), SPELLING)] if PORT.search(lower) else []
+    dotted = dns_name(name, tag)
+    found, cut = [(dotted, WHOLE)], 0
+    while (cut := dotted.find(".", cut + 1)) > 0:
+        found.append((dotted[cut + 1 :], dotted[:cut]))
+    if srv := _SRV_NAME.fullmatch(dotted):
+        found.append((srv[1], SPELLING if srv[2] in _ANY_TAG else srv[2]))
+    # Among spellings of one name, the claim on the spelling decides.
+    return [reading for reading in found if reading[0] != lower]
+
+
+@lru_cache(_CACHED)
+def _wanted(
+    name: ServiceName, tags: tuple[str, ...], other_names: tuple[ServiceName, ...]
+) -> tuple[Claim, ...]:
+    if not name:  # The record of a machine.
+        return ()
+    own = [SPELLING, WHOLE] if "." in name else [SPELLING]
+    own += [WITH_PORT] if PORT.search(name) else []
+    own += [tag.lower() for tag in tags if _PLAIN_TAG.fullmatch(tag)]
+    claims = [(name, tag) for tag in own] + [(one, SPELLING) for one in other_names]
+    return tuple(dict.fromkeys(claims))
+
+
+def is_claimed(name: str, tag: str) -> bool:
+    """True if a tag in lower case, or WHOLE, makes a DNS name that can have rivals."""
+    return "." in name if tag == WHOLE else bool(_PLAIN_TAG.fullmatch(tag))
+
+
+def claims_of(registration: Registration) -> Sequence[Claim]:
+    """Return the claims that a registration has got."""
+    r = registration
+    wanted = _wanted(r.name, r.tags, r.other_names)
+    if not r.bars:
+        return wanted
+    barred = {(bar.name, bar.tag) for bar in r.bars}
+    return [c for c in wanted if c not in barred and (c[0], SPELLING) not in barred]
+
+
+def barred_by(registration: Registration, tag: str = SPELLING) -> str:
+    """Return the senior that keeps a registration from a claim of its service, or ''.
+
+    A bar on the spelling also bars all tags.
+    """
+    for bar in registration.bars:
+        if bar.name == registration.name and bar.tag in (SPELLING, tag):
+            return bar.senior
+    return ""
+
+
+def covers(rights: Iterable[str], name: str) -> bool:
+    """True if one of these names, or prefixes with ``*``, permits a service."""
+    return any(
+        name == right or (right[-1:] == "*" and name.startswith(right[:-1]))
+        for right in rights
+    )
+
+
+@lru_cache(_CACHED)
+def rights_that_matter(
+    rights: tuple[str, ...],
+    name: ServiceName,
+    tags: tuple[str, ...],
+    other_names: tuple[ServiceName, ...],
+) -> tuple[str, ...]:
+    """Return the rights that can cover a rival, so that a command stays small."""
+    rivals = {
+        other
+        for claim in _wanted(name, tags, other_names)
+        for other, _ in _readings(*claim)
+    }
+    return tuple(
+        right
+        for right in rights
+        if right != name
+        and (
+            any(one.startswith(right[:-1].lower()) for one in rivals)
+            if right[-1:] == "*"
+            else right.lower() in rivals
+        )
+    )

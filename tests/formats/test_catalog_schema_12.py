@@ -1,0 +1,114 @@
+"""Claims on names, as schema 12 first wrote them over a snapshot of schema 11.
+
+Missing files are written by ``python -m tests.formats.test_catalog_schema_12``.
+"""
+
+from pathlib import Path
+
+import msgspec
+
+from registry.catalog import commands, outcomes, snapshot
+from registry.catalog.machine import CatalogMachine
+from registry.catalog.outcomes import Code
+from registry.model import Bar
+from tests.support.one_by_one import apply_one
+from tests.support.oracles import catalog_invariants
+
+FOLDER = Path(__file__).parent / "catalog_schema_12"
+LOG, SNAPSHOT = FOLDER / "log.msgpack", FOLDER / "snapshot.msgpack"
+FORMER = FOLDER.with_name("catalog_schema_11") / "snapshot.msgpack"
+AT_MS, FIRST_INDEX = 1_800_000_000_000, 500
+
+
+def _register(name, service_id, rights=(), **fields):
+    return commands.Register(
+        name, "10.0.12.1", 80, service_id=service_id, at_ms=AT_MS, ttl_seconds=30.0,
+        rights=rights, **fields,
+    )  # fmt: skip
+
+
+def _end(service_id):
+    return commands.Deregister(service_id=service_id, at_ms=AT_MS)
+
+
+BEFORE = (
+    _register("CART", "early", other_names=("basket",)),
+    _register("db", "db-1", tags=("primary",)),
+    # The snapshot has a tombstone of another service under each of these ids.
+    _register("db", "unused"),
+)
+AFTER = (
+    _register("db", "job"),
+    _register("primary.db", "dotted"),
+    _register("Db", "barred"),
+    _register("DB", "permitted", rights=("d*",)),
+    _register("vip", "eureka", other_names=("app",)),
+    _register("gone", "gone-1", tags=("blue",)),
+    _end("gone-1"),
+)
+FINALIZED = FIRST_INDEX + len(BEFORE)
+
+
+def _read(path):
+    return msgspec.msgpack.decode(path.read_bytes(), type=list[bytes])
+
+
+def _restored(path):
+    machine = CatalogMachine()
+    list(machine.restore(iter(_read(path))))
+    return machine
+
+
+def _schema_of(machine):
+    header = next(iter(machine.snapshot()))
+    return msgspec.msgpack.decode(header, type=snapshot.Header).schema
+
+
+def _upgraded():
+    machine = _restored(FORMER)
+    for index, command in enumerate(_read(LOG), FIRST_INDEX):
+        if index == FINALIZED:
+            assert _schema_of(machine) == 11
+            list(machine.restore(iter(list(machine.snapshot()))))
+        machine.agreed(11 if index < FINALIZED else 12)
+        assert outcomes.decode(apply_one(machine, index << 8, command)).code is Code.OK
+        machine.applied(index)
+    return machine
+
+
+def test_the_commands_of_schema_12_keep_their_meaning():
+    assert list(map(commands.decode, _read(LOG))) == [*BEFORE, *AFTER]
+
+
+def test_the_log_leads_to_the_stored_snapshot():
+    machine = _upgraded()
+
+    assert list(machine.snapshot()) == list(_restored(SNAPSHOT).snapshot())
+    assert _schema_of(machine) == 12
+
+
+def test_the_stored_snapshot_keeps_its_meaning():
+    machine = _restored(SNAPSHOT)
+    catalog = machine.catalog
+
+    catalog_invariants.check(machine.state)
+    ids = ("early", "dotted", "barred", "permitted", "eureka")
+    early, dotted, barred, permitted, eureka = map(catalog.registration, ids)
+    assert early.bars == early.other_names == permitted.bars == ()
+    assert dotted.bars == (Bar("primary.db", "DNS", "db"),)
+    assert barred.bars == (Bar("Db", "", "db"),)
+    assert eureka.other_names == ("app",)
+    assert catalog.claims.seniors_of("dB") == ["db", "DB"]
+    assert catalog.claims.seniors_of("blue.gone", "DNS") == ["gone"]
+    assert catalog.substitutes("unused") == ()
+    (kept,) = catalog.substitutes("job")
+    assert catalog.gone(kept).registration.name == "job"
+
+
+if __name__ == "__main__":
+    FOLDER.mkdir(exist_ok=True)
+    encode = msgspec.msgpack.encode
+    if not LOG.exists():
+        LOG.write_bytes(encode([encode(command) for command in (*BEFORE, *AFTER)]))
+    if not SNAPSHOT.exists():
+        SNAPSHOT.write_bytes(encode(list(_upgraded().snapshot())))
