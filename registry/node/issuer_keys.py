@@ -1,11 +1,13 @@
 """Keeps the keys of the issuers that the tokens file needs, in memory and on disk.
 
 A successful fetch replaces all keys of its source, so a withdrawn key stops working.
-After a failed fetch the former keys stay in force, however old they are.
+After a failed fetch the former keys stay in force, however old they are. If an issuer
+gets a new source, the keys of its former one stay until the new one has given some.
 """
 
 import asyncio
 import os
+import zlib
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
@@ -44,6 +46,12 @@ class _Stored(msgspec.Struct):
 
     version: Literal[1]
     issuers: list[tuple[KeySource, Published]]
+    # Version 0.3.0 ignores these two fields, and writes neither.
+    last_sources: dict[str, KeySource] | None = None
+    crc32: int | None = None
+
+    def checksum(self) -> int:
+        return zlib.crc32(msgspec.json.encode((self.issuers, self.last_sources)))
 
 
 @dataclass(slots=True)
@@ -67,15 +75,16 @@ class IssuerKeys:
     ) -> None:
         """``fetch`` has its own deadline, and raises ValueError."""
         self._gate = gate
+        self._logins = gate.logins
         self._key_sets = gate.logins.key_sets
         self._file = data_dir / FILE_NAME
         self._fetch = fetch
         self._schedules: defaultdict[Issuer, _Schedule] = defaultdict(_Schedule)
         self._published: dict[KeySource, Published] = {}
-        self._saved = b""
+        self._saved = self._content()  # While there are no keys, no file is needed.
         self._saving = asyncio.Lock()
         self._fetched = asyncio.Event()
-        if self._issuers:
+        if not gate.is_open:
             self._load()
 
     @property
@@ -87,7 +96,8 @@ class IssuerKeys:
         """Wait a while until each issuer has keys. ``run`` must be running."""
         with suppress(TimeoutError):
             async with asyncio.timeout(START_WAIT_S):
-                while any(i.source not in self._published for i in self._issuers):
+                sources = self._logins.source_in_force
+                while any(sources(i) not in self._published for i in self._issuers):
                     self._fetched.clear()
                     await self._fetched.wait()
 
@@ -99,7 +109,8 @@ class IssuerKeys:
         async with asyncio.TaskGroup() as group:
             while True:
                 wanted.clear()
-                self._forget_unused()
+                if self._follow_issuers():
+                    group.create_task(self._save_or_warn())
                 for issuer in self._issuers:
                     if self._begins(issuer, loop.time()):
                         group.create_task(self._renew(issuer))
@@ -112,23 +123,33 @@ class IssuerKeys:
         found = defaultdict(list)
         for issuer in self._issuers:
             if failure := self._schedules[issuer].failure:
-                has_keys = bool(self._key_sets[issuer.source].keys)
+                has_keys = bool(self._logins.keys_of(issuer).keys)
                 code = KEYS_STALE if has_keys else KEYS_MISSING
                 found[code].append(f"issuer {issuer.name}: {failure}")
         return {code: "; ".join(reasons) for code, reasons in found.items()}
 
     def families(self) -> Mapping[str, Mapping[str, float]]:
         """Return the metrics, by issuer."""
-        keys = {i.name: len(self._key_sets[i.source].keys) for i in self._issuers}
+        keys = {i.name: len(self._logins.keys_of(i).keys) for i in self._issuers}
         return {"registry_issuer_keys": keys}
 
-    def _forget_unused(self) -> None:
-        issuers = self._issuers
+    def _follow_issuers(self) -> bool:
+        """Forget what no issuer needs. Return True if the file must be written."""
+        issuers, logins = self._issuers, self._logins
+        former = logins.last_sources
+        in_force = {issuer.name: logins.source_in_force(issuer) for issuer in issuers}
+        logins.last_sources = {
+            name: source
+            for name, source in in_force.items()
+            if self._key_sets[source].keys
+        }
         for issuer in self._schedules.keys() - issuers:
             del self._schedules[issuer]
-        for source in self._key_sets.keys() - {issuer.source for issuer in issuers}:
+        needed = {*in_force.values(), *(issuer.source for issuer in issuers)}
+        for source in self._key_sets.keys() - needed:
             del self._key_sets[source]
             self._published.pop(source, None)
+        return logins.last_sources != former
 
     def _begins(self, issuer: Issuer, now_s: float) -> bool:
         """Return True if a fetch must begin now, and note that it does."""
@@ -149,11 +170,12 @@ class IssuerKeys:
             self._take(issuer.source, await self._fetch(issuer))
             known.looked_for = wanted
             known.wanted -= wanted
+            self._follow_issuers()
             await self._save()
             if not known.keys:
                 raise ValueError("it publishes no usable key")
         except Exception as error:  # No answer of an issuer may end the replica.
-            failure = redact(str(error)) or type(error).__name__
+            failure = redact(self._explained(issuer, error))
             if failure != schedule.failure:
                 _log.warning("Cannot fetch keys", issuer=issuer.name, reason=failure)
             schedule.failure, pause_s = failure, schedule.retry_s
@@ -166,34 +188,61 @@ class IssuerKeys:
         schedule.is_fetching = False
         self._fetched.set()
 
+    def _explained(self, issuer: Issuer, error: Exception) -> str:
+        reason = str(error) or type(error).__name__
+        if self._logins.source_in_force(issuer) == issuer.source:
+            return reason
+        new = issuer.keys_url or issuer.keys_file or issuer.url or "the API server"
+        return (
+            f"its new source, {new}, gives no keys, so the former ones stay: {reason}"
+        )
+
     def _take(self, source: KeySource, published: Published) -> None:
         if published != self._published.get(source):
             known = self._key_sets[source]
+            had_keys = bool(known.keys)
             known.url, known.keys = published.url, usable_keys(published.keys)
             self._published[source] = published
             self._gate.renew()
-            key_ids = [key.jwk.key_id for key in known.keys]
-            _log.info("Keys of an issuer are in force", url=known.url, key_ids=key_ids)
+            if known.keys or had_keys:
+                ids = [key.jwk.key_id for key in known.keys]
+                _log.info("Keys of an issuer are in force", url=known.url, key_ids=ids)
 
     def _load(self) -> None:
         try:
             self._saved = self._file.read_bytes()
             stored = msgspec.json.decode(self._saved, type=_Stored)
+            is_of_0_3_0 = stored.last_sources is None and stored.crc32 is None
+            if not is_of_0_3_0 and stored.crc32 != stored.checksum():
+                raise ValueError("the file is damaged: its checksum is wrong")
         except FileNotFoundError:
             return
-        except (OSError, ValueError, msgspec.DecodeError) as error:
+        except (OSError, ValueError, msgspec.DecodeError, RecursionError) as error:
             file = str(self._file)
             _log.warning("Stored keys are ignored", file=file, reason=str(error))
             return
+        last_sources = self._logins.last_sources = stored.last_sources or {}
         needed = {issuer.source for issuer in self._issuers}
+        needed |= {last_sources.get(i.name, i.source) for i in self._issuers}
         for source, published in stored.issuers:
             if source in needed:
                 self._take(source, published)
 
+    def _content(self) -> bytes:
+        stored = _Stored(1, [*self._published.items()], self._logins.last_sources)
+        stored.crc32 = stored.checksum()
+        return msgspec.json.encode(stored)
+
+    async def _save_or_warn(self) -> None:
+        try:
+            await self._save()
+        except OSError as error:
+            _log.warning("Cannot store keys", file=str(self._file), reason=str(error))
+
     async def _save(self) -> None:
         """Raises OSError."""
         async with self._saving:
-            content = msgspec.json.encode(_Stored(1, [*self._published.items()]))
+            content = self._content()
             if content != self._saved:
                 await asyncio.to_thread(_replace, self._file, content)
                 self._saved = content

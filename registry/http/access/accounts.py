@@ -29,7 +29,7 @@ _NAMESPACE_LAST = re.compile(r".*[._:~][a-z0-9-]*\{namespace\}[^{*]*")
 
 
 class KeySource(NamedTuple):
-    """Where keys come from. Keys are never used for another source than their own."""
+    """Where keys come from."""
 
     url: str
     keys_url: str

@@ -111,6 +111,8 @@ class Logins:
 
     def __init__(self) -> None:
         self.key_sets: defaultdict[KeySource, KeySet] = defaultdict(KeySet)
+        # By the name of an issuer: the source that last had keys for it.
+        self.last_sources: dict[str, KeySource] = {}
         # Set when a key id is added to a `KeySet.wanted`.
         self.wants_keys = asyncio.Event()
         self._tokens: Tokens | None = None
@@ -118,6 +120,23 @@ class Logins:
         self._logins: Cache[bytes, _Login] = Cache(MAX_REMEMBERED)
         # All tokens of an account share its rate limit.
         self._grants: Cache[tuple[str, ...], Grant] = Cache(MAX_REMEMBERED)
+
+    def source_in_force(self, issuer: Issuer) -> KeySource:
+        """Return the source whose keys hold for an issuer.
+
+        That is its former source until the present one has given keys, so a typing
+        error in an address locks no client out. With another name or another `iss` it
+        is another issuer, which inherits nothing.
+        """
+        former = self.last_sources.get(issuer.name)
+        if former is None or self.key_sets[issuer.source].keys:
+            return issuer.source
+        is_same_issuer = issuer.url in (former.url, self.key_sets[former].url or None)
+        return former if is_same_issuer else issuer.source
+
+    def keys_of(self, issuer: Issuer) -> KeySet:
+        """Return the keys that hold for an issuer."""
+        return self.key_sets[self.source_in_force(issuer)]
 
     def admit(self, token: str, tokens: Tokens, now_s: float) -> Grant:
         """Return what a token permits. Raises UnknownToken or KeysMissing."""
@@ -131,7 +150,8 @@ class Logins:
         if now_s >= claims.exp:
             raise UnknownToken(
                 f"the token expired {now_s - claims.exp:.0f} s ago (claim exp); a"
-                " client must read its token file again, as Kubernetes renews it"
+                " client must read its token file for each request, as Kubernetes"
+                " renews it"
             )
         if login.grant is None or login.generation != self._generation:
             issuers = self._accepting(token, login, tokens)
@@ -151,7 +171,7 @@ class Logins:
         lacking: list[Issuer] = []
         refusal = ""
         for issuer in tokens.issuers:
-            known = self.key_sets[issuer.source]
+            known = self.keys_of(issuer)
             if (issuer.url or known.url) not in ("", url):
                 continue
             keys = [key for key in known.keys if key_id in ("", key.jwk.key_id)]

@@ -1,12 +1,16 @@
 """When the keys of issuers are fetched, and what holds while they cannot be."""
 
 import asyncio
+from typing import Literal
 
+import msgspec
 import pytest
+from structlog.testing import capture_logs
 
 from registry.errors import RegistryError
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
+from registry.http.access.grants import Right
 from registry.node import issuer_keys
 from registry.node.issuer_fetch import Published
 from registry.node.issuer_keys import KEYS_MISSING, KEYS_STALE, IssuerKeys
@@ -26,12 +30,16 @@ class Replica:
     """``signers`` is None while the issuer is away."""
 
     def __init__(self, folder, signers, text=SHOP):
-        self.signers, self.fetches = signers, 0
+        self.folder, self.signers, self.fetches = folder, signers, 0
         self.gate = Gate(token_file.read(text))
-        self.keys = IssuerKeys(self.gate, folder, self._fetch)
+        self.keys = IssuerKeys(self.gate, folder, self.fetch)
         self._task = asyncio.create_task(self.keys.run())
 
-    async def _fetch(self, _issuer):
+    def restarted(self, signers, text):
+        self._task.cancel()
+        return Replica(self.folder, signers, text)
+
+    async def fetch(self, _issuer):
         self.fetches += 1
         await asyncio.sleep(0.1)
         if self.signers is None:
@@ -74,10 +82,10 @@ async def test_unknown_key_ids_cannot_cause_many_fetches(tmp_path):
 
 
 @virtually
-async def test_stored_keys_serve_only_their_own_source(tmp_path):
+async def test_stored_keys_serve_only_their_own_issuer(tmp_path):
     await Replica(tmp_path, [CLUSTER]).keys.wait_for_first()
     same = Replica(tmp_path, None)
-    other = Replica(tmp_path, None, f'{SHOP}[[issuer]]\nurl = "{URL}"')
+    other = Replica(tmp_path, None, _at("keys", name="other"))
     await asyncio.sleep(1)
 
     assert [each.status(CLUSTER.token()) for each in (same, other)] == [200, 503]
@@ -116,3 +124,115 @@ async def test_nothing_is_fetched_until_an_entry_needs_it(tmp_path):
     replica.gate.renew(token_file.read(SHOP))
     await asyncio.sleep(2)
     assert replica.status(CLUSTER.token()) == 200
+
+
+def _at(address, name="kubernetes", url=URL):
+    issuer = f'name = "{name}"\nurl = "{url}"\nkeys_url = "https://{address}"'
+    return f'{SHOP}issuer = "{name}"\n[[issuer]]\n{issuer}'
+
+
+async def _changed(folder, first, second, signers, *, restarts):
+    """Return a replica that had keys with ``first``, and has just read ``second``."""
+    replica = Replica(folder, [CLUSTER], first)
+    await replica.keys.wait_for_first()
+    if restarts:
+        return replica.restarted(signers, second)
+    replica.signers = signers
+    replica.gate.renew(token_file.read(second))
+    return replica
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("answer", [None, []], ids=["away", "no keys"])
+@pytest.mark.parametrize(
+    ("first", "second"),
+    [
+        (_at("right"), _at("typo")),
+        (SHOP, _at("typo")),
+        (SHOP, _at("typo", url="")),
+    ],
+    ids=["another address", "the url is written out", "own cluster"],
+)
+@virtually
+async def test_former_keys_stay_until_the_new_address_has_given_keys(
+    tmp_path, first, second, answer, restarts
+):
+    replica = await _changed(tmp_path, first, second, answer, restarts=restarts)
+    assert replica.status(CLUSTER.token()) == 200
+    await asyncio.sleep(2)
+    replica = replica.restarted(answer, second)
+    await asyncio.sleep(2)
+    assert replica.status(CLUSTER.token()) == 200
+    assert "new source, https://typo, gives no" in replica.keys.troubles()[KEYS_STALE]
+    assert replica.keys.families() == {"registry_issuer_keys": {"kubernetes": 1}}
+
+    new = Signer()
+    replica.signers = [new]
+    await asyncio.sleep(10)
+    assert replica.keys.troubles() == {}
+    assert [replica.status(each.token()) for each in (CLUSTER, new)] == [401, 200]
+    assert replica.restarted(None, first).status(CLUSTER.token()) != 200
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize(
+    "second",
+    [_at("new", name="other"), _at("new", url=URL + "/other"), SHOP, "# No entries."],
+    ids=["another name", "another url", "own cluster", "no issuer"],
+)
+@virtually
+async def test_keys_of_a_removed_issuer_end_at_once_and_for_good(
+    tmp_path, second, restarts
+):
+    replica = await _changed(tmp_path, _at("old"), second, None, restarts=restarts)
+    assert replica.status(CLUSTER.token()) != 200
+    await asyncio.sleep(2)
+    assert replica.restarted(None, _at("new")).status(CLUSTER.token()) == 503
+
+
+@virtually
+async def test_issuers_at_one_new_address_do_not_share_their_former_keys(tmp_path):
+    both = f"{_at('typo')}\n{_at('typo', name='other')}".replace("{name}", "a", 1)
+    replica = await _changed(tmp_path, _at("old"), both, None, restarts=False)
+    await asyncio.sleep(2)
+    assert admit(replica.gate, CLUSTER.token()).services[Right.REGISTER] == ("a",)
+
+
+@virtually
+async def test_source_that_had_keys_can_withdraw_all_of_them(tmp_path):
+    replica = await _changed(tmp_path, _at("old"), _at("new"), [CLUSTER], restarts=True)
+    await asyncio.sleep(2)
+    replica.signers = []
+    await asyncio.sleep(issuer_keys.RENEW_EVERY_S + 2)
+    assert replica.status(CLUSTER.token()) != 200
+
+
+@virtually
+async def test_file_is_compatible_with_version_0_3_0(tmp_path):
+    class Released(msgspec.Struct):
+        version: Literal[1]
+        issuers: list[tuple[tuple[str, str, str], Published]]
+
+    replica, file = Replica(tmp_path, [CLUSTER]), tmp_path / issuer_keys.FILE_NAME
+    await replica.keys.wait_for_first()
+    released = msgspec.json.decode(file.read_bytes(), type=Released)
+    assert released.issuers == [(("", "", ""), Published(URL, [CLUSTER.jwk]))]
+
+    file.write_bytes(msgspec.json.encode(released))
+    replica = replica.restarted(None, SHOP)
+    await asyncio.sleep(1)
+    assert replica.restarted(None, _at("typo")).status(CLUSTER.token()) == 200
+
+
+@pytest.mark.slow
+@virtually
+async def test_log_names_the_file_whichever_byte_is_damaged(tmp_path):
+    replica, file = Replica(tmp_path, [CLUSTER]), tmp_path / issuer_keys.FILE_NAME
+    await replica.keys.wait_for_first()
+    content, tokens = file.read_bytes(), token_file.read(SHOP)
+    for at, byte in enumerate(content):
+        file.write_bytes(content[:at] + bytes([byte ^ 1]) + content[at + 1 :])
+        with capture_logs() as lines:
+            IssuerKeys(Gate(tokens), tmp_path, replica.fetch)
+        said = [(line["event"], line.get("file")) for line in lines]
+        assert said == [("Stored keys are ignored", str(file))], content[: at + 1]
