@@ -4,8 +4,8 @@ An account is a ServiceAccount of Kubernetes, or another subject of an OIDC issu
 gets the rights of all entries that match it.
 """
 
-import fnmatch
 import re
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
@@ -13,6 +13,7 @@ from typing import NamedTuple
 import msgspec
 
 from registry.http.access.grants import Grant, RateLimit, Right
+from registry.http.access.patterns import Patterns
 
 # The issuer of entries that name none. By default it is the replica's own cluster.
 KUBERNETES = "kubernetes"
@@ -109,20 +110,30 @@ class AccountEntry:
     issuer: str
     is_for_service_accounts: bool
     patterns: tuple[str, ...]
-    # All the patterns, from ``compiled``.
-    expression: re.Pattern[str]
     # Its services may contain placeholders.
     grant: Grant
 
-    def matches(self, account: Account) -> bool:
-        is_same_kind = self.is_for_service_accounts == bool(account.namespace)
-        return is_same_kind and self.expression.match(str(account)) is not None
 
+class AccountIndex:
+    """Finds the entries that match an account, however many others there are."""
 
-def compiled(patterns: Iterable[str]) -> re.Pattern[str]:
-    """Return an expression for patterns in which only ``*`` is special."""
-    escaped = (re.sub(r"[?\[]", r"[\g<0>]", pattern) for pattern in patterns)
-    return re.compile("|".join(map(fnmatch.translate, escaped)))
+    def __init__(self, entries: Sequence[AccountEntry]) -> None:
+        self._entries = entries
+        # By issuer, and by whether they are for ServiceAccounts.
+        patterns: defaultdict[tuple[str, bool], Patterns] = defaultdict(Patterns)
+        for number, entry in enumerate(entries):
+            of_its_kind = patterns[entry.issuer, entry.is_for_service_accounts]
+            for pattern in entry.patterns:
+                of_its_kind.add(pattern, number)
+        self._patterns = dict(patterns)
+
+    def grants(self, issuers: Iterable[str], account: Account) -> list[Grant]:
+        """Return the grants of the matching entries, in the order of the file."""
+        numbers: set[int] = set()
+        for issuer in issuers:
+            if patterns := self._patterns.get((issuer, bool(account.namespace))):
+                numbers.update(patterns.matching(str(account)))
+        return [self._entries[number].grant for number in sorted(numbers)]
 
 
 def is_confined(pattern: str) -> bool:

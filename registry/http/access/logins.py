@@ -216,11 +216,7 @@ class Logins:
             return grant
         account = Account.of(subject)
         client = str(account) if KUBERNETES in issuers else f"{issuers[0]}:{account}"
-        grants = [
-            entry.grant
-            for entry in tokens.by_account
-            if entry.issuer in issuers and entry.matches(account)
-        ]
+        grants = tokens.account_index.grants(issuers, account)
         if not grants:
             kind = "service_account" if account.namespace else "subject"
             refusal = UnknownToken(

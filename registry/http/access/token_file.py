@@ -39,7 +39,13 @@ import msgspec
 
 from registry.catalog.limits import NAME_PATTERN
 from registry.http.access import accounts
-from registry.http.access.accounts import KUBERNETES, Account, AccountEntry, Issuer
+from registry.http.access.accounts import (
+    KUBERNETES,
+    Account,
+    AccountEntry,
+    AccountIndex,
+    Issuer,
+)
 from registry.http.access.grants import EVERY, PER_SERVICE, Grant, RateLimit, Right
 from registry.texts.redaction import HIDDEN, redact
 from registry.texts.spelling import Names
@@ -128,9 +134,10 @@ class Tokens:
     by_certificate: Mapping[str, Grant]
     # If False, every client that may discover all services gets snapshots.
     has_backup_entry: bool
-    by_account: tuple[AccountEntry, ...] = ()
+    by_account: tuple[AccountEntry, ...]
+    account_index: AccountIndex
     # Only those that an entry needs.
-    issuers: tuple[Issuer, ...] = ()
+    issuers: tuple[Issuer, ...]
 
     def __len__(self) -> int:
         return len(self.by_digest) + len(self.by_certificate) + len(self.by_account)
@@ -251,7 +258,6 @@ def _tokens(entries: Sequence[_TokenEntry], issuers: Mapping[str, Issuer]) -> To
             entry.issuer or KUBERNETES,
             bool(entry.service_account),
             entry.accounts,
-            accounts.compiled(entry.accounts),
             grant(entry),
         )
         for entry in others
@@ -262,6 +268,7 @@ def _tokens(entries: Sequence[_TokenEntry], issuers: Mapping[str, Issuer]) -> To
         {name: grant(entry) for name, entry in by_certificate.items()},
         has_backup,
         by_account,
+        AccountIndex(by_account),
         tuple(dict.fromkeys(issuers[entry.issuer] for entry in by_account)),
     )
 
