@@ -118,7 +118,7 @@ spec:
               {{- range .Values.tokens.issuers }}
               {{- if eq (.name | default "kubernetes") "kubernetes" }}{{ $audience = .audience | default $audience }}{{ end }}
               {{- end }}
-              - serviceAccountToken: {audience: {{ quote $audience }}, expirationSeconds: 600, path: token}
+              - serviceAccountToken: {audience: {{ quote $audience }}, expirationSeconds: 1800, path: token}
               {{- end }}
               {{- if $r.tls }}
               - secret:
