@@ -74,6 +74,7 @@ def test_work_of_loading_grows_no_faster_than_the_file(kind):
     assert _steps(lambda: trusting(large)) < 10.5 * _steps(lambda: trusting(small))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(examples(20)))
 def test_rights_are_those_of_trying_each_pattern(seed):
     chance = random.Random(seed)
