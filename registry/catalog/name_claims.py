@@ -71,6 +71,8 @@ class NameClaims:
         self.left: OrderedDict[Claim, int] = OrderedDict()
         # The names in ``counts`` that have a capital letter, by their lower case.
         self._capitalized: dict[str, set[ServiceName]] = {}
+        # How many registrations have a bar.
+        self.barred = 0
 
     def is_registered(self, name: str, tag: str) -> bool:
         """True if a present registration has this claim."""
@@ -106,6 +108,8 @@ class NameClaims:
 
     def add(self, registration: Registration, position: int) -> None:
         """Count the claims of a registration."""
+        if registration.bars:
+            self.barred += 1
         for name, tag in claims_of(registration):
             counts = self.counts.get(name) or self._open(name)
             count = counts.get(tag)
@@ -119,6 +123,8 @@ class NameClaims:
 
     def remove(self, registration: Registration, position: int) -> None:
         """Take back the claims of a registration that was added."""
+        if registration.bars:
+            self.barred -= 1
         for claim in claims_of(registration):
             name, tag = claim
             counts = self.counts[name]

@@ -27,6 +27,10 @@ GROUPS: dict[str, dict[str, Row]] = {
             " their commands in the Raft log"),
         "registry_registrations_gone": (GAUGE, "Expired registrations that a heartbeat"
             " would bring back"),
+        "registry_registrations_barred": (GAUGE, "Registrations that a name does not"
+            " reach, as another token's service had it first"),
+        "registry_names_reserved": (GAUGE, "Names and tags that a service keeps for a"
+            " day after its last registration with them"),
         "registry_addresses_drained": (GAUGE, "Drained addresses"),
         "registry_shared_addresses": (GAUGE, "Addresses where more than one service is"
             " registered"),

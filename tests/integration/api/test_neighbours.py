@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 import orjson
 import pytest
 
+from registry.catalog.commands import SCHEMA
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
 from registry.http.access.grants import Right
@@ -118,6 +119,7 @@ async def replica() -> AsyncIterator[Harness]:
     async with running(
         gate=gate, settings=settings, protocols=[ConsulFrontend, EurekaFrontend]
     ) as api:
+        api.cases.machine.agreed(SCHEMA)
         yield api
 
 
@@ -149,8 +151,7 @@ async def seen_by_b(steps: Sequence[Step]) -> list[object]:
                     for i in (view.instances if view else ())
                 ]
                 seen.append((step, answer.status, answer.body, sorted(listed)))
-            elif step.path != "/register" or not catalog.gone(step.body["service_id"]):
-                # Our own API may take the id of a registration that has ended.
+            else:
                 await send(api, step)
         catalog_invariants.check(api.cases.machine.state)
     return seen

@@ -173,7 +173,9 @@ async def test_a_dotted_name_does_not_take_a_tag_even_during_a_failover():
 
         (warning,) = await p.add("primary.db", SECOND)
 
-        assert warning.startswith("in DNS, the name primary.db.service keeps meaning db")
+        assert warning.startswith(
+            "in DNS, the name primary.db.service keeps meaning db"
+        )
         assert p.by_dns("primary.db") == [FIRST]
         assert (
             p.by_dns("_primary.db._tcp") == await p.by_consul("primary.db") == [SECOND]
@@ -252,6 +254,8 @@ async def test_why_and_the_list_of_services_name_the_bar():
 
         assert "name_barred" in [finding["code"] for finding in findings]
         assert [one.get("barred_by") for one in services] == ["shop", None]
+        metrics = (await p.send("ops", "GET", "/metrics")).body
+        assert b"\nregistry_registrations_barred 1.0\n" in metrics
 
 
 async def test_a_policy_cannot_take_a_name_in_xds():

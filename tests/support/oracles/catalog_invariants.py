@@ -198,6 +198,8 @@ def _check_claims(state: State) -> None:
         (n, tag): c for n, tags in claims.counts.items() for tag, c in tags.items()
     }
     _demand(counts == {**expected, **dict.fromkeys(claims.left, 0)}, "other claims")
+    barred = sum(bool(lease.registration.bars) for lease in state.leases.values())
+    _demand(claims.barred == barred, "bars miscounted")
     _demand(all(claims.counts.values()), "a service without a claim")
     _demand(claims.since.keys() <= counts.keys(), "the age of no claim")
     positions = list(claims.left.values())
