@@ -23,8 +23,6 @@ from collections.abc import Iterable, Sequence
 from functools import lru_cache
 from math import inf
 
-import msgspec
-
 from registry.model import Bar, Registration, ServiceName
 
 # A service's name, and one of its tags in lower case, or one of these three.
@@ -43,19 +41,6 @@ _ANY_TAG = ("tcp", "udp")
 _CACHED = 1_024
 
 
-class ClaimRecord(
-    msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
-):
-    """What a snapshot holds of a claim that the registrations alone do not tell."""
-
-    name: ServiceName
-    tag: str
-    # The position at which it began, if it had a rival then; else 0.
-    since: int
-    # The position at which its last registration left; 0 while it has one.
-    left_at: int
-
-
 class NameClaims:
     """All claims. A ``position`` of 0 stores nothing, as before schema 12.
 
@@ -66,8 +51,10 @@ class NameClaims:
     def __init__(self, max_left: int) -> None:
         self._max_left = max_left
         self.counts: dict[str, dict[str, int]] = {}
+        # The position at which a claim began, if it had a rival then.
         self.since: dict[Claim, int] = {}
-        # Oldest first. With more than ``max_left``, the oldest claims end early.
+        # The position at which the last registration of a claim left, oldest first.
+        # With more than ``max_left``, the oldest claims end early.
         self.left: OrderedDict[Claim, int] = OrderedDict()
         # The names in ``counts`` that have a capital letter, by their lower case.
         self._capitalized: dict[str, set[ServiceName]] = {}
@@ -149,25 +136,13 @@ class NameClaims:
                 return
             self._end(next(iter(self.left)))
 
-    def records(self) -> list[ClaimRecord]:
-        """Return what a snapshot must hold, in the order in which ``load`` needs it."""
-        since, left = self.since, self.left
-        present = sorted(claim for claim in since if claim not in left)
-        return [
-            ClaimRecord(*claim, since.get(claim, 0), left.get(claim, 0))
-            for claim in (*present, *left)
-        ]
-
-    def load(self, record: ClaimRecord) -> None:
-        """Add a record, after all registrations. Raises ValueError."""
-        claim = name, tag = record.name, record.tag
-        if self.is_registered(name, tag) == bool(record.left_at):
-            raise ValueError(f"a snapshot contradicts itself about the name {name}")
-        if record.since:
-            self.since[claim] = record.since
-        if record.left_at:
-            (self.counts.get(name) or self._open(name))[tag] = 0
-            self.left[claim] = record.left_at
+    def load_left(self, claim: Claim, position: int) -> None:
+        """Add a snapshot's entry of ``left``, after all leases. Raises ValueError."""
+        name, tag = claim
+        counts = self.counts.get(name) or self._open(name)
+        if tag in counts:
+            raise ValueError(f"a snapshot holds a claim on the name {name} twice")
+        counts[tag], self.left[claim] = 0, position
 
     def discard(self, count: int) -> None:
         """Free about ``count`` entries; see ``indexes``."""

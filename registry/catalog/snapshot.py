@@ -3,8 +3,8 @@
     chunk 1   Header: format and schema, the indices, how many items of each kind follow
     then      Services, Drains, Breakers, Results, Bodies, Maintenances, Leases, Slots,
               Gones, Ended, Transitions, Policies, Events, SyncRecords, OutageRecords,
-              Pulses, Dependencies, Claims, in this order, each in as many chunks as
-              needed
+              Pulses, Dependencies, LeftClaims, LaterClaims, in this order, each in as
+              many chunks as needed
 
 Each chunk is one msgpack array that begins with its kind. A snapshot holds everything
 that decides; what is derived (what readers see, names, counters) is rebuilt. Equal
@@ -37,7 +37,7 @@ from registry.catalog.commands import (
 from registry.catalog.event_log import NEVER_SHIPPED, CatalogEvent
 from registry.catalog.interning import share, share_lease, share_transition
 from registry.catalog.limits import Limits
-from registry.catalog.name_claims import ClaimRecord
+from registry.catalog.name_claims import Claim
 from registry.catalog.outages import Outage
 from registry.catalog.records import Lease, PolicyRecord, SeparateSlot, Slot, key_of
 from registry.catalog.state import State
@@ -195,10 +195,19 @@ class Dependencies(msgspec.Struct, frozen=True, array_like=True, tag="dependenci
     items: list[Dependency]
 
 
-class Claims(msgspec.Struct, frozen=True, array_like=True, tag="claims"):
-    """Claims on names that have a rival, or no registration. Schema 12."""
+class LeftClaims(msgspec.Struct, frozen=True, array_like=True, tag="left_claims"):
+    """Claims on names, with the position at which they lost their last registration.
 
-    items: list[ClaimRecord]
+    Schema 12.
+    """
+
+    items: list[tuple[Claim, int]]
+
+
+class LaterClaims(msgspec.Struct, frozen=True, array_like=True, tag="later_claims"):
+    """Claims on names, with the position at which they joined a rival. Schema 12."""
+
+    items: list[tuple[Claim, int]]
 
 
 Chunk = (
@@ -220,7 +229,8 @@ Chunk = (
     | OutageRecords
     | Pulses
     | Dependencies
-    | Claims
+    | LeftClaims
+    | LaterClaims
 )
 
 _encoder = msgspec.msgpack.Encoder()
@@ -270,7 +280,8 @@ def write(state: State) -> Iterator[bytes]:
         (OutageRecords, list(state.outages.items())),
         (Pulses, sorted(state.callers.pulses.items())),
         (Dependencies, list(state.callers.entries.values())),
-        (Claims, state.claims.records()),
+        (LeftClaims, list(state.claims.left.items())),
+        (LaterClaims, list(state.claims.since.items())),
     ]
     return _chunks(header, names, indices, sections)
 
@@ -419,9 +430,11 @@ class Reader:
         elif isinstance(chunk, Dependencies):
             for dependency in chunk.items:
                 self._state.callers.put(dependency)
-        elif isinstance(chunk, Claims):
-            for record in chunk.items:
-                self._state.claims.load(record)
+        elif isinstance(chunk, LeftClaims):
+            for claim, position in chunk.items:
+                self._state.claims.load_left(claim, position)
+        elif isinstance(chunk, LaterClaims):
+            self._state.claims.since.update(chunk.items)
         elif isinstance(chunk, Events):
             self._state.events.entries.extend(chunk.items)
         elif isinstance(chunk, Transitions):
