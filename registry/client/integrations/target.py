@@ -14,7 +14,9 @@ from collections.abc import Mapping
 from contextlib import ExitStack
 from typing import Any, Self, TypedDict, cast
 
-from registry.catalog.policy import Retry
+from msgspec.structs import replace
+
+from registry.catalog.policy import DEFAULT, Retry
 from registry.client.calling.calls import Call, Calls, Choice
 from registry.client.calling.outcomes import NOT_CONNECTED, RESET
 from registry.client.calling.picking import check_policy
@@ -95,7 +97,8 @@ class Attempts:
         """``headers`` ignore letter case. ``has_stream``: the body is readable once."""
         self._calls = calls
         self._view = view
-        self._retry = retry = view.retry
+        self._retry = view.retry
+        retry = view.retry if _sets_rules(view.retry) else None
         self._tried: list[str] = []
         choice: dict[str, Any] = {**options, "headers": headers, "exclude": self._tried}
         if key := headers.get(KEY_HEADER):
@@ -219,6 +222,12 @@ class Attempts:
             attributes=self._choice.get("attributes"),
             exclude=exclude,
         )
+
+
+def _sets_rules(retry: Retry | None) -> bool:
+    """Tell if a policy replaces the library's own tries; a budget only limits them."""
+    usual = DEFAULT.retry
+    return retry is not None and replace(retry, budget_pct=usual.budget_pct) != usual
 
 
 def _retried(retry: Retry | None, method: str) -> set[str]:

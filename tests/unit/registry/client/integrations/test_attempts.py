@@ -72,6 +72,15 @@ def test_default_retries_of_a_policy_change_nothing() -> None:
     assert len(tried(request(shop()), "reset")) == 3
 
 
+def test_the_budget_alone_changes_only_the_budget() -> None:
+    view = shop(budget_pct=30)
+    assert len(tried(request(view, "DELETE"), "reset")) == 1
+    assert len(tried(request(view), 503)) == 1
+    assert len(tried(request(view, "POST"), "connect_error")) == 3
+    assert len(tried(request(view), "reset")) == 3
+    assert len(tried(request(shop(budget_pct=0)), "reset")) == 1
+
+
 def test_the_callers_number_of_attempts_wins() -> None:
     assert len(set(tried(request(shop(attempts=4)), 503))) == 4
     assert len(tried(request(shop(attempts=4), attempts=1), 503)) == 1
@@ -79,7 +88,7 @@ def test_the_callers_number_of_attempts_wins() -> None:
 
 
 def test_the_budget_limits_retries_except_after_failed_connections() -> None:
-    view = shop(budget_pct=10)
+    view = shop(budget_pct=10, on=("connect_error", "503"))
     assert sum(len(tried(request(view), 503)) - 1 for _ in range(100)) == RESERVE + 10
     assert len(tried(request(view), "connect_error")) == 2
 
