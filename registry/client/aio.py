@@ -32,6 +32,7 @@ from registry.client.presence.crashes import crash_of
 from registry.client.presence.keeper import Keeper, Kept, Registered
 from registry.client.presence.registrations import DRAIN_S, Registrations
 from registry.client.presence.signals import DEPARTURES
+from registry.client.presence.switch import is_off, warn_of_off
 from registry.client.presence.unentered import warns_unless_entered
 from registry.client.watching.polling import InstanceList
 from registry.client.watching.source import ServicePage, ViewSource
@@ -88,6 +89,7 @@ class AsyncRegistry:
 
         Raises ValueError for a wrong argument or setting.
         """
+        is_off()  # To notice a wrong value early.
         given = replica_urls(urls or os.environ.get(URL_SETTING) or DEFAULT_URL)
         authorization = Authorization(given, token)
         self._timeout_s = timeout_s = float(timeout_s)  # Settings are often texts.
@@ -175,6 +177,7 @@ class AsyncRegistry:
 
         Raises Refused, for example for a wrong field. If no replica can be reached, the
         block runs all the same, and the instance is listed as soon as one answers.
+        With ``SERVICE_REGISTRY_REGISTER=false`` the block runs, and nothing is sent.
         """
         keeper = await self.registrations.prepare(
             name, host=host, port=port, drain_s=drain_s, details=details
@@ -247,8 +250,11 @@ class AsyncRegistry:
     ) -> str:
         """Register an instance, and return its id. The caller sends the heartbeats."""
         claim = claim_of(name, host, port, details, new_id=str(uuid.uuid4()))
-        await self._asker.write("POST", "/register", claim)
-        self._caller.registered(name, is_kept=False)
+        if is_off():
+            warn_of_off(str(name))
+        else:
+            await self._asker.write("POST", "/register", claim)
+            self._caller.registered(name, is_kept=False)
         return claim.service_id
 
     async def heartbeat(
@@ -261,6 +267,8 @@ class AsyncRegistry:
         that check, and can also be ``warning``. Raises UnknownServiceId if the
         registration has ended; then register again.
         """
+        if is_off():
+            return
         report = {"status": status, "note": note} if status else None
         if check:
             report = {"check": check, "status": status, "note": note}
@@ -269,6 +277,8 @@ class AsyncRegistry:
 
     async def deregister(self, service_id: str) -> None:
         """End a registration. It is no error if it has ended already."""
+        if is_off():
+            return
         path = f"/deregister/{quote(service_id, safe='')}"
         with suppress(UnknownServiceId):
             await self._asker.write("DELETE", path)

@@ -22,6 +22,7 @@ import click
 from registry.addresses import is_wildcard
 from registry.catalog.limits import MAX_TTL_SECONDS, MIN_TTL_SECONDS
 from registry.client.asking.caller import CALLER_SETTING, NO_CALLER
+from registry.client.presence.switch import is_off, off_notice
 from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.options import Seconds, instance_fields, instance_options
 from registry.commands.output import say, show_warnings
@@ -73,7 +74,7 @@ def run(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
 
     It is listed as soon as its port takes connections, and leaves the list before it
     gets SIGTERM. Signals and its exit code are passed through. If it crashes, the
-    registry is told the cause.
+    registry is told the cause. With SERVICE_REGISTRY_REGISTER=false it only runs.
     """
     urls = parse_urls(url)
     fields = instance_fields(given)
@@ -82,8 +83,15 @@ def run(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
     if ttl_s and not MIN_TTL_SECONDS <= ttl_s <= MAX_TTL_SECONDS:
         bounds = f"{MIN_TTL_SECONDS:.0f} to {MAX_TTL_SECONDS:.0f} seconds"
         raise WrongSetting(f"--ttl must be {bounds}, or 0 for forever")
-    authorization_for(urls)
-    named_authorities(urls)
+    try:
+        is_registered = not is_off()
+    except ValueError as error:
+        raise WrongSetting(str(error)) from None
+    if is_registered:
+        authorization_for(urls)
+        named_authorities(urls)
+    else:
+        say(f"registry: {off_notice(fields['name'])}", err=True)
     show_warnings()
     if ttl_s is None:
         logging.getLogger("registry.client").addFilter(_is_not_about_the_ttl)
@@ -120,6 +128,8 @@ async def _supervise(
         return _not_started(command[0], error)
     received = _forward_signals_to(process)
     ended = asyncio.create_task(process.wait())
+    if is_off():
+        return await ended
     host = "" if is_wildcard(host) else host
     hosts = await _possible_hosts(host, urls)
     if not await _opens_port(hosts, port, ended):

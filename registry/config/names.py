@@ -26,6 +26,7 @@ OTHER_ENV: frozenset[str] = frozenset(
         "SERVICE_REGISTRY_TOKEN_FILE",
         "SERVICE_REGISTRY_CA_FILE",
         "SERVICE_REGISTRY_CALLER",
+        "SERVICE_REGISTRY_REGISTER",
     }
 )
 KNOWN: frozenset[str] = OTHER_ENV | {s.env for s in SETTINGS if s.env}

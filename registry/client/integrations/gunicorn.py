@@ -27,6 +27,7 @@ from registry.addresses import is_loopback
 from registry.client.asking.caller import CALLER_SETTING
 from registry.client.presence.claim import Details, claim_of, number
 from registry.client.presence.crashes import crash_of
+from registry.client.presence.switch import is_off, off_notice
 
 # The time for the helper to deregister and to end, without ``drain_s``.
 END_WITHIN_S = 6.0
@@ -56,7 +57,9 @@ def registered(
     The arguments are those of ``AsyncRegistry.registered``; ``port`` and ``host``
     default to gunicorn's ``bind``. Clients in the workers get ``name`` as their caller.
     """
-    claim_of(name, host, port or 0, details, new_id="")  # Fails at the user's line.
+    # Both fail at the user's line.
+    claim_of(name, host, port or 0, details, new_id="")
+    is_off()
     drain_s = number(drain_s, float, "drain_s")
     _options[name] = msgspec.to_builtins(
         dict(details, name=name, port=port, host=host, urls=urls, drain_s=drain_s)
@@ -64,7 +67,10 @@ def registered(
     os.environ[CALLER_SETTING] = os.environ.get(CALLER_SETTING) or name
 
     def when_ready(server: Any) -> None:
-        _Helper(server, name).supervise()
+        if is_off():
+            server.log.warning("%s", off_notice(name))
+        else:
+            _Helper(server, name).supervise()
 
     return when_ready
 

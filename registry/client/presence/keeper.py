@@ -22,6 +22,7 @@ import random
 from collections.abc import Callable
 from contextlib import suppress
 from enum import StrEnum
+from functools import lru_cache
 from typing import Any, Protocol, TypeVar
 from urllib.parse import quote, urlencode, urlsplit
 
@@ -70,6 +71,8 @@ class RegistrationStatus(StrEnum):
     # them, or this process is too busy to send them.
     UNREACHABLE = "unreachable"
     LEFT = "left"
+    # SERVICE_REGISTRY_REGISTER has turned registration off, so nothing is sent.
+    OFF = "off"
 
 
 class Registered(Protocol):
@@ -170,6 +173,7 @@ class Keeper:
         self._status = RegistrationStatus.REGISTERING
         self._asker = asker
         self._own_host = own_host
+        self.is_id_given = is_id_given
         self._rivals = Rivals(asker) if is_id_given else None
         # The addresses at which the service was last seen to take connections.
         self._listening: set[str] = set()
@@ -225,6 +229,11 @@ class Keeper:
         return self._status
 
     @property
+    def index(self) -> int:
+        """The index that includes the writes of its client."""
+        return self._asker.writes.min_index
+
+    @property
     def leaves_within_s(self) -> float:
         """The longest time that ``leave`` takes."""
         return LEAVE_S + self.drain_s
@@ -247,17 +256,30 @@ class Keeper:
         else:
             await self.leave()  # What the program does next might block the loop.
 
+    def stay_off(self) -> None:
+        """Use this instead of ``start`` to send nothing, also when it leaves."""
+        self._status = RegistrationStatus.OFF
+        # Programs build URLs from the host.
+        self.claim = msgspec.structs.replace(self.claim, host=self.host or "127.0.0.1")
+
     def report(self, status: str, note: str = "") -> None:
         """See Registered."""
         self._report = {"status": status, "note": note}
-        if self._status is not RegistrationStatus.LEFT:
+        if self._takes_reports():
             self._loop.call_soon_threadsafe(self.wake)
 
     def report_check(self, check: str, status: str, note: str = "") -> None:
         """See Registered."""
-        if self._status is not RegistrationStatus.LEFT:
+        if self._takes_reports():
             report = {"check": check, "status": status, "note": note}
             self._loop.call_soon_threadsafe(self._add_report, report)
+
+    def _takes_reports(self) -> bool:
+        if self._status in (RegistrationStatus.LEFT, RegistrationStatus.OFF):
+            return False
+        if self._pid != os.getpid():
+            _warn_of_lost_report(self._name, os.getpid())
+        return self._pid == os.getpid()
 
     def _add_report(self, report: dict[str, str]) -> None:
         self._checks[report["check"]] = report
@@ -464,6 +486,16 @@ class Keeper:
     @property
     def _name(self) -> str:
         return f"{self.claim.name} ({self.service_id})"
+
+
+@lru_cache(100)
+def _warn_of_lost_report(name: str, pid: int) -> None:
+    _log.warning(
+        "Process %d cannot report for %s, which its parent keeps registered. Use the"
+        " client's heartbeat(service_id, status=...) instead",
+        pid,
+        name,
+    )
 
 
 class _Instance(msgspec.Struct):

@@ -13,6 +13,7 @@ from registry.client.errors import ClientClosed
 from registry.client.presence.claim import Details, claim_of, number
 from registry.client.presence.hosts import OwnHost
 from registry.client.presence.keeper import Keeper
+from registry.client.presence.switch import is_off, warn_of_off
 
 # Short, so that a crashed service soon leaves the list. Heartbeats cost little.
 TTL_S = 15.0
@@ -71,6 +72,9 @@ class Registrations:
         try:
             if is_ending or self._is_closed:
                 await keeper.leave()
+            elif is_off():
+                keeper.stay_off()
+                warn_of_off(str(keeper.claim.name))
             else:
                 await keeper.start(timeout_s=self._timeout_s)
                 self.caller.registered(keeper.claim.name, is_kept=True)
@@ -80,6 +84,11 @@ class Registrations:
         except (Exception, asyncio.CancelledError):
             await self.end(keeper)  # A cancelled request may still take effect.
             raise
+
+    async def kept_elsewhere(self, name: str, index: int) -> None:
+        """Note a registration that another process or loop keeps for this client."""
+        self.caller.registered(name, is_kept=True)
+        self._asker.writes.wrote(index, before=self._asker.writes.min_index)
 
     def _renew_others_at(self, new: Keeper) -> None:
         """Revive the other services at its address, which it may have replaced."""
