@@ -5,8 +5,10 @@ It runs an ``AsyncRegistry`` on an event loop in a thread of its own.
 
 import asyncio
 import functools
+import logging
 import os
 import ssl
+import time
 import weakref
 from collections.abc import (
     AsyncIterator,
@@ -17,7 +19,7 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
-from contextlib import AbstractContextManager, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from typing import (
     Any,
     Concatenate,
@@ -30,19 +32,29 @@ from typing import (
     overload,
 )
 
+from registry.client import uwsgi
 from registry.client.aio import TIMEOUT_S, AsyncRegistry
 from registry.client.calling.calls import Call, Calls, Choice
 from registry.client.calling.names import UrlName
 from registry.client.calling.picking import BY_POLICY, Headers
 from registry.client.errors import ClientClosed
 from registry.client.instance import Instance
-from registry.client.loop_thread import SHARED, wait_for
+from registry.client.loop_thread import (
+    LoopThread,
+    close_later,
+    never_paused,
+    shared,
+    wait_for,
+)
 from registry.client.presence.claim import Details
 from registry.client.presence.crashes import crash_of
+from registry.client.presence.deputy import Deputy, NoDeputy
 from registry.client.presence.keeper import Keeper, Kept, Registered
 from registry.client.presence.registrations import DRAIN_S
 from registry.client.presence.signals import DEPARTURES
+from registry.client.presence.switch import is_off
 from registry.client.presence.unentered import warns_unless_entered
+from registry.client.watching.source import REFRESH_WITHIN_S
 from registry.client.watching.view import Change, View
 
 P = ParamSpec("P")
@@ -50,6 +62,13 @@ T = TypeVar("T")
 
 # The open blocks of ``keep_registered``. They keep their clients from being collected.
 _blocks: dict[AbstractContextManager[Registered], "Registry"] = {}
+
+_NO_DEPUTY = (
+    "No child process can keep %s registered: %s. A thread does it, which needs uWSGI's"
+    " options enable-threads and lazy-apps. Or set single-interpreter"
+)
+
+_log = logging.getLogger("registry.client")
 
 
 class _Blocking(Generic[P, T]):
@@ -89,6 +108,9 @@ class Registry:
     (8080, True)
     """
 
+    # Set at the first use in each process: gevent may patch locks until then.
+    _thread: LoopThread
+
     def __init__(
         self,
         urls: str | Sequence[str] = (),
@@ -110,7 +132,9 @@ class Registry:
             caller=caller,
         )
         self._inner = self._new()
+        self._timeout_s = float(timeout_s)
         self._loop: asyncio.AbstractEventLoop | None = None
+        self._deputies: set[Deputy] = set()
         self._pid = os.getpid()
         self._is_closed = False
 
@@ -121,6 +145,8 @@ class Registry:
         self, _kind: object = None, error: BaseException | None = None, *_: object
     ) -> None:
         self._inner.registrations.crashed(crash_of(error))
+        for deputy in self._deputies.copy():
+            deputy.crashed(crash_of(error))
         self.close()
 
     def close(self) -> None:
@@ -129,7 +155,9 @@ class Registry:
         At the end of the process, this is done for clients that are still open.
         """
         self._is_closed = True
-        SHARED.close(self._inner)
+        for deputy in self._deputies.copy():
+            deputy.leave()
+        shared().close(self._inner)
         for block, client in _blocks.copy().items():
             if client is self:
                 _release(block)
@@ -154,27 +182,39 @@ class Registry:
         **details: Unpack[Details],
     ) -> Iterator[Registered]:
         """Keep an instance registered; see AsyncRegistry.registered."""
+        kept = functools.partial(_kept, name, port, host, drain_s, details)
+        block: AbstractContextManager[Registered]
+        if uwsgi.stops_threads() and not is_off():
+            block = self._kept_apart(name, kept)
+        else:
+            block = kept(*self._running())
+        with block as registration:
+            yield registration
+
+    @contextmanager
+    def _kept_apart(
+        self, name: str, kept: Callable[..., AbstractContextManager[Keeper]]
+    ) -> Iterator[Registered]:
+        """Keep a registration where the client's own thread stands still."""
         inner, loop = self._running()
-        registrations, pid = inner.registrations, os.getpid()
-        keeper = wait_for(
-            loop,
-            registrations.prepare(
-                name, host=host, port=port, drain_s=drain_s, details=details
-            ),
-        )
-        within_s = keeper.leaves_within_s
-        # In this thread, as only the main thread can handle signals.
-        with DEPARTURES.first(keeper.leave, loop, within_s=within_s) as is_ending:
-            wait_for(loop, registrations.begin(keeper, is_ending=is_ending))
+        with ExitStack() as stack:
+            one: Deputy | Keeper
             try:
-                yield keeper
+                one = Deputy(lambda: kept(*self._running()), timeout_s=self._timeout_s)
+                stack.callback(self._deputies.discard, one)
+                stack.callback(one.leave)
+                self._deputies.add(one)
+            except NoDeputy as error:
+                _log.warning(_NO_DEPUTY, name, error)
+                own = self._new()
+                stack.callback(lambda: never_paused().close(own))
+                one = stack.enter_context(kept(own, never_paused().add(own)))
+            wait_for(loop, inner.registrations.kept_elsewhere(name, one.index))
+            try:
+                yield one
             except BaseException as error:
-                keeper.crashed(crash_of(error))
+                one.crashed(crash_of(error))
                 raise
-            finally:
-                if pid == os.getpid():
-                    with suppress(ClientClosed):  # Closing has deregistered it.
-                        wait_for(loop, registrations.end(keeper))
 
     def keep_registered(
         self,
@@ -191,7 +231,7 @@ class Registry:
         or the process ends. You need not keep the result or the client.
         """
         block = self.registered(name, port=port, host=host, drain_s=drain_s, **details)
-        keeper = cast(Keeper, block.__enter__())
+        keeper = cast(Keeper | Deputy, block.__enter__())
         _blocks[block] = self
         keeper.close = lambda: _release(block)
         return keeper
@@ -206,7 +246,7 @@ class Registry:
         >>> added[0].port
         8080
         """
-        return BlockingView(name, self._watched)
+        return BlockingView(name, self._watched, self._refresh)
 
     def _watched(self, name: str) -> tuple[View, asyncio.AbstractEventLoop]:
         inner, loop = self._running()
@@ -225,6 +265,7 @@ class Registry:
         view = inner.calls.known(name)
         if view is None:
             view = self._run(lambda inner: inner.calls.view(name))
+        self._refresh(view)
         with inner.calls.made(view, **choice) as call:
             yield call
 
@@ -234,7 +275,15 @@ class Registry:
         view = inner.calls.found(wanted)
         if view is None:
             view = self._run(lambda inner: inner.calls.find(wanted))
+        self._refresh(view)
         return inner.calls, view
+
+    def _refresh(self, view: View) -> None:
+        """Read the list again if the thread may have missed its changes."""
+        if self._thread.may_stand_still and view.fresh_until_s < time.monotonic():
+            view.fresh_until_s = time.monotonic() + REFRESH_WITHIN_S  # Others go on.
+            with suppress(ClientClosed):  # A closed view keeps its last list.
+                self._run(lambda inner: inner.calls.refresh(view))
 
     def _run(self, work: Callable[[AsyncRegistry], Coroutine[Any, Any, T]]) -> T:
         inner, loop = self._running()
@@ -245,7 +294,7 @@ class Registry:
         if self._is_closed:
             raise ClientClosed("this client is closed")
         if self._loop is None or self._pid != os.getpid():
-            with SHARED.starting:
+            with shared().starting:
                 self._loop = self._start()
         return self._inner, self._loop
 
@@ -256,8 +305,9 @@ class Registry:
             return self._loop
         if is_forked:
             self._inner = self._new()
-        loop = self._loop = SHARED.add(self._inner)
-        weakref.finalize(self, SHARED.close_later, self._inner).atexit = False
+        self._thread = shared()
+        loop = self._loop = self._thread.add(self._inner)
+        weakref.finalize(self, close_later, self._inner).atexit = False
         self._pid = os.getpid()  # Last, as other threads look at it first.
         return loop
 
@@ -273,10 +323,12 @@ class BlockingView:
         self,
         name: str,
         watch: Callable[[str], tuple[View, asyncio.AbstractEventLoop]],
+        refresh: Callable[[View], None] = lambda _: None,
     ) -> None:
         """``watch`` starts a view in this process, and returns it with its loop."""
         self.name = name
         self._watch = watch
+        self._refresh = refresh
         self._view, self._loop = watch(name)
         self._pid = os.getpid()
 
@@ -285,6 +337,7 @@ class BlockingView:
         if self._pid != os.getpid():
             self._view, self._loop = self._watch(self.name)
             self._pid = os.getpid()
+        self._refresh(self._view)
         return self._view
 
     def __repr__(self) -> str:
@@ -333,8 +386,10 @@ class BlockingView:
         )
 
     def __iter__(self) -> Iterator[Change]:
-        changes = aiter(self._here())
+        changes, pid = aiter(self._here()), os.getpid()
         while True:
+            if pid != os.getpid():  # The program has forked inside its loop.
+                changes, pid = aiter(self._here()), os.getpid()
             try:
                 change = wait_for(self._loop, _next(changes))
             except ClientClosed:
@@ -342,6 +397,38 @@ class BlockingView:
             if change is None:
                 return
             yield change
+
+
+@contextmanager
+def _kept(
+    name: str,
+    port: int,
+    host: str,
+    drain_s: float,
+    details: Details,
+    inner: AsyncRegistry,
+    loop: asyncio.AbstractEventLoop,
+) -> Iterator[Keeper]:
+    registrations, pid = inner.registrations, os.getpid()
+    keeper = wait_for(
+        loop,
+        registrations.prepare(
+            name, host=host, port=port, drain_s=drain_s, details=details
+        ),
+    )
+    within_s = keeper.leaves_within_s
+    # In this thread, as only the main thread can handle signals.
+    with DEPARTURES.first(keeper.leave, loop, within_s=within_s) as is_ending:
+        wait_for(loop, registrations.begin(keeper, is_ending=is_ending))
+        try:
+            yield keeper
+        except BaseException as error:
+            keeper.crashed(crash_of(error))
+            raise
+        finally:
+            if pid == os.getpid():
+                with suppress(ClientClosed):  # Closing has deregistered it.
+                    wait_for(loop, registrations.end(keeper))
 
 
 def _release(block: AbstractContextManager[Registered]) -> None:

@@ -6,7 +6,6 @@ of a service. Unknown fields are ignored. If nothing in a list can be read, that
 error: the list must not seem to be empty.
 """
 
-import os
 from collections.abc import Iterator
 from functools import cache
 from threading import Lock
@@ -14,13 +13,15 @@ from typing import Any, TypeVar, get_args, get_origin
 
 import msgspec
 
+from registry.client.forks import PerProcess
+
 T = TypeVar("T")
 
 
 # What ``decode`` raises for a body that it cannot read.
 UNREADABLE = (msgspec.DecodeError, UnicodeDecodeError)
 
-_preparing = Lock()
+_preparing = PerProcess(Lock)
 
 
 @cache
@@ -30,18 +31,8 @@ def _prepare(kind: Any) -> None:
     msgspec caches what it learns about a type, and crashes if several threads use the
     same type for the first time at once.
     """
-    with _preparing:
+    with _preparing():
         msgspec.json.Decoder(kind)
-
-
-def _forked() -> None:
-    """Replace the lock, which another thread of the parent process may have held."""
-    global _preparing
-    _preparing = Lock()
-
-
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_forked)
 
 
 def decode(text: bytes, kind: type[T]) -> T:

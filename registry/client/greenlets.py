@@ -1,4 +1,4 @@
-"""An event loop for processes in which gevent has turned threads into greenlets.
+"""An event loop for processes in which gevent or eventlet has made threads greenlets.
 
 All greenlets share one real thread, which has two effects that we must undo:
 
@@ -17,14 +17,22 @@ import threading
 from typing import Any
 
 
+def are_threads_green() -> bool:
+    """Tell if a new thread would be a greenlet."""
+    gevent, eventlet = map(sys.modules.get, ("gevent.monkey", "eventlet.patcher"))
+    return bool(
+        (gevent and gevent.is_module_patched("threading"))
+        or (eventlet and eventlet.is_monkey_patched("thread"))
+    )
+
+
 def new_event_loop() -> asyncio.AbstractEventLoop:
     """Return a loop for a thread of its own, which may be a greenlet."""
-    monkey = sys.modules.get("gevent.monkey")
-    if monkey is None or not monkey.is_module_patched("threading"):
+    if not are_threads_green():
         return asyncio.new_event_loop()
     pid = os.getpid()
 
-    # Defined here, as gevent replaces the base class.
+    # Defined here, as patching replaces the base class.
     class Selector(selectors.DefaultSelector):
         def select(self, timeout: float | None = None) -> Any:
             asyncio._set_running_loop(None)

@@ -5,24 +5,30 @@
                                    +--the process ends--> open clients are closed
 
 A forked child has none of its parent's threads, so its first client starts a new one.
+Where uWSGI may fork at any time, the thread is paused unless somebody waits for it.
 """
 
 import asyncio
 import atexit
 import logging
-import os
+import operator
 import threading
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import CancelledError, wait
+from contextlib import contextmanager
 from typing import Any, TypeVar
 
+from registry.client import uwsgi
 from registry.client.aio import AsyncRegistry
 from registry.client.errors import ClientClosed
-from registry.client.greenlets import new_event_loop
+from registry.client.forks import PerProcess
+from registry.client.greenlets import are_threads_green, new_event_loop
+from registry.client.lookups import Lookups
 
 T = TypeVar("T")
 
 END_THREAD_WITHIN_S = 5.0
+PAUSE_WITHIN_S = 1.0
 # How often a waiting thread checks that the loop still runs.
 CHECK_EVERY_S = 1.0
 
@@ -33,25 +39,29 @@ _log = logging.getLogger("registry.client")
 class LoopThread:
     """Runs coroutines for threads that wait for them.
 
-    Invariant: the thread runs while there are ``_clients``.
+    Invariant: the thread runs while there are ``_clients``, unless it is paused.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, *, may_pause: bool = True) -> None:
         # Held while a client starts, so that threads that use it first share the start.
         self.starting = threading.Lock()
         self._lock = threading.Lock()
         self._clients: set[AsyncRegistry] = set()
         self._running: tuple[asyncio.AbstractEventLoop, threading.Thread] | None = None
-        # Objects of the parent process, which a forked child must not even free:
-        # closing them would change the selector and the connections that both processes
-        # share.
-        self._parents: list[object] = []
+        self._lookups = Lookups()
+        # True if the loop may not have run since somebody last waited for it.
+        self.may_stand_still = uwsgi.stops_threads()
+        self._may_pause = may_pause
+        self._waiting = 0
+        # Ends the pause; None while there is none.
+        self._resume: Callable[[], None] | None = None
 
     def add(self, client: AsyncRegistry) -> asyncio.AbstractEventLoop:
         """Add a client, and return the loop; the caller must ``close`` it later."""
         with self._lock:
             if self._running is None:
-                loop = new_event_loop()
+                loop, self._lookups = new_event_loop(), Lookups()
+                self._lookups.serve(loop)
                 thread = threading.Thread(
                     target=_serve, args=(loop,), name="registry-client", daemon=True
                 )
@@ -66,17 +76,18 @@ class LoopThread:
             if self._running is None or client not in self._clients:
                 return
             loop, thread = self._running
-        try:
-            wait_for(loop, client.close())
-        finally:
-            with self._lock:
-                self._clients.discard(client)
-                is_last = not self._clients and self._running is not None
+        with self.awake():
+            try:
+                wait_for(loop, client.close())
+            finally:
+                with self._lock:
+                    self._clients.discard(client)
+                    is_last = not self._clients and self._running is not None
+                    if is_last:
+                        self._running = None
                 if is_last:
-                    self._running = None
-            if is_last:
-                loop.call_soon_threadsafe(loop.stop)
-                thread.join(END_THREAD_WITHIN_S)
+                    loop.call_soon_threadsafe(loop.stop)
+                    thread.join(END_THREAD_WITHIN_S)
 
     def close_later(self, client: AsyncRegistry) -> None:
         """Close a garbage collected client, without waiting. Any thread may call it."""
@@ -93,21 +104,56 @@ class LoopThread:
             except Exception:
                 _log.exception("A client could not be closed")
 
-    def forked(self) -> None:
-        """Reset in a forked child, where a missing thread may hold the lock."""
-        parents = [*self._parents, self._clients, self._running]
-        self.__init__()  # type: ignore[misc]
-        self._parents = parents
+    @contextmanager
+    def awake(self) -> Iterator[None]:
+        """Let the thread run during the block."""
+        if not (self.may_stand_still or uwsgi.stops_threads()):
+            yield
+            return
+        with self._lock:
+            self._waiting += 1
+            resume, self._resume = self._resume, None
+            if resume is not None:
+                resume()
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._waiting -= 1
+                self.may_stand_still = uwsgi.stops_threads()
+                if not self._waiting and self._may_pause and uwsgi.may_fork():
+                    self._pause()
+
+    def _pause(self) -> None:
+        """Return when no thread of ours wants the GIL any more."""
+        if self._running is None or are_threads_green():
+            return
+        paused, resumed = threading.Lock(), threading.Lock()
+        paused.acquire()
+        resumed.acquire()
+        self._resume = resumed.release
+        # Both steps are one call into C, so the thread keeps the GIL between them.
+        steps: tuple[Callable[[], object], ...] = paused.release, resumed.acquire
+        self._running[0].call_soon_threadsafe(list, map(operator.call, steps))
+        paused.acquire(timeout=PAUSE_WITHIN_S)
+        self._lookups.join(PAUSE_WITHIN_S)
 
     async def _close(self, client: AsyncRegistry) -> None:
         await client.close()
         self._clients.discard(client)
 
 
-SHARED = LoopThread()
-atexit.register(SHARED.end)
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=SHARED.forked)
+shared = PerProcess(LoopThread)
+# For the registrations that need a deputy, but can have none. It is idle between two
+# heartbeats, so a fork rarely meets it at work.
+never_paused = PerProcess(lambda: LoopThread(may_pause=False))
+atexit.register(lambda: shared().end())
+atexit.register(lambda: never_paused().end())
+
+
+def close_later(client: AsyncRegistry) -> None:
+    """Close a garbage collected client, if it belongs to this process."""
+    shared().close_later(client)
 
 
 def wait_for(loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -> T:
@@ -116,6 +162,11 @@ def wait_for(loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -> T
     An interrupt of this thread (ctrl-C) cancels the work. Raises ClientClosed if
     another thread closes the client before the work is done.
     """
+    with shared().awake():
+        return _result(loop, work)
+
+
+def _result(loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -> T:
     try:
         future = asyncio.run_coroutine_threadsafe(work, loop)
     except RuntimeError:  # The loop is closed.
@@ -140,7 +191,6 @@ def _serve(loop: asyncio.AbstractEventLoop) -> None:
         loop.run_forever()
         _end_tasks(loop)
         loop.run_until_complete(loop.shutdown_asyncgens())
-        loop.run_until_complete(loop.shutdown_default_executor())
         _end_tasks(loop)  # Other threads may have added tasks meanwhile.
     finally:
         loop.close()

@@ -15,6 +15,7 @@ from registry.client.asking.caller import CALLER_HEADER, Caller, policies_header
 from registry.client.credentials import Authorization
 from registry.client.decoding import UNREADABLE, decode
 from registry.client.errors import ClientClosed
+from registry.client.lookups import has_lookups
 
 CONNECT_S = 1.0
 MAX_ANSWER_BYTES = 64 * 1024 * 1024
@@ -170,12 +171,14 @@ class HttpTransport:
             )
         session = self._sessions.get(purpose)
         if session is None:
+            resolver = aiohttp.ThreadedResolver() if has_lookups(running) else None
             self._sessions[purpose] = session = aiohttp.ClientSession(
                 connector=aiohttp.TCPConnector(
                     limit=_MAX_CONNECTIONS_FOR[purpose],
                     keepalive_timeout=IDLE_S,
                     ttl_dns_cache=_DNS_S,
                     ssl=self._tls,
+                    resolver=resolver,
                 ),
                 cookie_jar=aiohttp.DummyCookieJar(),
             )

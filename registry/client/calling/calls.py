@@ -185,6 +185,10 @@ class Calls:
             raise NoInstance(f"no service is called {wanted.name}", code="no_instance")
         return choose(wanted, names)
 
+    async def refresh(self, view: View) -> None:
+        """See ``ViewSource.refresh``. It also takes the views of ``watch``."""
+        await self._source.refresh(view)
+
     def known(self, name: str) -> View | None:
         """Return the view if there is one. It may be called from any thread."""
         return self._views.get(name)

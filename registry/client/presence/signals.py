@@ -48,6 +48,7 @@ class Departures:
         self._before: object = signal.SIG_DFL
         # Reentrant, as the handler can interrupt the main thread anywhere.
         self._lock = threading.RLock()
+        self._pid = os.getpid()
 
     @contextmanager
     def first(
@@ -61,6 +62,7 @@ class Departures:
         ``leave`` takes ``within_s`` at most. This has no effect outside the main
         thread, as only that one can handle signals.
         """
+        self._forget_parent()
         if threading.current_thread() is threading.main_thread():
             with self._lock:
                 if self._waiting or self._install():
@@ -71,14 +73,17 @@ class Departures:
         finally:
             self._remove(leave)
 
-    def forked(self) -> None:
-        """Forget all in a forked child: the registrations belong to its parent."""
-        self._waiting.clear()
-        self._leaving = None
-        self._tasks.clear()
-        self._lock = threading.RLock()
+    def _forget_parent(self) -> None:
+        """Start afresh in a forked child: the registrations belong to its parent."""
+        if self._pid != os.getpid():
+            self._waiting.clear()
+            self._leaving = None
+            self._tasks.clear()
+            self._lock = threading.RLock()
+            self._pid = os.getpid()
 
     def _remove(self, leave: Leave) -> None:
+        self._forget_parent()
         with self._lock:
             self._waiting.pop(leave, None)
             if self._leaving is not None:
@@ -105,6 +110,7 @@ class Departures:
             signal.signal(signal.SIGTERM, self._before)  # type: ignore[arg-type]
 
     def _handle(self, number: int, frame: FrameType | None) -> None:
+        self._forget_parent()
         with self._lock:
             if self._leaving is not None or not self._waiting:
                 self._pass_on(number, frame)
@@ -162,8 +168,6 @@ class Departures:
 
 
 DEPARTURES = Departures()
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=DEPARTURES.forked)
 
 
 def _terminate() -> None:

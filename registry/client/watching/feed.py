@@ -139,13 +139,8 @@ class Feed:
             self._mirror.put(name, listing)
             self._min_index = max(self._min_index, listing.index)
             self._reconnect()
-        elif listing.index > max(self._min_index, self._mirror.index):
-            # The stream has not reached this index yet.
-            self._mirror.put(name, listing)
-            if listing.policy.policy != next(iter(self._views[name])).policy:
-                # During an upgrade, only one of the two replicas may send policies.
-                self._min_index = listing.index
-                self._reconnect()
+        else:
+            self._put_if_newer(name, listing)
         if is_cache:
             self._caches.add(view)
         elif self._views[name] <= self._caches:
@@ -153,6 +148,21 @@ class Feed:
         self._views[name].add(view)
         self._show({name})
         return view
+
+    def refresh(self, name: str, listing: Listing) -> None:
+        """Show a list that was just read, if the service is still watched."""
+        if name in self._views:
+            self._put_if_newer(name, listing)
+            self._show({name})
+
+    def _put_if_newer(self, name: str, listing: Listing) -> None:
+        """Use a list of a watched service if the stream has not reached its index."""
+        if listing.index > max(self._min_index, self._mirror.index):
+            self._mirror.put(name, listing)
+            if listing.policy.policy != next(iter(self._views[name])).policy:
+                # During an upgrade, only one of the two replicas may send policies.
+                self._min_index = listing.index
+                self._reconnect()
 
     def renamed(self) -> None:
         """Connect again under the client's new name. Any thread may call it."""

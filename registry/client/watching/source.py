@@ -1,6 +1,7 @@
 """Reads lists from the registry, and makes views of them."""
 
 import asyncio
+import time
 from collections.abc import Callable
 from contextlib import AsyncExitStack
 from urllib.parse import quote
@@ -12,15 +13,22 @@ from registry.client.asking.caller import Caller, failing_over, unnoted
 from registry.client.asking.misses import Misses
 from registry.client.asking.queries import service_path
 from registry.client.asking.transport import HttpTransport
+from registry.client.errors import RegistryError
 from registry.client.instance import Instance, ServiceSummary
 from registry.client.watching.failovers import Failovers
 from registry.client.watching.feed import Feed
+from registry.client.watching.listing import Listing
 from registry.client.watching.polling import InstanceList, listing_of
 from registry.client.watching.view import View
 
 # Many services watch others first, and then register. So the stream of a client without
 # a name is not noted for this time, or it would be shown as two callers for a day.
 NAME_WAIT_S = 10.0
+# For ``refresh``: how long a read counts as new, its time limit, and the pause after a
+# failure, so that an outage of the registry delays few calls.
+FRESH_S = 1.0
+REFRESH_WITHIN_S = 1.0
+REFRESH_AGAIN_S = 10.0
 
 
 class ServicePage(msgspec.Struct):
@@ -75,12 +83,31 @@ class ViewSource:
         view = await self._follow(name, is_cache=True, is_unnoted=False)
         return await self._failovers.follow(view)
 
-    async def _follow(self, name: str, *, is_cache: bool, is_unnoted: bool) -> View:
+    async def refresh(self, view: View) -> None:
+        """Read a service and its failover again, as the stream may have stood still.
+
+        If that fails, the lists stay, and the next reads are left out for a while.
+        """
+        try:
+            async with asyncio.timeout(REFRESH_WITHIN_S):
+                for one in (view, *view.standbys):
+                    listing = await self._read(one.name, is_cache=True, is_unnoted=True)
+                    self._feed.refresh(one.name, listing)
+        except (RegistryError, TimeoutError):
+            view.fresh_until_s = time.monotonic() + REFRESH_AGAIN_S
+        else:
+            view.fresh_until_s = time.monotonic() + FRESH_S
+
+    async def _read(self, name: str, *, is_cache: bool, is_unnoted: bool) -> Listing:
         with unnoted(is_unnoted), failing_over(is_cache):
             answer = await self._asker.read(service_path(name))
         instances = decoded(answer, InstanceList).instances
-        listing = await listing_of(self._asker, name, answer, instances)
+        return await listing_of(self._asker, name, answer, instances)
+
+    async def _follow(self, name: str, *, is_cache: bool, is_unnoted: bool) -> View:
+        listing = await self._read(name, is_cache=is_cache, is_unnoted=is_unnoted)
         view = self._feed.add(name, listing, is_cache=is_cache)
+        view.fresh_until_s = time.monotonic() + FRESH_S
         self.misses.start()
         return view
 

@@ -137,6 +137,8 @@ class View:
         # The policy's retries, unless they are the defaults.
         self.retry: Retry | None = None
         self.retry_budget = RetryBudget()
+        # Only where the loop may stand still: when to read the list again before use.
+        self.fresh_until_s = 0.0
         # The last arguments of ``update``, and the failover services that they name.
         self._latest: tuple[tuple[Instance, ...], Routing | None] = (), None
         self.failover: tuple[str, ...] = ()

@@ -129,6 +129,81 @@ with Registry(sys.argv[1]) as registry:
         assert leaves(replica) == 1
 
 
+async def test_fork_without_hooks_gives_the_child_a_client_of_its_own() -> None:
+    """As in uWSGI. A host name makes the parent start threads that resolve it."""
+    text = """
+import ctypes
+registry = Registry(sys.argv[1].replace("127.0.0.1", "localhost"))
+registry.keep_registered("billing", port=80, drain_s=0)
+time.sleep(0.1)  # The library's thread must not want the GIL during the fork.
+for ends_by_signal in (False, True):
+    if child := ctypes.PyDLL(None).fork():
+        say("ended", os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
+        continue
+    signal.alarm(30)
+    say("found", registry.discover("billing"))
+    if ends_by_signal:
+        signal.raise_signal(signal.SIGTERM)
+    sys.exit(3)
+"""
+    async with service(text) as (replica, process):
+        assert await output(process) == ["found []", "ended 3", "found []", "ended -15"]
+        assert leaves(replica) == 1
+
+
+async def test_forked_child_is_told_that_its_report_is_lost() -> None:
+    text = """
+me = Registry(sys.argv[1]).keep_registered("billing", port=80, drain_s=0)
+if os.fork():
+    os.wait()
+else:
+    me.report("unhealthy")
+    me.report("unhealthy")
+"""
+    async with service(text) as (_, process):
+        [warning] = await output(process)
+
+    assert "cannot report for billing" in warning
+
+
+# The module that uWSGI gives to the process that loads the application.
+IN_UWSGI = """
+import types
+sys.modules["uwsgi"] = types.SimpleNamespace(
+    has_threads=1, worker_id=lambda: 0, masterpid=os.getpid
+)
+"""
+
+
+async def test_deputy_passes_on_a_refusal() -> None:
+    text = """
+from registry.client import InvalidRequest
+try:
+    Registry(sys.argv[1]).keep_registered("billing", port="eighty")
+except InvalidRequest as error:
+    say(error.field, error.code, str(error).count(error.code))
+"""
+    async with service(IN_UWSGI + text) as (_, process):
+        assert await output(process) == ["port invalid_field 1"]
+
+
+@pytest.mark.parametrize("start", ["run()", "threading.Thread(target=run).start()"])
+async def test_crash_in_the_master_of_uwsgi_is_reported(start: str) -> None:
+    text = f"""
+import threading
+def run():
+    with Registry(sys.argv[1]).registered("billing", port=80, drain_s=0):
+        {FAIL}
+{start}
+"""
+    async with service(IN_UWSGI + text) as (replica, process):
+        said = await output(process)
+
+    assert ("No child process" in said[0]) == ("Thread" in start)
+    assert leaves(replica) == 1
+    assert replica.asked[-1].endswith("?crashed=KeyError")
+
+
 async def test_view_works_in_a_forked_child() -> None:
     text = """
 registry = Registry(sys.argv[1])
@@ -153,18 +228,18 @@ else:
 async def test_threads_of_a_forked_child_can_start_together() -> None:
     text = """
 import threading
-from registry.client.loop_thread import SHARED
+from registry.client.loop_thread import shared
 registry = Registry(sys.argv[1])
 registry.discover("billing")
 if os.fork():
     os.wait()
 else:
-    join, is_joining = SHARED.add, threading.Event()
+    join, is_joining = shared().add, threading.Event()
     def slowly(client):
         is_joining.set()
         time.sleep(0.2)
         return join(client)
-    SHARED.add = slowly
+    shared().add = slowly
     def find():
         say("found", registry.discover("billing"))
     first = threading.Thread(target=find)

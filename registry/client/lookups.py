@@ -1,0 +1,76 @@
+"""The threads in which the blocking client's loop resolves host names.
+
+aiohttp prefers aiodns if that is installed. But its threads cannot be paused for a
+fork, and it blocks the whole process if gevent patches threads after its import.
+"""
+
+import asyncio
+import threading
+import time
+import weakref
+from collections.abc import Callable
+from concurrent.futures import Future, ThreadPoolExecutor
+from typing import Any, TypeVar
+
+from registry.client.greenlets import are_threads_green
+
+T = TypeVar("T")
+
+# A resolver that hangs must not cost a thread for each try.
+MAX_THREADS = 64
+
+_loops: weakref.WeakSet[asyncio.AbstractEventLoop] = weakref.WeakSet()
+
+
+def has_lookups(loop: asyncio.AbstractEventLoop) -> bool:
+    """Tell if this loop must resolve names in its executor."""
+    return loop in _loops
+
+
+class Lookups(ThreadPoolExecutor):
+    """Runs each job in a daemon thread of its own. Only one thread may submit.
+
+    Python joins the threads of its own pool when the process ends. After a fork without
+    its hooks, the child would wait forever for those of its parent. asyncio demands the
+    base class.
+    """
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._started: list[threading.Thread] = []
+        self._is_green = are_threads_green()
+
+    def serve(self, loop: asyncio.AbstractEventLoop) -> None:
+        """Resolve the names of this loop."""
+        loop.set_default_executor(self)
+        _loops.add(loop)
+
+    def submit(
+        self, job: Callable[..., T], /, *args: Any, **kwargs: Any
+    ) -> "Future[T]":
+        """Start a job. Raises OSError, like a failed look-up, if too many hang."""
+        future: Future[T] = Future()
+
+        def run() -> None:
+            if future.set_running_or_notify_cancel():
+                try:
+                    future.set_result(job(*args, **kwargs))
+                except BaseException as error:
+                    future.set_exception(error)
+
+        if are_threads_green() and not self._is_green:
+            run()  # The loop is older than the patch, and would let no greenlet run.
+            return future
+        running = [one for one in self._started if one.is_alive()]
+        if len(running) >= MAX_THREADS:
+            raise OSError("too many look-ups of host names are waiting for an answer")
+        thread = threading.Thread(target=run, name="registry-lookup", daemon=True)
+        thread.start()
+        self._started = [*running, thread]
+        return future
+
+    def join(self, within_s: float) -> None:
+        """Wait for the jobs that have started."""
+        until_s = time.monotonic() + within_s
+        for thread in self._started:
+            thread.join(max(0.0, until_s - time.monotonic()))

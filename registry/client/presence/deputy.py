@@ -1,0 +1,212 @@
+"""Keeps a registration in a child process, where a thread could not: see ``uwsgi``.
+
+    program, and its forks --orders, as lines of JSON--> deputy --heartbeats--> registry
+                           <--status, in shared memory--
+
+The deputy is a fork, so it has the client's token and TLS context, and needs no path of
+a Python program.
+
+uWSGI's master runs no Python code when it ends or reloads. So the deputy also leaves
+when no process is left that could give orders. It cannot tell if that was a crash.
+"""
+
+import atexit
+import json
+import logging
+import mmap
+import os
+import pickle
+import signal
+import socket
+import struct
+import time
+from collections.abc import Callable
+from contextlib import AbstractContextManager, suppress
+from typing import Any, NoReturn
+
+from registry.client import uwsgi
+from registry.client.presence.keeper import LEAVE_S, Keeper, RegistrationStatus
+
+LOOK_EVERY_S = 0.25
+# Added to each time limit of the deputy.
+EXTRA_S = 2.0
+# After a reload, the time for the new application to register.
+HANDOVER_S = 30.0
+_MAX_ANSWER_BYTES = 1 << 20
+# When the deputy wrote it, the status, and the host.
+_STATE = struct.Struct("d16p256p")
+# These are for the server, but `killall uwsgi` sends them to the deputy, too.
+_IGNORED = ("SIGHUP", "SIGINT", "SIGQUIT", "SIGUSR1", "SIGUSR2")
+
+Block = Callable[[], AbstractContextManager[Keeper]]
+
+_log = logging.getLogger("registry.client")
+
+
+class NoDeputy(Exception):
+    """The child process cannot run, as in a subinterpreter."""
+
+
+class Deputy:
+    """A Registered that a child process keeps. Forks of the program may use it, too."""
+
+    # See Kept.
+    close: Callable[[], Any]
+
+    def __init__(self, block: Block, *, timeout_s: float) -> None:
+        """Enter ``block`` in a child process. Raises what it raises, or NoDeputy."""
+        if not _is_main_interpreter():
+            raise NoDeputy("this is not the main thread of the main interpreter")
+        self._state = mmap.mmap(-1, _STATE.size)
+        self._link, theirs = socket.socketpair()
+        self._pid = os.getpid()
+        self._crash = ""
+        self._has_left = False
+        try:
+            with theirs:
+                self._child = os.fork()
+                if not self._child:
+                    self._link.close()
+                    _serve(block, theirs, self._state, self._pid)
+            self._link.settimeout(timeout_s + LEAVE_S + EXTRA_S)
+            answer = pickle.loads(self._link.recv(_MAX_ANSWER_BYTES))
+        except (OSError, RuntimeError, EOFError) as error:
+            self._link.close()
+            raise NoDeputy(str(error)) from error
+        if isinstance(answer, Exception):
+            self._wait(EXTRA_S)
+            raise answer
+        self.service_id: str = answer["service_id"]
+        self.port: int = answer["port"]
+        self.drain_s: float = answer["drain_s"]
+        # The program's reads must include this index, to show the registration.
+        self.index: int = answer["index"]
+        self._link.settimeout(EXTRA_S)
+        atexit.register(self.leave)
+
+    def __repr__(self) -> str:
+        return f"<{self.host or '?'}:{self.port}, {self.service_id}: {self.status}>"
+
+    @property
+    def host(self) -> str:
+        """See Registered."""
+        return str(_STATE.unpack(self._state[:])[2].decode(errors="replace"))
+
+    @property
+    def status(self) -> RegistrationStatus:
+        """See Registered."""
+        if self._has_left:
+            return RegistrationStatus.LEFT
+        at_s, text, _ = _STATE.unpack(self._state[:])
+        if text != b"left" and time.monotonic() > at_s + LEAVE_S + EXTRA_S:
+            return RegistrationStatus.UNREACHABLE  # The deputy was killed.
+        return RegistrationStatus(text.decode())
+
+    def report(self, status: str, note: str = "") -> None:
+        """See Registered."""
+        self._order("report", status, note)
+
+    def report_check(self, check: str, status: str, note: str = "") -> None:
+        """See Registered."""
+        self._order("report_check", check, status, note)
+
+    def crashed(self, cause: str) -> None:
+        """Set the cause for ``leave``."""
+        self._crash = self._crash or cause
+
+    def leave(self) -> None:
+        """Leave the list, then wait for ``drain_s``. In a fork it does nothing."""
+        if self._pid == os.getpid() and not self._has_left:
+            self._order("leave", self._crash, self.drain_s)
+            self._has_left = True
+            atexit.unregister(self.leave)
+            self._wait(LEAVE_S + self.drain_s + EXTRA_S)
+
+    def _order(self, *words: object) -> None:
+        if self.status is RegistrationStatus.LEFT:
+            return
+        try:
+            self._link.sendall(f"{json.dumps(words, default=str)}\n".encode())
+        except OSError as error:
+            _log.warning("The process that keeps %r does not answer: %s", self, error)
+
+    def _wait(self, within_s: float) -> None:
+        """Wait until the deputy has ended. The server may have reaped it already."""
+        with self._link, suppress(OSError):
+            self._link.settimeout(within_s)
+            if not self._link.recv(1):
+                os.waitpid(self._child, 0)
+
+
+def _is_main_interpreter() -> bool:
+    """Python aborts the fork of a subinterpreter, and has no public test for one."""
+    try:
+        signal.signal(signal.SIGKILL, signal.SIG_DFL)
+    except OSError:  # The system always refuses this, but Python does so before.
+        return True
+    except ValueError:
+        pass
+    return False
+
+
+def _serve(
+    block: Block, link: socket.socket, state: mmap.mmap, parent: int
+) -> NoReturn:
+    """Be the deputy. It must never return into the program that it is a copy of."""
+    try:
+        os.setsid()
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        for name in _IGNORED:
+            signal.signal(getattr(signal, name), signal.SIG_IGN)
+        uwsgi.leave_server()
+        with block() as keeper:
+            _show(keeper, state)
+            known = {"service_id": keeper.service_id, "port": keeper.port}
+            known |= {"drain_s": keeper.drain_s, "index": keeper.index}
+            with suppress(ConnectionError):  # ``_follow`` notices that, too.
+                link.sendall(pickle.dumps(known))
+            if not _follow(keeper, link, state):
+                _hand_over(keeper, parent)
+        _show(keeper, state)
+    except Exception as error:
+        link.sendall(pickle.dumps(error))
+    finally:
+        os._exit(0)
+
+
+def _follow(keeper: Keeper, link: socket.socket, state: mmap.mmap) -> bool:
+    """Carry out orders until one says to leave; False if no more can come."""
+    unread = b""
+    link.settimeout(LOOK_EVERY_S)
+    while True:
+        _show(keeper, state)
+        try:
+            data = link.recv(65_536)
+        except TimeoutError:
+            continue
+        except ConnectionError:
+            data = b""
+        if not data:
+            return False
+        *lines, unread = (unread + data).split(b"\n")
+        for order, *words in map(json.loads, lines):
+            if order == "leave":
+                cause, keeper.drain_s = words
+                keeper.crashed(cause)
+                return True
+            (keeper.report if order == "report" else keeper.report_check)(*words)
+
+
+def _hand_over(keeper: Keeper, parent: int) -> None:
+    """Stay listed while the server reloads: it keeps its process id and its port."""
+    keeper.drain_s = 0.0
+    until_s = time.monotonic() + HANDOVER_S
+    while os.getppid() == parent and time.monotonic() < until_s:
+        time.sleep(LOOK_EVERY_S)
+    if os.getppid() == parent and keeper.is_id_given:
+        os._exit(0)  # The id belongs to the new application now.
+
+
+def _show(keeper: Keeper, state: mmap.mmap) -> None:
+    now_s = time.monotonic()
+    state[:] = _STATE.pack(now_s, keeper.status.encode(), keeper.host.encode())

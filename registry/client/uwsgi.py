@@ -1,0 +1,43 @@
+"""Tells where uWSGI does not let a thread run in the background.
+
+- Its first process loads the application, and then forks without Python's locks. If a
+  thread holds the GIL at that moment, or only waits for it, the new worker hangs.
+- Before 2.0.27, and without ``enable-threads``, a worker keeps the GIL while it waits
+  for a request. Threads run only during requests.
+"""
+
+import os
+import sys
+from contextlib import suppress
+from typing import Any
+
+
+def may_fork() -> bool:
+    """Tell if uWSGI may fork this process at any time."""
+    server = _server()
+    if server is None or server.worker_id():
+        return False
+    # Without a master, the first process forks the others and then becomes a worker.
+    return os.getpid() == server.masterpid() or not server.masterpid()
+
+
+def stops_threads() -> bool:
+    """Tell if a thread of this process can run only while the program waits for it."""
+    server = _server()
+    return server is not None and (may_fork() or not server.has_threads)
+
+
+def leave_server() -> None:
+    """Make a child that Python has forked an ordinary process, without the sockets."""
+    server = _server()
+    for descriptor in getattr(server, "sockets", ()):
+        with suppress(OSError):
+            os.close(descriptor)
+    sys.modules.pop("uwsgi", None)
+
+
+def _server() -> Any:
+    """Return uWSGI's module, which exists only inside the server."""
+    server = sys.modules.get("uwsgi")
+    # Tests of applications put mocks there.
+    return server if isinstance(getattr(server, "has_threads", None), int) else None
