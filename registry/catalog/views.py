@@ -23,7 +23,13 @@ from registry.catalog.callers import Callers
 from registry.catalog.commands import InstanceKey, Key, Register
 from registry.catalog.indexes import host_value
 from registry.catalog.machines import names_of
-from registry.catalog.name_claims import SPELLING, NameClaims, barred_by
+from registry.catalog.name_claims import (
+    PORT,
+    SPELLING,
+    WITH_PORT,
+    NameClaims,
+    barred_by,
+)
 from registry.catalog.outages import Outage, Outages, ServiceState
 from registry.catalog.outcomes import Code
 from registry.catalog.policy import DEFAULT, Policy
@@ -378,6 +384,10 @@ class Catalog:
         if service is None or self._state.claims.is_registered(name, tag):
             return ""
         return barred_by(next(iter(service.shown.values())).registration, tag)
+
+    def senior_of_target(self, name: str) -> str:
+        """Like ``senior_of``, for a client that may add a port to a name."""
+        return self.senior_of(name, WITH_PORT if PORT.search(name) else SPELLING)
 
     def state_of(self, name: str) -> ServiceState:
         """Return how a service is doing."""

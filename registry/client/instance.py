@@ -125,3 +125,5 @@ class ServiceSummary(msgspec.Struct, frozen=True, kw_only=True):
     service_name: str
     instances: int
     healthy: int
+    # Another token's service that this name means where letter case or a port is lost.
+    barred_by: str = ""

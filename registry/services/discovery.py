@@ -95,7 +95,7 @@ class ServiceCounts:
     name: str
     instances: int
     healthy: int
-    # Another spelling that had the name first, and bars this service; usually empty.
+    # The service that had this name first, in another case or without a port, if any.
     barred_by: str = ""
 
 
@@ -294,7 +294,8 @@ class Discovery:
 
     def _count(self, name: str) -> ServiceCounts:
         instances, healthy = self._catalog.counts(name)
-        return ServiceCounts(name, instances, healthy, self._catalog.senior_of(name))
+        senior = self._catalog.senior_of_target(name)
+        return ServiceCounts(name, instances, healthy, senior)
 
     async def _wait_for(self, index: int, deadline_s: float) -> None:
         if not await self._consensus.wait_applied(index, deadline_s=deadline_s):

@@ -176,11 +176,19 @@ class Calls:
         return bool(view.instances if view else await self._source.peek(name))
 
     async def _registered_name(self, wanted: UrlName) -> str:
+        meant: dict[str, str] = {}
+
+        async def read(after: str, limit: int) -> tuple[list[str], bool]:
+            page = await self._source.services(after, limit)
+            meant.update({s.service_name: s.barred_by for s in page.services})
+            return [one.service_name for one in page.services], bool(page.next)
+
         try:
-            names = await alike(wanted.name, self._source.names)
+            found = await alike(wanted.name, read)
         except (Refused, Unavailable):
             # A token that is limited to some services may not list all names.
             return wanted.name
+        names = list(dict.fromkeys(meant[name] or name for name in found))
         if wanted.has_port and not names:
             raise NoInstance(f"no service is called {wanted.name}", code="no_instance")
         return choose(wanted, names)

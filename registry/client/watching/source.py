@@ -122,11 +122,10 @@ class ViewSource:
             answer = await self._asker.read(service_path(name))
         return decoded(answer, InstanceList).instances
 
-    async def names(self, after: str, limit: int) -> tuple[list[str], bool]:
-        """Return the service names that follow ``after``, and if there are more."""
+    async def services(self, after: str, limit: int) -> ServicePage:
+        """Return the services whose names follow ``after``."""
         query = f"?after={quote(after, safe='')}&limit={limit}"
-        page = decoded(await self._asker.read(f"/services{query}"), ServicePage)
-        return [one.service_name for one in page.services], bool(page.next)
+        return decoded(await self._asker.read(f"/services{query}"), ServicePage)
 
     async def close(self) -> None:
         """Close all views and the stream."""

@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 
 from registry.catalog.commands import Key
 from registry.catalog.machine import Listener
-from registry.catalog.name_claims import PORT, SPELLING, WITH_PORT
+from registry.catalog.name_claims import PORT
 from registry.catalog.policy import DEFAULT, Policy
 from registry.catalog.records import PolicyRecord
 from registry.http.access.grants import EVERY
@@ -79,8 +79,7 @@ class Changes(Listener):
 
     def holder_of(self, name: str) -> str:
         """Return a service, or the one that had its name first if it is barred."""
-        claim = WITH_PORT if PORT.search(name) else SPELLING
-        return self._catalog.senior_of(name, claim) or name
+        return self._catalog.senior_of_target(name) or name
 
     def policy_changed(self, name: ServiceName) -> None:
         if self._is_used:

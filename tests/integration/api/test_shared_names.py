@@ -7,6 +7,8 @@ import orjson
 import pytest
 
 from registry.catalog.commands import SCHEMA
+from registry.client import AsyncRegistry
+from registry.client.calling.names import url_name
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
 from registry.http.access.grants import Right
@@ -256,6 +258,17 @@ async def test_why_and_the_list_of_services_name_the_bar():
         assert [one.get("barred_by") for one in services] == ["shop", None]
         metrics = (await p.send("ops", "GET", "/metrics")).body
         assert b"\nregistry_registrations_barred 1.0\n" in metrics
+
+
+async def test_the_library_calls_the_first_service_where_the_case_is_lost():
+    async with (
+        platform() as p,
+        AsyncRegistry(p.api.url, token=TOKENS["db"][0]) as client,
+    ):
+        await p.add("Shop", FIRST)
+        await p.add("shop", SECOND)
+
+        assert (await client.calls.find(url_name("shop"))).name == "Shop"
 
 
 async def test_a_policy_cannot_take_a_name_in_xds():
