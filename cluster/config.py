@@ -43,6 +43,11 @@ class Timing:
         """
         return 2 * self.attempt_s
 
+    @property
+    def lagging_s(self) -> float:
+        """A replica that hears its leader, but is so far behind, reports that."""
+        return 5 * self.near_s
+
 
 @dataclass(frozen=True, slots=True)
 class Limits:

@@ -9,6 +9,7 @@ from cluster.raft.missing_files import FILES_MISSING
 from cluster.raft.node import RaftNode
 from cluster.status import (
     HELLO_REFUSED,
+    LAGGING,
     OTHER_CLUSTER,
     OTHER_HISTORY,
     OUT_OF_REACH,
@@ -62,7 +63,8 @@ def glance(node: RaftNode) -> Glance:
 
 def describe(node: RaftNode, *, stopping: bool) -> ClusterView:
     """Return the status of a replica that takes part."""
-    core, identity = node.core, node.identity
+    core, identity, nearness = node.core, node.identity, node.nearness
+    lag_s = nearness.lag_s() or 0.0
     voters = identity.member_list.voters
     me = MemberView(
         node_id=identity.node_id,
@@ -95,6 +97,8 @@ def describe(node: RaftNode, *, stopping: bool) -> ClusterView:
         degraded=_degraded(node),
         members=tuple(members),
         written_schema=node.ledger.min_schema,
+        lag_s=lag_s if lag_s > node.config.timing.near_s else 0.0,
+        lags_behind_majority=nearness.is_lagging and nearness.is_majority_near(),
     )
 
 
@@ -190,6 +194,8 @@ def _degraded(node: RaftNode) -> tuple[str, ...]:
         codes.add("disk_hangs")
     if node.leader_contact.caught_up and not _hears_leader(node):
         codes.add("leader_silent")
+    if node.nearness.is_lagging:
+        codes.add(LAGGING)
     is_joining = identity.node_id in (identity.joining or ())
     if identity.standing is Standing.JOINING or is_joining:
         codes.add("joining")

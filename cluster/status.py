@@ -17,6 +17,9 @@ OTHER_HISTORY = "other_history"
 # In ``ClusterView.degraded``: this replica's disk went back in time, and the log that
 # it has lost is not back yet (`cluster.raft.rollback`).
 ROLLED_BACK = "rolled_back"
+# In ``ClusterView.degraded``: this replica has fallen far behind a leader whose
+# messages arrive (`cluster.raft.nearness`).
+LAGGING = "lagging"
 # In ``MemberView.trouble``, before such a reason.
 HELLO_REFUSED = "hello_refused"
 
@@ -133,6 +136,15 @@ class ClusterView:
     recovered: bool = True
     # The newest schema that may be written: see `upgrade`.
     written_schema: int = 1
+    # How far its state may be behind the leader's; 0.0 while it is near, or unknown.
+    lag_s: float = 0.0
+    # True if it reports LAGGING, while a majority is known to be near the leader.
+    lags_behind_majority: bool = False
+
+    @property
+    def age_s(self) -> float:
+        """How old the state may be, whether the leader is silent or is heard late."""
+        return max(self.contact_age_s or 0.0, self.lag_s)
 
     @property
     def voters(self) -> tuple[MemberView, ...]:

@@ -44,7 +44,14 @@ _BEFORE_A_CLUSTER = (
 _NEWS = (wire.KeepAlive, wire.LogEnd, wire.Condition)
 _OF_VOTERS = (wire.RequestVote, wire.PreVote)
 # Most of these messages leave no work for a turn.
-_ROUTINE = (wire.Append, wire.Ack, wire.ForwardAnswer, *_NEWS)
+_ROUTINE = (
+    wire.Append,
+    wire.Ack,
+    wire.ForwardAnswer,
+    *_NEWS,
+    wire.IndexQuery,
+    wire.IndexAnswer,
+)
 # Each handler takes one class of messages, which a table's type cannot express.
 _Handler = Callable[[str, Any], None]  # type: ignore[explicit-any]
 
@@ -369,7 +376,7 @@ class Gateway:
     def _on_condition(self, peer: str, message: wire.Condition) -> None:
         sync_p99_s = message.sync_p99_us / 1e6 or None
         said = Condition(message.version, sync_p99_s, tuple(message.degraded))
-        self.peers.said(peer, said)
+        self.peers.said(peer, said, is_near=message.is_near)
 
     # -- sending
 
@@ -427,6 +434,7 @@ class Gateway:
             condition.version[: wire.MAX_WORD],
             round((condition.sync_p99_s or 0) * 1e6),
             [code[: wire.MAX_WORD] for code in condition.degraded[: wire.MAX_CODES]],
+            is_near=self._node.nearness.is_near(),
         )
         for peer in sorted(knowing):
             self.put(peer, message)

@@ -1,20 +1,35 @@
-"""Whether this replica has been near the leader's index since its start.
+"""How far this replica's state is behind the leader's, as a time.
 
 Appends cannot show that. On a slow link megabytes of them are under way, so the commit
-index in each is as old as its entries. So a follower asks the leader for its index, as
-for Raft's ReadIndex (dissertation, 6.4). It is near if it has applied that index within
-``Timing.near_s`` of its question. That is a time and not a number of entries, so a
-follower that keeps up is near at any rate of writes.
+index in each is as old as its entries. So a follower keeps asking the leader for its
+index, as for Raft's ReadIndex (dissertation, 6.4). Once it has applied the index in an
+answer, it has every write that was acknowledged before the question. Its *lag* is the
+time since the newest such question, by its own monotonic clock.
+
+That is a time and not a number of entries, so a follower that keeps up is near at any
+rate of writes, also at none.
+
+    near --(lag > near_s)--> late --(appends arrive, lag > lagging_s)--> lagging
+    late, lagging --(lag <= near_s)--> near
+
+A replica that hears no leader is late, but does not begin to lag.
 """
 
+from collections import deque
 from collections.abc import Callable
 
 from cluster.config import Timing
+from cluster.ports import Report
 from cluster.raft import library
 from cluster.raft.core import RaftCore
 from cluster.raft.peers import Peers
 from cluster.raft.transport import RaftTransport
 from cluster.raft.wire import IndexAnswer, IndexQuery, Message
+
+# A replica that has caught up asks once in so many append periods.
+ASK_EVERY_PERIODS = 5
+# Answers whose index is not applied yet. A further one replaces the newest.
+MAX_ANSWERS = 1_024
 
 
 class Nearness:
@@ -29,6 +44,7 @@ class Nearness:
         timing: Timing,
         *,
         first_number: int,
+        report: Report,
     ) -> None:
         """``first_number`` is random, so that no answer to a former process counts."""
         self._core = core
@@ -36,43 +52,101 @@ class Nearness:
         self._peers = peers
         self._send = send
         self._timing = timing
-        self._number = first_number
-        self._ask_at_s = 0.0
-        # By number, the questions of the last ``near_s``: when each was asked, and the
-        # leader's index once it has answered.
-        self._questions: dict[int, tuple[float, int | None]] = {}
+        self._report = report
+        # A question's number counts milliseconds from these two. So the answer says
+        # when it was asked, and questions that are under way take no memory.
+        self._first_number = first_number
+        self._began_s = library.now_s()
+        self._asked_s = float("-inf")
+        # When each question was asked, and the leader's index; the oldest first.
+        self._answers: deque[tuple[float, int]] = deque()
+        # The state has all writes that were acknowledged before this time.
+        self._complete_s: float | None = None
+        # When the first append arrived since this replica was last near.
+        self._heard_late_s: float | None = None
+        self.is_lagging = False
+
+    def lag_s(self) -> float | None:
+        """Return how far the state may be behind; None before the first answer."""
+        if self._core.is_leader:
+            return 0.0
+        answers, applied = self._answers, self._core.applied_index
+        while answers and answers[0][1] <= applied:
+            self.was_complete(answers.popleft()[0])
+        return None if self._complete_s is None else library.now_s() - self._complete_s
+
+    def is_near(self) -> bool:
+        """True if the state has all that was committed ``Timing.near_s`` ago."""
+        lag_s = self.lag_s()
+        return lag_s is not None and lag_s <= self._timing.near_s
+
+    def was_complete(self, at_s: float) -> None:
+        """Note that the state has every write that was acknowledged before ``at_s``."""
+        if self._complete_s is None or at_s > self._complete_s:
+            self._complete_s = at_s
 
     def check(self) -> bool:
-        """Return True if this replica is near now; if not, ask the leader again."""
+        """While catching up: return True if near now; if not, ask the leader again."""
+        now_s = library.now_s()
         # A proposal is a question, too, and is given up sooner than ``near_s``.
         if self._core.has_applied_own:
+            self.was_complete(now_s - self._timing.attempt_s)
             return True
-        now_s = library.now_s()
-        self._questions = {
-            number: question
-            for number, question in self._questions.items()
-            if now_s - question[0] <= self._timing.near_s
-        }
-        if now_s >= self._ask_at_s:
-            self._ask(now_s)
-        applied = self._core.applied_index
-        return any(
-            index is not None and index <= applied
-            for _, index in self._questions.values()
-        )
+        self._ask(now_s, every_s=self._timing.append_period_s)
+        return self.is_near()
 
-    def _ask(self, now_s: float) -> None:
-        leader = self._core.leader
+    def tick(self, now_s: float) -> None:
+        """After catching up: keep asking, and note when a lag begins and ends."""
+        self._ask(now_s, every_s=ASK_EVERY_PERIODS * self._timing.append_period_s)
+        if self.is_near():
+            if self.is_lagging:
+                self._report("this replica is near the leader again", {})
+            self.is_lagging, self._heard_late_s = False, None
+        elif not self.is_lagging and self._hears_leader_late():
+            self.is_lagging = True
+            fields: dict[str, object] = {"lag_s": round(self.lag_s() or 0.0, 1)}
+            self._report("this replica lags behind the leader", fields)
+
+    def _hears_leader_late(self) -> bool:
+        """True if appends have been arriving for a while, and the lag is still large.
+
+        After a long silence every lag is large, until the first answer is applied.
+        """
+        timing, heard_s = self._timing, self._transport.last_append_s
+        if heard_s is None or self._complete_s is None:
+            return False
+        lag_s = heard_s - self._complete_s
+        if lag_s <= timing.near_s:
+            return False
+        if self._heard_late_s is None:
+            self._heard_late_s = heard_s
+        return lag_s > timing.lagging_s and heard_s - self._heard_late_s > timing.near_s
+
+    def is_majority_near(self) -> bool:
+        """True if most voters are known to be near, without counting this replica.
+
+        Versions up to 0.3.0 do not tell. Such a peer counts only as the leader, which
+        must be alive if another peer is near.
+        """
+        near, quorum = self._peers.near(), self._core.quorum
+        if near:
+            near |= self._peers.connected() & {self._core.leader}
+        voters = len(quorum.voters) + quorum.is_voter
+        return 2 * len(near.intersection(quorum.voters)) > voters
+
+    def _ask(self, now_s: float, *, every_s: float) -> None:
+        if now_s < self._asked_s + every_s or self._core.is_leader:
+            return
+        leader, heard_s = self._core.leader, self._transport.last_append_s
         said = None if leader is None else self._peers.find(leader).hello
         if leader is None or said is None:
             return
-        self._ask_at_s = now_s + self._timing.append_period_s
-        self._number += 1
+        self._asked_s = now_s
         if said.knows_index_query:
-            self._questions[self._number] = now_s, None
-            self._send(leader, IndexQuery(self._number))
-        else:  # An older version: its last append is all that we can know.
-            self._questions[self._number] = now_s, self._transport.leader_commit
+            since_ms = int((now_s - self._began_s) * 1000)
+            self._send(leader, IndexQuery(self._first_number + since_ms))
+        elif heard_s is not None:  # An older version: its last append must do.
+            self._keep(heard_s, self._transport.leader_commit)
 
     def on_query(self, peer: str, query: IndexQuery) -> None:
         """As leader, name an index that includes every acknowledged write."""
@@ -84,6 +158,16 @@ class Nearness:
             self._send(peer, IndexAnswer(query.number, index))
 
     def on_answer(self, _peer: str, answer: IndexAnswer) -> None:
-        """Note the leader's index, unless the question is too old."""
-        if question := self._questions.get(answer.number):
-            self._questions[answer.number] = question[0], answer.index
+        """Note the leader's index, unless a former process has asked."""
+        asked_s = self._began_s + (answer.number - self._first_number) / 1000
+        if self._began_s <= asked_s <= library.now_s():
+            self._keep(asked_s, answer.index)
+
+    def _keep(self, asked_s: float, index: int) -> None:
+        answers = self._answers
+        if answers and asked_s <= answers[-1][0]:
+            return
+        # A former leader may have named an index that the log will not reach soon.
+        while answers and (answers[-1][1] >= index or len(answers) >= MAX_ANSWERS):
+            answers.pop()
+        answers.append((asked_s, index))

@@ -147,6 +147,7 @@ class RaftNode:
             self.gateway.put,
             config.timing,
             first_number=request_base,
+            report=surroundings.report,
         )
         self.leader_contact = LeaderContact(
             self.core, self.transport, self.nearness.check
@@ -261,6 +262,8 @@ class RaftNode:
         now = library.now_s()
         self.eligibility.check_disk()
         self.founding.tick(now)
+        if self.leader_contact.caught_up:
+            self.nearness.tick(now)
         self.gateway.tick(now)
         if now >= self._next_housekeeping_s:
             self._next_housekeeping_s = now + HOUSEKEEPING_S
@@ -377,7 +380,9 @@ class RaftNode:
     def _state_changed(self, former: int, state: int) -> None:
         if former == library.LEADER:
             self._note_acks()
-            self.leader_contact.led_until(self.core.quorum.heard_s())
+            heard_s = self.core.quorum.heard_s()
+            self.leader_contact.led_until(heard_s)
+            self.nearness.was_complete(heard_s)
         if state == library.LEADER:
             self.elections_won += 1
             self.leader_contact.led_term = self.core.term

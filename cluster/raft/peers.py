@@ -34,7 +34,9 @@ class Peer:
     # Term and index of the last entry in its log; None from older versions.
     log_end: tuple[int, int] | None = None
     condition: Condition | None = None
-    # When ``condition`` arrived.
+    # True if the peer said that it is near the leader's index.
+    is_near: bool = False
+    # When ``condition`` and ``is_near`` arrived.
     condition_s: float = 0.0
 
 
@@ -123,7 +125,7 @@ class Peers:
             if known.is_connected and self._is_live(known):
                 return "duplicate_id"
             known.applied_index = None
-            known.condition = None
+            known.condition, known.is_near = None, False
             self._new_life(peer)
         known.hello = hello
         known.log_end = None if hello.logs is None else hello.logs.reaches.end
@@ -164,10 +166,20 @@ class Peers:
         known.heard_s = self._now_s()
         return True
 
-    def said(self, peer: str, condition: Condition) -> None:
+    def said(self, peer: str, condition: Condition, *, is_near: bool) -> None:
         """Keep what a peer says of itself."""
         known = self._peers[peer]
         known.condition, known.condition_s = condition, self._now_s()
+        known.is_near = is_near
+
+    def near(self) -> frozenset[str]:
+        """Ids of the connected peers that have just said that they are near."""
+        since_s = self._now_s() - CONDITION_COUNTS_S
+        return frozenset(
+            name
+            for name, peer in self._peers.items()
+            if peer.is_connected and peer.is_near and peer.condition_s > since_s
+        )
 
     def connected(self) -> frozenset[str]:
         """Ids of the peers to which frames can be sent."""

@@ -186,20 +186,21 @@ class LogEnd(Message, frozen=True, gc=False, tag=18):
 
 
 class Condition(Message, frozen=True, gc=False, tag=19, forbid_unknown_fields=False):
-    """The sender's health, for display. Goes to every peer that knows this message,
-    each second. Later versions may add fields at the end.
+    """The sender's health. Goes to every peer that knows this message, each second.
+
+    Later versions may add fields at the end.
     """
 
     version: Word
     # 0 if the sender has not synced anything lately.
     sync_p99_us: Count
     degraded: Annotated[list[Word], msgspec.Meta(max_length=MAX_CODES)]
+    # True if the sender leads, or is near the leader's index. Since 0.4.0.
+    is_near: bool = False
 
 
 class IndexQuery(Message, frozen=True, gc=False, tag=20):
-    """A replica that has just started asks how far the leader is. Goes only to a leader
-    that knows this message.
-    """
+    """Asks how far the leader is. Goes only to a leader that knows this message."""
 
     number: Count
 

@@ -54,6 +54,7 @@ from registry.protocols.native.endpoints.status import all_degraded
 from registry.replication.consensus import ReplicaConsensus
 from registry.replication.context import ReplicaContext
 from registry.replication.proposals import Proposals
+from registry.replication.readiness import reasons
 from registry.services.callers.reporter import CallerReporter
 from registry.services.callers.traffic import TrafficMeter
 from registry.services.discovery import Discovery
@@ -468,7 +469,7 @@ class RegistryNode:
             raft_security=replication.links.accepts(),
             secured_by=replication.links.secured_by(),
             ip_addresses=replication.ip_addresses(),
-            reasons=self._reasons(),
+            reasons=self._reasons() | reasons(self.consensus.view()),
             consul_agent_per_machine=self._config.consul.agent_per_machine,
         )
 

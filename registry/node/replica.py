@@ -65,6 +65,7 @@ WARNINGS = frozenset(
         "the log cannot be written now",
         "removed from the cluster",
         "this disk went back in time",
+        "this replica lags behind the leader",
         "another replica has newer writes, so this one leads no more",
         "the Raft key file is gone: new connections need a certificate",
     }

@@ -4,11 +4,12 @@ Table I10 in docs/architecture.md says what follows from each state:
 
     not caught up --(has been near the leader's index)--> in contact
     in contact <--(leader silent / heard again)--> leader silent
+    in contact <--(far behind the leader / near again)--> lagging
     any --(asked to stop)--> stopping         any --(disk error)--> disk failed
     any <--(removed from the cluster / added again)--> removed
 """
 
-from cluster.status import REMOVED, removal_text
+from cluster.status import LAGGING, REMOVED, removal_text
 from registry.errors import (
     DiskFailed,
     DiskLow,
@@ -38,17 +39,21 @@ def is_leader_silent(view: ClusterView) -> bool:
 
 def answer_age_ms(view: ClusterView) -> int | None:
     """Return how old a local answer may be; None if it is recent."""
-    age_s = view.contact_age_s
-    if age_s is None or age_s <= SILENT_AFTER_S:
-        return None
-    return int(age_s * 1000)
+    age_s = view.age_s
+    return int(age_s * 1000) if age_s > SILENT_AFTER_S else None
+
+
+def lag_text(view: ClusterView) -> str:
+    """Say how far a replica that reports LAGGING is behind."""
+    return f"{view.lag_s:.0f} s behind the leader"
 
 
 def unready(view: ClusterView, *, leader_required: bool) -> RegistryError | None:
     """Return why this replica must not get traffic now, or None if it may.
 
     A silent leader and a full disk are only reasons if ``leader_required``, for callers
-    that want to write. Reads work without a quorum.
+    that want to write. Reads work without a quorum. So is a lag, unless a majority is
+    near the leader and can take this replica's clients.
     """
     if view.stopping:
         return Stopping("this replica is shutting down")
@@ -58,6 +63,8 @@ def unready(view: ClusterView, *, leader_required: bool) -> RegistryError | None
         return Removed(removal_text(view.node_id))
     if not view.caught_up:
         return not_caught_up(view)
+    if view.lags_behind_majority or (leader_required and LAGGING in view.degraded):
+        return NotCaughtUp(f"this replica is {lag_text(view)}")
     if leader_required and is_leader_silent(view):
         if view.contact_age_s is None:
             return NoLeader("this replica has not heard from a leader yet")
@@ -71,6 +78,11 @@ def not_caught_up(view: ClusterView) -> NotCaughtUp:
     """Return the error of a replica that may not answer yet."""
     waiting_for = view.waiting_for or "the present leader's log"
     return NotCaughtUp(f"waiting for {waiting_for}")
+
+
+def reasons(view: ClusterView) -> dict[str, str]:
+    """Return details for some of the codes in ``view.degraded``."""
+    return {LAGGING: lag_text(view)} if LAGGING in view.degraded else {}
 
 
 def degraded(view: ClusterView) -> list[str]:

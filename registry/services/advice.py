@@ -35,6 +35,8 @@ COMPLAINTS = {
     " only answers reads",
     "no_descriptors": "it cannot write its log, since no file descriptor is free. It"
     " only answers reads",
+    "lagging": "it has fallen far behind the leader, so its answers are old and its"
+    " writes fail",
     "snapshots_failing": "it can make no snapshot of its catalog, so its log grows",
     "connections_low": "clients hold nearly all the connections that it allows; at the"
     " limit it refuses new ones",
@@ -234,6 +236,8 @@ ADVICE = {
     "disk_read_only": "see the kernel's log, as the disk may be broken. Once it is"
     " writable again, the replica goes on by itself",
     "no_descriptors": _MORE_FILES,
+    "lagging": "check whether its network, its disk or its processor is too slow. Send"
+    " clients to the other replicas; `/ready` does that while most of them are current",
     "snapshots_failing": "its log says why: `Could not make a snapshot`",
     "connections_low": f"find clients that open connections and do not close them, or"
     f" {_MORE_FILES}",

@@ -43,6 +43,9 @@ def cluster_findings(
         text = f"{member.node_id} does not answer {me}{why}"
         yield from _about(member.node_id, finding("unreachable", text))
     for member in heard:
+        said = member.condition.degraded if member.condition else ()
+        if rules.LAGGING in (degraded if member.node_id == me else said):
+            continue  # Its complaint says it.
         if behind := rules.behind(member.node_id, view.lag_of(member)):
             yield from _about(member.node_id, behind)
     yield from _about(

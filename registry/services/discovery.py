@@ -73,7 +73,7 @@ EVERY = InstanceFilter(status=None)
 class Provenance:
     """How old an answer may be; part of the answer (I10)."""
 
-    # Time since the last contact with the leader; None while it is short.
+    # How far this replica may be behind the leader; None while that is little.
     age_ms: int | None = None
     # This replica has not caught up, and the reader accepts that.
     stale: bool = False
@@ -153,8 +153,8 @@ class Discovery:
         return view.caught_up and answer_age_ms(view) is None
 
     def silent_ms(self) -> int:
-        """Return the time since this replica last heard its leader."""
-        return int((self._consensus.view().contact_age_s or 0.0) * 1000)
+        """Return how old the state may be: the leader's silence, or a longer lag."""
+        return int(self._consensus.view().age_s * 1000)
 
     def is_known(self, name: str) -> bool:
         """Return whether a service has instances."""

@@ -26,7 +26,7 @@ from registry.model import (
     Transition,
 )
 from registry.ports import ClusterView, Target
-from registry.replication.readiness import EVICTIONS_HELD, is_leader_silent
+from registry.replication.readiness import EVICTIONS_HELD, is_leader_silent, lag_text
 from registry.services.advice import (
     ADVICE,
     COMPLAINTS,
@@ -37,6 +37,7 @@ from registry.services.advice import (
 from registry.services.client_troubles import ClientTrouble, findings_about
 from registry.services.machines import Machine
 from registry.services.refusals import Refusal, Warned
+from registry.services.trouble_rules import LAGGING
 from registry.texts.enumerations import listed
 
 # Which advice fits an unhealthy instance, by a phrase of its cause. The first match
@@ -198,6 +199,9 @@ def _of_replica(view: ClusterView) -> Iterator[Finding]:
     if is_leader_silent(view):
         text = "this replica hears no leader, so its answer may be old"
         yield finding("leader_silent", text)
+    elif LAGGING in view.degraded:
+        text = f"this replica is {lag_text(view)}, so its answer may be old"
+        yield finding(LAGGING, text)
     if EVICTIONS_HELD in view.degraded:
         yield finding(EVICTIONS_HELD, COMPLAINTS[EVICTIONS_HELD])
 

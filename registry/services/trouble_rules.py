@@ -12,6 +12,7 @@ from collections.abc import Collection, Iterator, Mapping
 from registry.services.advice import COMPLAINTS, Finding, finding
 
 OTHER_HISTORY = "other_history"
+LAGGING = "lagging"
 
 # Members report to each other every second. The console (page/cluster.js) and
 # deploy/prometheus/alerts.yaml also call a replica silent after this time.
@@ -31,6 +32,7 @@ SAID_BY = {
     "disk_low": frozenset(
         {"inodes_low", "quota_low", "disk_full", "disk_read_only", "no_descriptors"}
     ),
+    LAGGING: frozenset({"disk_full", "disk_hangs", "disk_read_only", "no_descriptors"}),
     # The advice for unshipped logs is to log in, which could lock the account.
     "logs_not_shipped": frozenset({"log_login_refused"}),
 }

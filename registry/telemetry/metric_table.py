@@ -135,6 +135,8 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_raft_caught_up": (GAUGE, "1 if this replica may answer reads"),
         "registry_raft_contact_age_seconds": (GAUGE, "Time since this replica last"
             " heard from the leader"),
+        "registry_raft_lag_seconds": (GAUGE, "How far this replica's catalog may be"
+            " behind the leader's; 0 up to 2 s"),
         "registry_raft_applied_index": (GAUGE, "Last index that was applied"),
         "registry_raft_commit_index": (GAUGE, "Last index that was committed"),
         "registry_raft_last_index": (GAUGE, "Last index in the log"),

@@ -132,6 +132,7 @@ class Metrics(Counters, Collector):
         yield _number("registry_raft_last_index", view.last_index)
         if view.contact_age_s is not None:
             yield _number("registry_raft_contact_age_seconds", view.contact_age_s)
+        yield _number("registry_raft_lag_seconds", view.lag_s)
         peers = [m for m in view.members if m.node_id != view.node_id]
         yield _family("registry_raft_peer_up", {p.node_id: _answers(p) for p in peers})
         # The last known index of a silent peer is old, so its lag would be wrong.

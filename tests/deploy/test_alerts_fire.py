@@ -39,6 +39,7 @@ WELL: Series = {
     "registry_raft_caught_up": _for_ever("1"),
     'registry_degraded{code="duplicate_id"}': _for_ever("_"),
     'registry_degraded{code="evictions_held"}': _for_ever("_"),
+    'registry_degraded{code="lagging"}': _for_ever("_"),
     "process_start_time_seconds": _for_ever("1"),
     "registry_raft_rollbacks_found_total": _for_ever("0"),
     'registry_proposals_total{result="done"}': _for_ever("0+600"),
@@ -103,6 +104,14 @@ TROUBLES: dict[str, tuple[Series, set[str]]] = {
     "one has been alone since its start": (
         {"registry_raft_contact_age_seconds@c": _for_ever("_")},
         {"RegistryReplicaAlone"},
+    ),
+    "one lags": (
+        {'registry_degraded{code="lagging"}@c': _for_ever("1")},
+        {"RegistryReplicaLags"},
+    ),
+    "one lags for a moment": (
+        {'registry_degraded{code="lagging"}@c': f"_x{MINUTES} 1"},
+        set(),
     ),
     "one never catches up": (
         {"registry_raft_caught_up@c": _for_ever("0")},

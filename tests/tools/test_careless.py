@@ -45,6 +45,7 @@ EXPECTED = {
     "forgets-snapshots": "a client takes",
     "announces-no-snapshot": "after a snapshot, the listeners",
     "announces-no-panic": "the listeners of",
+    "trusts-late-appends": "OLD ANSWER",
     "merges-nothing": "there still is",
     "stays-after-its-removal": "was removed, and",
     "changes-too-early": "found",  # two leaders, two lists, or two logs: all is wrong

@@ -27,6 +27,15 @@ groups:
           summary: "{{ $labels.instance }} hears no leader, so its answers get old"
           try: Check the network between this replica and the others; `registry doctor` says which of them it cannot reach.
           runbook: docs/operations.md#a-replica-hears-no-leader
+      - alert: RegistryReplicaLags
+        expr: registry_degraded{job="service-registry", code="lagging"} > 0
+        for: 30s
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} has fallen more than 10 s behind the leader, so its answers are old"
+          try: Check whether its network, its disk or its processor is too slow.
+          runbook: docs/operations.md#a-replica-lags
       - alert: RegistryReplicaDown
         expr: up{job="service-registry"} == 0
         for: 2m
@@ -57,7 +66,7 @@ groups:
           runbook: docs/operations.md#a-replica-does-not-start-or-does-not-become-ready
       - alert: RegistryReplicaDegraded
         # Every problem that a replica knows of itself, but for those that have an alert of their own here.
-        expr: registry_degraded{job="service-registry", code!~"leader_silent|joining|disk_low|evictions_held|checks_late|logs_not_shipped|(http|raft)_certificate_ends"} > 0
+        expr: registry_degraded{job="service-registry", code!~"leader_silent|lagging|joining|disk_low|evictions_held|checks_late|logs_not_shipped|(http|raft)_certificate_ends"} > 0
         for: 5m
         labels:
           severity: ticket

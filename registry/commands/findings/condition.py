@@ -51,8 +51,10 @@ def behind(state: ClusterState) -> Iterator[Finding]:
             yield finding("locked_out", f"{text} refused. So {effect}")
         elif not status.caught_up:
             yield rules.not_caught_up(node_id, status.waiting_for)
-        elif lagging := rules.behind(node_id, lag):
-            yield lagging
+        elif rules.LAGGING in status.degraded:
+            continue  # `complaints` says it, as a time.
+        elif far_behind := rules.behind(node_id, lag):
+            yield far_behind
         elif LEADER_SILENT in status.degraded and state.leader is not None:
             text = f"{node_id} hears no leader, but others do: its answers may be old"
             yield finding(LEADER_SILENT, text)

@@ -91,7 +91,7 @@ def query_headers(index: int, view: ClusterView) -> dict[str, str]:
     return {
         INDEX_HEADER: str(index),
         "X-Consul-KnownLeader": "true" if has_leader else "false",
-        "X-Consul-LastContact": str(int((view.contact_age_s or 0.0) * 1000)),
+        "X-Consul-LastContact": str(int(view.age_s * 1000)),
     }
 
 

@@ -17,6 +17,7 @@ from cluster.raft.gateway import Gateway
 from cluster.raft.high_water import HighWater
 from cluster.raft.history import History
 from cluster.raft.journal import RaftJournal
+from cluster.raft.nearness import Nearness
 from cluster.raft.removal import Removal
 from cluster.raft.rollback import Rollback
 from registry.catalog import (
@@ -60,6 +61,11 @@ def _replace(
 ) -> None:
     assert hasattr(owner, name), f"{owner.__name__} has no {name} to be wrong in"
     setattr(owner, name, mistake)
+
+
+def _trusts_late_appends() -> None:
+    """A replica that hears its leader takes its state for current."""
+    _replace(Nearness, "tick", lambda own, now_s: own.was_complete(now_s))
 
 
 def _forgets_renewals() -> None:
@@ -366,6 +372,7 @@ MISTAKES: dict[str, tuple[Callable[[], None], str]] = {
     "forgets-snapshots": (_forgets_snapshots, "leases"),
     "announces-no-snapshot": (_announces_no_snapshot, "catalog"),
     "announces-no-panic": (_announces_no_panic, "calls"),
+    "trusts-late-appends": (_trusts_late_appends, "lists"),
     "changes-too-early": (_changes_too_early, "members"),
     "stays-after-its-removal": (_stays_after_its_removal, "members"),
     "merges-nothing": (_merges_nothing, "leases"),

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from cluster.config import Timing
 from cluster.state_machine import Applied
 from cluster.status import ClusterView, Role
+from registry.replication.readiness import answer_age_ms
 from tests.programs.simulation.removals import Removals
 from tests.programs.simulation.timeline import Timeline
 from tests.programs.simulation.versions import FIRST, UPGRADE_FIRST
@@ -72,6 +73,8 @@ class Judge:
         self._leaders: dict[int, str] = {}
         # By term: when its leader was seen, and what it had applied.
         self._leader_indexes: dict[int, list[tuple[float, int]]] = {}
+        # By host: its term, and since when it has been seen in that term.
+        self._terms: dict[str, tuple[int, float]] = {}
         # By number: each list of members that a replica took for committed.
         self._voters: dict[int, list[str]] = {}
         self._seen: dict[str, tuple[int, ClusterView]] = {}
@@ -182,6 +185,8 @@ class Judge:
         if status.caught_up and (before is None or not before.caught_up):
             self._check_former_lives(status)
             self._check_near(status)
+        if status.caught_up:
+            self._check_age(status)
         if status.role is Role.LEADER:
             indexes = self._leader_indexes.setdefault(status.term, [])
             indexes.append((self.timeline.now_s(), status.applied_index))
@@ -223,15 +228,41 @@ class Judge:
 
     def _check_near(self, now: ClusterView) -> None:
         """A replica that becomes ready has what its leader had a moment ago (I10)."""
-        indexes = self._leader_indexes.get(now.term, [])
-        then_s = self.timeline.now_s() - self.near_s - NEAR_SLACK_S
-        earlier = bisect_left(indexes, (then_s, 0))
-        index = indexes[earlier - 1][1] if earlier else 0
+        index = self._leader_index(now.term, ago_s=self.near_s)
         if self.compares_lives and now.applied_index < index:
             self.violated(
                 f"{now.node_id} is ready at {now.applied_index}, but its leader was at "
                 f"{index} more than {self.near_s:g} s ago"
             )
+
+    def _check_age(self, now: ClusterView) -> None:
+        """An answer is no older than it says; without an age, it is near (I10).
+
+        A former leader may have been believed until the replica learned the term.
+        """
+        now_s = self.timeline.now_s()
+        term, since_s = self._terms.get(now.node_id, (0, now_s))
+        if term != now.term:
+            self._terms[now.node_id] = now.term, now_s
+            return
+        age_ms = answer_age_ms(now)
+        age_s = max(self.near_s, (age_ms or 0) / 1000)
+        if now.lag_s:
+            self.counts["looks at late replicas"] += 1
+        if not self.compares_lives or now_s - since_s <= age_s:
+            return
+        if now.applied_index < (index := self._leader_index(term, ago_s=age_s)):
+            self.violated(
+                f"OLD ANSWER: {now.node_id} answers at {now.applied_index} with the age"
+                f" {age_ms}, but its leader was at {index} more than {age_s:g} s ago"
+            )
+
+    def _leader_index(self, term: int, *, ago_s: float) -> int:
+        """Return what the leader of a term had applied so long ago; 0 if nothing."""
+        indexes = self._leader_indexes.get(term, [])
+        then_s = self.timeline.now_s() - ago_s - NEAR_SLACK_S
+        earlier = bisect_left(indexes, (then_s, 0))
+        return indexes[earlier - 1][1] if earlier else 0
 
     def on_wiped(self, node_id: str) -> None:
         """A host has an empty disk: it cannot know what it showed."""

@@ -232,6 +232,14 @@ class Nemesis(Traps, Upgrades, MemberTraps):
         self._cut(pairs)
         return True
 
+    def congest(self) -> bool:
+        """Let one node get all frames, but later and later."""
+        node_id = self._some().node_id
+        self._judge.say(f"the way to {node_id} is congested")
+        self._net.congest(node_id)
+        self._later(self._random.uniform(2.0, 12.0), self._net.relieve, node_id)
+        return True
+
     def blind(self) -> bool:
         """Cut one node's way to the services: never that of a majority."""
         ids = [node.node_id for node in self._nodes]

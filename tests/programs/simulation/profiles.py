@@ -18,6 +18,7 @@ KILLS = {"kill": 3.0, "kill_leader": 2.0, "kill_all": 1.0, "crash": 4.0}
 POWER = {"power_one": 3.0, "power_all": 2.0, "crash_power": 4.0, "power_leader": 2.0}
 PAUSES = {"pause": 3.0, "pause_leader": 2.0}
 NETWORK = {"split": 3.0, "isolate_leader": 2.0, "one_way": 3.0, "reset": 3.0}
+CONGESTION = {"congest": 20.0}
 DISKS = {"stall": 2.0, "disk_error": 1.0, "disk_full": 1.0}
 OPERATORS = {"restart": 2.0, "restart_leader": 1.0, "rolling": 0.5, "wipe": 2.0}
 
@@ -95,6 +96,7 @@ PROFILES: dict[str, Profile] = {
     "upgrade": Profile(
         faults=(UPGRADES, KILLS, POWER, PAUSES, NETWORK, OPERATORS), upgrades=True
     ),
+    "congested": Profile(faults=(CONGESTION, KILLS, PAUSES), gaps_s=((2.0, 8.0),)),
     # A trap needs a whole cluster to begin with, and time to snap.
     "traps": Profile(faults=(TRAPS,), gaps_s=((4.0, 8.0),)),
     "restored": Profile(

@@ -3,7 +3,7 @@
 import http.client
 import ssl
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from urllib.parse import urlsplit
 
 import orjson
@@ -19,6 +19,7 @@ class Reply:
     body: bytes
     # ``X-Registry-Index``; 0: it has none.
     index: int = 0
+    headers: Mapping[str, str] = field(default_factory=dict, compare=False)
 
     @property
     def json(self) -> dict[str, object]:
@@ -26,9 +27,9 @@ class Reply:
         document: dict[str, object] = orjson.loads(self.body)
         return document
 
-    def __getitem__(self, field: str) -> object:
+    def __getitem__(self, name: str) -> object:
         """One field of the JSON object."""
-        return self.json[field]
+        return self.json[name]
 
 
 def connection_to(url: str, timeout_s: float) -> http.client.HTTPConnection:
@@ -66,7 +67,7 @@ def ask(
         )
         with connection.getresponse() as answer:  # a last one has the socket
             index = int(answer.getheader("X-Registry-Index", "0"))
-            return Reply(answer.status, answer.read(), index)
+            return Reply(answer.status, answer.read(), index, dict(answer.headers))
     finally:
         connection.close()
 

@@ -36,6 +36,7 @@ class Connection:
         if len(frame) > FRAME_BYTES or self._bytes + len(frame) > BUFFER_BYTES:
             return False
         due_s = self._net.sim.time() + self._net.delay_s()
+        due_s += self._net.queued_s(self.target.node_id)
         self._last_due_s = max(due_s, self._last_due_s)
         self._queue.append((self._last_due_s, frame))
         self._bytes += len(frame)

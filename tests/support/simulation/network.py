@@ -50,6 +50,8 @@ class SimNetwork:
         self.on_removal_told: Callable[[str], None] | None = None
         self._cut: set[tuple[str, str]] = set()
         self._blind: set[str] = set()
+        # By node: since when the way to it is congested.
+        self._congested_s: dict[str, float] = {}
         # How often each node has moved, and what resolvers still have for its name.
         self._moves: dict[str, int] = {}
         self._cached: dict[str, str] = {}
@@ -86,6 +88,20 @@ class SimNetwork:
         """Mend everything."""
         self._cut.clear()
         self._blind.clear()
+        self._congested_s.clear()
+
+    def congest(self, node_id: str) -> None:
+        """Let frames reach a node at half the speed: each is later than the last."""
+        self._congested_s.setdefault(node_id, self.sim.time())
+
+    def relieve(self, node_id: str) -> None:
+        """End a congestion. New frames still wait for those that are under way."""
+        self._congested_s.pop(node_id, None)
+
+    def queued_s(self, target: str) -> float:
+        """Return how long a frame to ``target`` waits in a congestion."""
+        now_s = self.sim.time()
+        return now_s - self._congested_s.get(target, now_s)
 
     def blind(self, node_id: str) -> None:
         """Cut a node's way to everything that is no member of the cluster."""

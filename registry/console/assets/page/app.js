@@ -104,7 +104,7 @@ function Freshness() {
   useCluster();
   const told = [];
   if (cluster.trouble) told.push(cluster.trouble);
-  if (picture.ageMs) told.push(`This data may be ${Math.round(picture.ageMs / 1000)} s out of date: the replica has lost contact with the leader.`);
+  if (picture.ageMs) told.push(`This data may be ${Math.round(picture.ageMs / 1000)} s out of date: the replica has lost contact with the leader, or lags behind it.`);
   if (picture.isRefused) told.push(`Your token may not list these services: ${picture.trouble}.`);
   else if (!picture.isLive && (picture.trouble || picture.isKnown)) {
     const when = picture.isKnown ? ` This page shows the state at ${new Date(picture.heardAt).toLocaleTimeString()}.` : "";

@@ -127,7 +127,7 @@ class Shared:
 
     def is_cut_off(self) -> bool:
         """Return True if other replicas may have known better for a long time."""
-        return (self.context.view().contact_age_s or 0.0) > self.bounds.silence_s
+        return self.context.view().age_s > self.bounds.silence_s
 
 
 class Access:

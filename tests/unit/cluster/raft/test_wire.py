@@ -41,9 +41,9 @@ def test_every_message_comes_back_as_it_was() -> None:
 
 
 def test_later_versions_may_say_more_of_their_condition() -> None:
-    told = raw(19, "1.2.3", 1234, ["disk_low"], "new")
+    told = raw(19, "1.2.3", 1234, ["disk_low"], True, "new")
 
-    assert wire.decode(told)[1] == wire.Condition("1.2.3", 1234, ["disk_low"])
+    assert wire.decode(told)[1] == wire.Condition("1.2.3", 1234, ["disk_low"], True)
 
 
 class _Bomb:

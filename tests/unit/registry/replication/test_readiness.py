@@ -11,6 +11,7 @@ from tests.support.fakes.consensus import LEADING
 
 STARTING = replace(LEADING, caught_up=False, leader=None, contact_age_s=None)
 SILENT = replace(LEADING, contact_age_s=2.0)
+LAGGING = replace(LEADING, contact_age_s=0.1, lag_s=20.0, degraded=("lagging",))
 STOPPING = replace(LEADING, stopping=True)
 DISK_GONE = replace(LEADING, degraded=("disk_failed",))
 
@@ -21,6 +22,8 @@ DISK_GONE = replace(LEADING, degraded=("disk_failed",))
         (LEADING, None, None),
         (STARTING, NotCaughtUp, NotCaughtUp),
         (SILENT, None, NoLeader),
+        (LAGGING, None, NotCaughtUp),
+        (replace(LAGGING, lags_behind_majority=True), NotCaughtUp, NotCaughtUp),
         (STOPPING, Stopping, Stopping),
         (DISK_GONE, DiskFailed, DiskFailed),
     ],

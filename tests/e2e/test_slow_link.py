@@ -1,7 +1,8 @@
-"""A replica with a new disk behind a slow link, while the cluster takes writes."""
+"""A replica behind a slow link, while the cluster takes writes."""
 
 import os
 import shutil
+import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -16,9 +17,10 @@ import pytest
 from cluster.config import KIB
 from tests.programs.chaos.beds.relay import Relays
 from tests.support.processes.cluster import ProcessCluster, process_cluster
+from tests.support.processes.doctor import problems
 from tests.support.processes.http import ask
 from tests.support.processes.ports import LOOPBACK, ReservedPorts
-from tests.support.processes.replica import ReplicaProcess
+from tests.support.processes.replica import ReplicaProcess, environment
 from tests.support.processes.waiting import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.e2e
@@ -154,3 +156,34 @@ def test_i10_it_refuses_reads_while_behind_and_needs_one_snapshot(
     assert ask(follower.url, "/services?limit=1").index >= due
     assert _installs(follower) == 1
     wait_until(lambda: site.answers() == {200, "NOERROR"}, "answers in all protocols")
+
+
+def test_i10_a_ready_replica_that_falls_behind_says_so(site: Site) -> None:
+    follower, url = site.follower, site.follower.url
+    site.write()
+    wait_until(lambda: ask(url, "/services/shop").index > 0, "the first write")
+    for path in 2 * READS:  # So that the fast path has stored its answers.
+        assert ask(url, path).status == 200
+    site.narrow(8 * KIB)
+
+    site.write_until(lambda: ask(url, "/ready").status == 503, "the end of readiness")
+
+    assert int(ask(url, "/services/shop").headers["X-Registry-Age-Ms"]) > 10_000
+    listed = ask(url, "/v1/health/service/shop")
+    assert int(listed.headers["X-Consul-LastContact"]) > 10_000
+    doctor = subprocess.run(
+        (sys.executable, "-m", "registry", "doctor", "--output", "json"),
+        env=environment({"SERVICE_REGISTRY_URL": site.leader.url}),
+        capture_output=True,
+        check=False,
+        timeout=PATIENCE_S,
+    )
+    assert problems(doctor.stdout)["lagging"].startswith(f"{follower.node_id}: ")
+    assert b'registry_degraded{code="lagging"} 1' in ask(url, "/metrics").body
+
+    site.narrow(0)
+    wait_until(lambda: follower.is_ready, "readiness")
+    wait_until(
+        lambda: "X-Registry-Age-Ms" not in ask(url, "/services/shop").headers,
+        "an answer without an age",
+    )
