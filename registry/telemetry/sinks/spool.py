@@ -21,6 +21,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple, TypeVar
 
+import structlog
+
 from registry.telemetry.log_writer import write_all
 
 T = TypeVar("T")
@@ -31,6 +33,8 @@ MAX_BYTES = 64 * 1024 * 1024
 _NAME = re.compile(r"[0-9]{12}\.log")
 _FRAME = struct.Struct("<II")
 _SENT = struct.Struct("<QQI")
+
+_log = structlog.stdlib.get_logger()
 
 
 class Mark(NamedTuple):
@@ -123,7 +127,12 @@ class Spool:
                 records = self._undelivered(segment)
                 try:
                     found = batch(records, lambda r: len(r.data), max_count, max_bytes)
-                except OSError:  # The segment is damaged: at least one record is lost.
+                except OSError as error:  # At least one record is lost.
+                    _log.warning(
+                        "Log lines in a damaged file are lost",
+                        file=str(self._path(segment)),
+                        reason=str(error),
+                    )
                     self.dropped += 1
                     self._remove(segment)
                     continue
@@ -199,24 +208,27 @@ class Spool:
     def _undelivered(self, segment: int) -> Iterator[Record]:
         """Yield a segment's undelivered records, up to a torn or damaged one.
 
-        Raises OSError, also if the file has become shorter.
+        Raises OSError, also if the file has become shorter, or if the first of these
+        records is damaged.
         """
         size = self._sizes[segment]
         offset = self._sent.offset if self._sent.segment == segment else 0
         with self._path(segment).open("rb") as file:
             if os.fstat(file.fileno()).st_size < size:
                 raise OSError(f"{file.name} was cut off")
-            file.seek(offset)
+            first = file.seek(offset)
             while offset + _FRAME.size <= size:
                 length, crc = _FRAME.unpack(file.read(_FRAME.size))
-                offset += _FRAME.size + length
-                # A power cut can leave zeros, which look like empty records.
-                if offset > size or not length:
-                    return
-                data = file.read(length)
-                if zlib.crc32(data) != crc:
-                    return
+                end = offset + _FRAME.size + length
+                data = file.read(length) if end <= size else b""
+                if not data or zlib.crc32(data) != crc:
+                    break
+                offset = end
                 yield Record(data, Mark(segment, offset))
+            if offset == first < size:
+                file.seek(offset)
+                if any(file.read(size - offset)):  # A power cut can leave zeros.
+                    raise OSError(f"no whole record at offset {offset}")
 
     def _read_sent(self) -> Mark:
         first = Mark(min(self._sizes, default=0), 0)

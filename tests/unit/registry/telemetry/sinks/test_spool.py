@@ -4,6 +4,7 @@ import os
 from pathlib import Path
 
 import pytest
+from structlog.testing import capture_logs
 
 from registry.telemetry.sinks.spool import Spool, batch
 from tests.support.sinks.fake import FullDisk
@@ -70,7 +71,12 @@ def test_a_damaged_record_ends_its_segment_only(tmp_path: Path) -> None:
     data[10] ^= 1
     first.write_bytes(data)
 
-    assert drain(Spool(directory)) == records(2, 2)
+    spool = Spool(directory)
+
+    with capture_logs() as logged:
+        assert drain(spool) == records(2, 2)
+    assert spool.dropped == 1
+    assert [line["file"] for line in logged] == [str(first)]
 
 
 def test_a_full_spool_drops_and_counts_the_oldest_records(tmp_path: Path) -> None:
@@ -146,6 +152,7 @@ def test_zeros_after_a_power_cut_are_not_records(tmp_path: Path) -> None:
     spool.append(records(3, 1))
 
     assert drain(spool) == records(0, 4)
+    assert spool.dropped == 0
 
 
 def test_a_delivered_segment_is_removed_at_the_next_start(
