@@ -3,8 +3,10 @@
 from dataclasses import replace
 
 from cluster.config import ClusterConfig
-from cluster.identity import Standing
+from cluster.identity import Standing, first_index
+from cluster.raft import library
 from cluster.raft.hello import REFUSALS
+from cluster.raft.high_water import HIGH_WATER_DAMAGED
 from cluster.raft.missing_files import FILES_MISSING
 from cluster.raft.node import RaftNode
 from cluster.status import (
@@ -99,7 +101,15 @@ def describe(node: RaftNode, *, stopping: bool) -> ClusterView:
         written_schema=node.ledger.min_schema,
         lag_s=lag_s if lag_s > node.config.timing.near_s else 0.0,
         lags_behind_majority=nearness.is_lagging and nearness.is_majority_near(),
+        began_empty_s=_began_empty_s(node),
     )
+
+
+def _began_empty_s(node: RaftNode) -> float | None:
+    founded_s, cluster_id = node.founding.founded_s, node.identity.cluster_id
+    if founded_s is None or not cluster_id or first_index(cluster_id) > 1:
+        return None
+    return library.now_s() - founded_s
 
 
 def _state_age_s(node: RaftNode) -> float | None:
@@ -188,6 +198,8 @@ def _degraded(node: RaftNode) -> tuple[str, ...]:
     codes.update(node.room.codes)
     if node.missing_files.names:
         codes.add(FILES_MISSING)
+    if node.high_water.was_damaged(library.now_s()):
+        codes.add(HIGH_WATER_DAMAGED)
     if node.compaction.is_failing:
         codes.add("snapshots_failing")
     if node.writer.hanging_s() > HANG_REPORTED_S:

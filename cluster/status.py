@@ -140,6 +140,9 @@ class ClusterView:
     lag_s: float = 0.0
     # True if it reports LAGGING, while a majority is known to be near the leader.
     lags_behind_majority: bool = False
+    # Seconds since this process took part in founding a cluster with an empty state.
+    # None if it has joined or restarted, and in a restored cluster.
+    began_empty_s: float | None = None
 
     @property
     def age_s(self) -> float:

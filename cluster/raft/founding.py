@@ -74,6 +74,8 @@ class Founding:
         self._new_cluster_id = new_cluster_id
         self._report = report
         self._joins_from_s = library.now_s() + vote_counts_s
+        # When this process took part in founding its cluster; None if it did not.
+        self.founded_s: float | None = None
         self._round = 0
         self._next_round_s = 0.0
         # The identity after ``empty``, once it is decided. It changes only once per
@@ -127,6 +129,8 @@ class Founding:
         self._becoming = msgspec.structs.replace(
             me, cluster_id=cluster_id, standing=standing
         )
+        if standing is Standing.MEMBER:
+            self.founded_s = library.now_s()
         self._report(event, {"cluster_id": cluster_id})
         self._learn_term(term)  # first: a replica that is not empty does not ask again
         self._adopt(self._becoming)

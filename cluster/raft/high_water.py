@@ -6,7 +6,8 @@ every second how far its synced log reaches, they write that down, and every hel
 repeats it to the replica that it is about (see `rollback`).
 
 The file is a help, not a promise. If it is missing, damaged, of another cluster or of a
-newer version, nothing is remembered, and the replica starts all the same.
+newer version, nothing is remembered, and the replica starts all the same. Damage is
+reported, since the disk may spoil other files, too.
 """
 
 import zlib
@@ -24,6 +25,13 @@ FILE = "high-water"
 FORMAT = 1
 # Far above what five members need.
 MAX_FILE_BYTES = 64 * 1024
+# In ``ClusterView.degraded``, for this long after a start that found the file damaged.
+HIGH_WATER_DAMAGED = "high_water_damaged"
+DAMAGE_SHOWN_S = 3_600.0
+
+
+class Damaged(Exception):
+    """The file exists, but is not what was written."""
 
 
 class HighWater(NamedTuple):
@@ -62,18 +70,23 @@ _decoder = msgspec.msgpack.Decoder(Remembered)
 
 
 def read(files: Files, cluster_id: str) -> Remembered | None:
-    """Return what the file says of this cluster; None if it cannot be understood."""
+    """Return what the file says of this cluster; None if it says nothing of it.
+
+    Raises Damaged.
+    """
     try:
         with closing(files.open_read(FILE)) as file:
             data = file.read_at(0, MAX_FILE_BYTES)
-    except OSError:
+    except FileNotFoundError:
         return None
+    except OSError as error:
+        raise Damaged(f"it cannot be read: {error}") from error
     content = data[4:]
     if len(data) < 4 or zlib.crc32(content) != int.from_bytes(data[:4], "big"):
-        return None
+        raise Damaged("its checksum is wrong")
     try:
         found = _decoder.decode(content)
-    except (msgspec.MsgspecError, UnicodeDecodeError):
+    except (msgspec.MsgspecError, UnicodeDecodeError):  # of a newer version
         return None
     is_ours = found.format == FORMAT and found.cluster_id == cluster_id
     return found if is_ours else None
@@ -110,8 +123,13 @@ class HighWaterMarks:
         save_every_s: float,
         content: Callable[[dict[str, HighWater]], Remembered],
         report: Report,
+        damaged_s: float | None = None,
     ) -> None:
-        """``content(marks)`` adds what else belongs into the file."""
+        """``content(marks)`` adds what else belongs into the file.
+
+        ``damaged_s``: when the file was found damaged, if it was.
+        """
+        self._damaged_s = damaged_s
         self._marks = {} if remembered is None else dict(remembered.marks)
         self._files = files
         self._worker = worker
@@ -121,6 +139,10 @@ class HighWaterMarks:
         self._saved = remembered
         self._is_saving = self._has_failed = False
         self._next_s = 0.0
+
+    def was_damaged(self, now_s: float) -> bool:
+        """True if the file was found damaged not long ago."""
+        return self._damaged_s is not None and now_s - self._damaged_s < DAMAGE_SHOWN_S
 
     def reached(self, peer: str, mark: HighWater) -> None:
         """Note how far the synced log of ``peer`` reaches."""

@@ -159,6 +159,7 @@ class RaftNode:
             save_every_s=config.timing.marks_written_s,
             content=self._to_remember,
             report=surroundings.report,
+            damaged_s=library.now_s() if recovery.has_damaged_marks else None,
         )
         self.rollback = Rollback(
             self.core,

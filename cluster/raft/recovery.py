@@ -9,6 +9,7 @@ again at the snapshot.
 import asyncio
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from functools import partial
 from typing import TypeVar
 
 from cluster.config import ClusterConfig
@@ -46,6 +47,8 @@ class Recovery:
     torn_bytes: int
     # What this replica knew of its peers' logs; None if nothing is written down.
     remembered: Remembered | None = None
+    # True if that is because their file is damaged.
+    has_damaged_marks: bool = False
 
     @property
     def stands_at(self) -> tuple[int, int]:
@@ -97,9 +100,7 @@ async def recover(
         journal = align(found, newest, identity)
         if newest is not None:
             journal.learn_history(newest)
-        remembered = await in_worker(
-            worker, lambda: high_water.read(surroundings.files, identity.cluster_id)
-        )
+        remembered, is_damaged = await _read_marks(surroundings, identity.cluster_id)
         check_peer_list(config, journal.member_lists.present)
         if newest is not None:
             chunks = await in_worker(
@@ -117,7 +118,22 @@ async def recover(
     except Exception as error:
         message = f"cannot be recovered: {type(error).__name__}: {error}"
         raise StartRefused(message) from error
-    return Recovery(wal, store, newest, identity, journal, found.torn_bytes, remembered)
+    return Recovery(
+        wal, store, newest, identity, journal, found.torn_bytes, remembered, is_damaged
+    )
+
+
+async def _read_marks(
+    surroundings: Surroundings, cluster_id: str
+) -> tuple[Remembered | None, bool]:
+    """Return what the file of marks says, and whether it is damaged."""
+    read = partial(high_water.read, surroundings.files, cluster_id)
+    try:
+        return await in_worker(surroundings.log_worker, read), False
+    except high_water.Damaged as error:
+        fields: dict[str, object] = {"file": high_water.FILE, "reason": str(error)}
+        surroundings.report("a damaged file is written anew", fields)
+        return None, True
 
 
 def _read(

@@ -17,6 +17,19 @@ groups:
           summary: No replica leads. Writes fail; reads work where a replica runs
           try: "`registry doctor` names the replicas that are missing. Start a majority of them again, with their data."
           runbook: docs/operations.md#no-replica-leads
+      - alert: RegistryBeganEmpty
+        # A first installation is new, too, but Prometheus has seen no higher index before it.
+        expr: >-
+          max by (job) (registry_cluster_new{job="service-registry"}) == 1
+          and max by (job) (registry_raft_applied_index{job="service-registry"})
+          < max by (job) (max_over_time(registry_raft_applied_index{job="service-registry"}[1d]))
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: The replicas have founded a new cluster on empty disks; the former catalog is gone
+          try: Restore a snapshot, or wait for the services to register again.
+          runbook: docs/operations.md#the-cluster-began-again-with-empty-disks
       - alert: RegistryReplicaAlone
         # A replica that has not heard any leader since its start has no contact age.
         expr: registry_raft_contact_age_seconds{job="service-registry"} > 5 or (registry_raft_is_leader{job="service-registry"} == 0 unless registry_raft_contact_age_seconds{job="service-registry"})

@@ -12,7 +12,7 @@ from registry.commands.known_names import anything_known
 from registry.commands.output import address_of, is_terminal, plain, print_result
 from registry.commands.replicas import parse_urls, path_of, target_options
 from registry.model import CUT_OFF, REPORTED_KIND
-from registry.services.client_troubles import CODES
+from registry.services.client_troubles import CLUSTER_REPLACED, CODES
 from registry.texts.wording import cause_text
 
 MAX_LINES = 60
@@ -106,7 +106,7 @@ def answer_lines(answer: dict[str, object]) -> list[str]:
     for finding in findings:
         if lines and finding.get("code") == "none_healthy":
             continue  # The first line has the same counts.
-        if finding.get("code") in CODES:
+        if finding.get("code") in (*CODES, CLUSTER_REPLACED):
             continue  # ``merged_lines`` judges the counts of all replicas together.
         if not first or finding.get("code") != "none_left":
             lines.append(f"- {_with_advice(finding)}")

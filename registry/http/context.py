@@ -16,6 +16,7 @@ from registry.http.watchers import Watchers
 from registry.replication.context import ReplicaContext
 from registry.services.callers.lookups import Lookups
 from registry.services.discovery import PLAIN, Consistency, Discovery, Provenance
+from registry.services.new_cluster import NewCluster
 from registry.services.refusals import Refusals
 from registry.services.registration import Registrar
 from registry.telemetry.metrics import Metrics
@@ -63,9 +64,14 @@ class ServerContext(ReplicaContext):
         return Lookups(self.catalog)
 
     @cached_property
+    def new_cluster(self) -> NewCluster:
+        """Where the protocols note clients that know another cluster."""
+        return NewCluster(self, self.refusals.troubles)
+
+    @cached_property
     def refusal_log(self) -> RefusalLog:
         """Records refused writes and warnings."""
-        return RefusalLog(self.refusals, self.metrics, self.clock)
+        return RefusalLog(self.refusals, self.new_cluster, self.metrics, self.clock)
 
     def deadline_s(self) -> float:
         """Return when work that begins now must end. A body has its own time limit."""

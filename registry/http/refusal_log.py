@@ -6,20 +6,24 @@ import structlog
 
 from registry.addresses import canonical_host
 from registry.errors import (
+    IndexUnknownHistory,
     KeysMissing,
     NotOffered,
     Overloaded,
     RegistryError,
     Unauthenticated,
+    UnknownServiceId,
 )
 from registry.http.answers import UNMATCHED, route_template
 from registry.http.reading import parse
 from registry.http.request import Request
 from registry.ports import Clock
+from registry.services.new_cluster import NewCluster
 from registry.services.refusals import Refusal, Refusals, Warned
 from registry.telemetry.metrics import Metrics
 
 _READS = frozenset(("GET", "HEAD", "OPTIONS"))
+_HEARTBEAT = "/heartbeat/{service_id}"
 # Errors that come by the thousand: from clients without a valid token, and in a flood.
 FREQUENT = (Unauthenticated, KeysMissing, Overloaded)
 # At most one new warning is logged in this time. The others are only kept.
@@ -31,8 +35,15 @@ _log = structlog.stdlib.get_logger()
 class RefusalLog:
     """The middleware and the fast path report to this object."""
 
-    def __init__(self, refusals: Refusals, observer: Metrics, clock: Clock) -> None:
+    def __init__(
+        self,
+        refusals: Refusals,
+        new_cluster: NewCluster,
+        observer: Metrics,
+        clock: Clock,
+    ) -> None:
         self._refusals = refusals
+        self._new_cluster = new_cluster
         self._observer = observer
         self._clock = clock
         self._log_at_s = 0.0
@@ -40,6 +51,11 @@ class RefusalLog:
     def note(self, request: Request, error: RegistryError) -> None:
         """Record an error if the request was a write to a known path."""
         path = route_template(request)
+        if isinstance(error, IndexUnknownHistory):
+            self._new_cluster.note_watcher(request.remote)
+        elif isinstance(error, UnknownServiceId) and path == _HEARTBEAT:
+            unknown_id = request.match_info["service_id"]
+            self._new_cluster.note_heartbeat(request.remote, unknown_id)
         if path == UNMATCHED or request.method in _READS:
             return
         self._observer.observe_refusal(error.code)

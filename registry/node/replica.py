@@ -51,6 +51,7 @@ REJECTED_EVERY_S = 10.0
 # Reports of the cluster that need an operator.
 WARNINGS = frozenset(
     {
+        "a damaged file is written anew",
         "a new connection to a peer would fail",
         "a peer is connected by the Raft key only",
         "cannot reach a peer",

@@ -23,6 +23,8 @@ from registry.ports import ClusterView
 
 # If the leader is silent for longer, answers include their age.
 SILENT_AFTER_S = 1.0
+# A cluster that began empty is new for this long.
+NEW_FOR_S = 1_800.0
 
 DISK_FAILED = "disk_failed"
 DISK_LOW = "disk_low"
@@ -35,6 +37,11 @@ def is_leader_silent(view: ClusterView) -> bool:
     """True if the leader is unknown, or silent for too long."""
     age_s = view.contact_age_s
     return view.leader is None or age_s is None or age_s > SILENT_AFTER_S
+
+
+def is_new_cluster(view: ClusterView) -> bool:
+    """True if this replica has just founded its cluster, with an empty catalog."""
+    return view.began_empty_s is not None and view.began_empty_s < NEW_FOR_S
 
 
 def answer_age_ms(view: ClusterView) -> int | None:

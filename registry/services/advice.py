@@ -24,6 +24,8 @@ COMPLAINTS = {
     "disk_hangs": "its disk does not answer. If that lasts, the replica ends",
     "files_missing": "files in its data directory were deleted while it was running,"
     " so its data would not survive a restart",
+    "high_water_damaged": "the file `high-water` in its data directory was damaged when"
+    " it started. No write is lost, but its disk may spoil other files, too",
     "disk_low": "its disk is full, so it takes no writes",
     "inodes_low": "its disk has room, but hardly any inodes, so it can make no files"
     " and takes no writes",
@@ -123,6 +125,10 @@ _NETWORK = "can the registry's machines reach {address}?"
 
 ADVICE = {
     # The cluster: found by comparing what its replicas say.
+    "cluster_replaced": "restore a snapshot: docs/operations.md#restore-a-snapshot. Or"
+    " wait for the services to register again, restart those that do not, and set the"
+    " policies again. If the replicas only ran on the wrong directories, start them on"
+    " the right ones. If you have just moved here from another registry, do nothing",
     "not_founded": "the cluster begins once all replicas run and reach each other. If"
     " some have data, start them with that data",
     "no_quorum": f"start {{replicas}} again, with the data that they had."
@@ -226,6 +232,9 @@ ADVICE = {
     " deletes files there. Then start it with an empty data directory, one replica at a"
     " time: docs/operations.md#replace-a-lost-disk. A cluster of one needs that"
     " snapshot restored",
+    "high_water_damaged": "check that disk, and what else writes there. If it is"
+    " faulty: docs/operations.md#replace-a-lost-disk. The replica writes the file anew,"
+    " and stops reporting this after an hour, or at a restart",
     "disk_low": _MAKE_ROOM,
     "inodes_low": "`df -i` shows it. Delete files on that disk that nobody needs, but"
     " none in the data directory; or give it a volume with more inodes",

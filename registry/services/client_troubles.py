@@ -18,11 +18,21 @@ from registry.texts.enumerations import listed
 NOT_OFFERED = NotOffered.code
 # A machine has ended a living registration that another machine had made.
 ENDED_BY_OTHER = "ended_by_other"
+# These two are the clients' own troubles, and say nothing against the cluster.
 CODES = (NOT_OFFERED, ENDED_BY_OTHER)
+# This cluster is new, and a client knows another one: see `new_cluster`.
+CLUSTER_REPLACED = "cluster_replaced"
+# The subjects of such a trouble.
+HEARTBEAT = "heartbeat"
+WATCHER = "watcher"
 
 # For each code.
 KEPT = 500
-FORGOTTEN_AFTER_S = {NOT_OFFERED: 600.0, ENDED_BY_OTHER: 3_600.0}
+FORGOTTEN_AFTER_S = {
+    NOT_OFFERED: 600.0,
+    ENDED_BY_OTHER: 3_600.0,
+    CLUSTER_REPLACED: 1_800.0,
+}
 # A person may try the same twice.
 OFTEN = 3
 MAX_NAMED = 5
@@ -34,9 +44,10 @@ class ClientTrouble(msgspec.Struct, frozen=True, gc=False):
     code: str
     # The client's address.
     client: str
-    # The feature that is not offered, or the service of the ended registration.
+    # The feature that is not offered, the service of the ended registration, or the
+    # kind of request that shows another cluster.
     subject: str
-    # The ended registration's id, and the address of the client that made it.
+    # The ended or unknown id, and the address of the client that registered it.
     service_id: str = ""
     owner: str = ""
     count: int = 0
@@ -48,7 +59,7 @@ class ClientTroubles:
     def __init__(self) -> None:
         # By code: each trouble with its count and its last time, the newest last.
         self._seen: dict[str, dict[ClientTrouble, tuple[int, float]]] = {
-            code: {} for code in CODES
+            code: {} for code in FORGOTTEN_AFTER_S
         }
 
     def note(self, trouble: ClientTrouble, now_s: float) -> None:
@@ -72,15 +83,33 @@ class ClientTroubles:
 
 def findings_about(troubles: Iterable[ClientTrouble]) -> Iterator[Finding]:
     """Yield what the troubles of one or more replicas show."""
-    counts: dict[str, Counter[ClientTrouble]] = {code: Counter() for code in CODES}
+    counts: dict[str, Counter[ClientTrouble]] = {
+        code: Counter() for code in FORGOTTEN_AFTER_S
+    }
     for trouble in troubles:
         if trouble.code in counts:
             counts[trouble.code][replace(trouble, count=0)] += trouble.count
+    yield from _of_former_cluster(counts[CLUSTER_REPLACED])
     yield from _of_endings(counts[ENDED_BY_OTHER])
     if often := [one for one, count in counts[NOT_OFFERED].items() if count >= OFTEN]:
         clients = _named(f"{one.client} ({one.subject})" for one in often)
         text = f"clients keep writing to what this registry lacks: {clients}"
         yield finding(NOT_OFFERED, text)
+
+
+def _of_former_cluster(counts: Counter[ClientTrouble]) -> Iterator[Finding]:
+    """One wrong id or old watcher proves nothing, nor does a person's second try."""
+    ids = {one.service_id for one in counts if one.subject == HEARTBEAT}
+    watchers = {one.client for one in counts if one.subject == WATCHER}
+    clients = {one.client for one in counts}
+    if len(ids) + len(watchers) > 1 and (len(clients) > 1 or counts.total() >= OFTEN):
+        yield finding(
+            CLUSTER_REPLACED,
+            "this cluster is new: it began with an empty catalog less than an hour ago."
+            f" But clients at {_named(clients)} know another one, whose registrations,"
+            " policies and drains are not here. Perhaps all replicas have lost their"
+            " disks",
+        )
 
 
 def _of_endings(counts: Counter[ClientTrouble]) -> Iterator[Finding]:

@@ -67,7 +67,7 @@ class Refusals:
 
     def note(self, refusal: Refusal) -> None:
         """Keep a refusal."""
-        self._kept.append(_cut(refusal))
+        self._kept.append(cut(refusal))
 
     def has_just(self, peer: str, code: str) -> bool:
         """Return whether the newest refusal has the same client and code."""
@@ -88,9 +88,9 @@ class Refusals:
 
     def warn(self, warned: Warned, at_ms: int) -> bool:
         """Keep a warning; return False if it was known already."""
-        cut = _cut(warned)
-        is_new = self._warned.pop(cut, None) is None
-        self._warned[cut] = at_ms
+        short = cut(warned)
+        is_new = self._warned.pop(short, None) is None
+        self._warned[short] = at_ms
         if len(self._warned) > KEPT:
             del self._warned[next(iter(self._warned))]
         return is_new
@@ -114,7 +114,7 @@ class Refusals:
         return list(islice(of_subject, limit))
 
 
-def _cut(entry: _Entry) -> _Entry:
+def cut(entry: _Entry) -> _Entry:
     """Cut all texts, and hide secrets: scripts send a token in the place of an id."""
     texts = {
         field: redact(value[:MAX_REDACTED_CHARS])[:MAX_TEXT_CHARS]

@@ -133,6 +133,8 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_raft_term": (GAUGE, "Current Raft term"),
         "registry_raft_is_leader": (GAUGE, "1 on the leader"),
         "registry_raft_caught_up": (GAUGE, "1 if this replica may answer reads"),
+        "registry_cluster_new": (GAUGE, "1 for half an hour after this process has"
+            " founded a cluster with an empty catalog"),
         "registry_raft_contact_age_seconds": (GAUGE, "Time since this replica last"
             " heard from the leader"),
         "registry_raft_lag_seconds": (GAUGE, "How far this replica's catalog may be"
@@ -281,7 +283,7 @@ GROUPS: dict[str, dict[str, Row]] = {
         "hana_log_dropped_queue_full_total": (COUNTER, "Log lines lost because the"
             " queue in memory was full"),
         "hana_log_dropped_spool_full_total": (COUNTER, "Log lines lost because there"
-            " was no room to store them"),
+            " was no room to store them; 1 for each damaged file of them"),
         "hana_log_dead_lettered_total": (COUNTER, "Log lines that SAP HANA refused"
             " permanently"),
         "hana_log_bisections_total": (COUNTER, "Batches split to find a refused line"),

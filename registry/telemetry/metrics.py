@@ -21,6 +21,7 @@ from prometheus_client.registry import Collector
 
 from registry.catalog.views import Catalog
 from registry.ports import ClusterView, MemberView
+from registry.replication.readiness import is_new_cluster
 from registry.telemetry import logs
 from registry.telemetry.counters import Counters, Counts, Latencies
 from registry.telemetry.metric_table import COUNTER, labels_of, row_of
@@ -127,6 +128,7 @@ class Metrics(Counters, Collector):
         yield _number("registry_raft_term", view.term)
         yield _number("registry_raft_is_leader", view.role == "leader")
         yield _number("registry_raft_caught_up", view.caught_up)
+        yield _number("registry_cluster_new", is_new_cluster(view))
         yield _number("registry_raft_applied_index", view.applied_index)
         yield _number("registry_raft_commit_index", view.commit_index)
         yield _number("registry_raft_last_index", view.last_index)

@@ -37,6 +37,8 @@ WELL: Series = {
     "registry_raft_is_leader@a": _for_ever("1"),
     "registry_raft_contact_age_seconds": _for_ever("0"),
     "registry_raft_caught_up": _for_ever("1"),
+    "registry_raft_applied_index": _for_ever("2+100"),
+    "registry_cluster_new": _for_ever("0"),
     'registry_degraded{code="duplicate_id"}': _for_ever("_"),
     'registry_degraded{code="evictions_held"}': _for_ever("_"),
     'registry_degraded{code="lagging"}': _for_ever("_"),
@@ -97,6 +99,21 @@ TROUBLES: dict[str, tuple[Series, set[str]]] = {
     ),
     "one replica is down": ({"up@c": DOWN}, {"RegistryReplicaDown"}),
     "no replica is scraped": (SILENT, {"RegistryNotWatched"}),
+    "all began again on empty disks": (
+        {
+            "registry_cluster_new": _lately("0", "1"),
+            "registry_raft_applied_index": _lately("5000", "2+100"),
+        },
+        {"RegistryBeganEmpty"},
+    ),
+    "a first installation": ({"registry_cluster_new": _for_ever("1")}, set()),
+    "a disk of a first installation is replaced": (
+        {
+            "registry_cluster_new": _for_ever("1"),
+            "registry_raft_applied_index@c": _lately("2+100", "0"),
+        },
+        set(),
+    ),
     "one is alone": (
         {"registry_raft_contact_age_seconds@c": _for_ever("0+60")},
         {"RegistryReplicaAlone"},

@@ -5,6 +5,7 @@ before "x". The peers know how far B's log once reached.
 """
 
 from cluster.describe import describe
+from cluster.raft import high_water
 from cluster.raft.history import History
 from cluster.raft.rollback import Rollback
 from tests.scenarios.support_actor import Attempt
@@ -291,3 +292,24 @@ async def test_it_recovers_with_a_replica_that_got_an_empty_disk() -> None:
 
     assert set(map(tuple, stage.states().values())) == {(b"x",)}
     assert not stage["b"].node.rollback.is_behind
+
+
+async def test_a_damaged_file_of_marks_is_reported_and_written_anew() -> None:
+    stage = await Stage.open("abc")
+    stage.elect("a", "b", "c")
+    stage.run()
+    stage["b"].node.high_water.save()
+    stage["b"].files.flip_bit(high_water.FILE, 9)
+    await stage.restart("b")
+    stage.run()
+
+    assert "a damaged file is written anew" in stage["b"].reports
+    assert describe(stage["b"].node, stopping=False).degraded == ("high_water_damaged",)
+
+    stage["b"].node.high_water.save()
+    stage.clock.advance(high_water.DAMAGE_SHOWN_S)
+
+    assert high_water.read(stage["b"].files, "c1") is not None
+    assert (
+        "high_water_damaged" not in describe(stage["b"].node, stopping=False).degraded
+    )

@@ -1,4 +1,4 @@
-"""What clients keep doing wrong. These notes do not count for the cluster's verdict."""
+"""What clients keep doing wrong, and whether they know a former cluster."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress

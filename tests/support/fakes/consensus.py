@@ -129,6 +129,10 @@ class FakeConsensus:
         """Become a replica of another cluster, at the same index."""
         self._view = replace(self._view, cluster_id=cluster_id)
 
+    def began_empty(self, ago_s: float | None) -> None:
+        """Become a replica that founded its cluster ``ago_s`` ago."""
+        self._view = replace(self._view, began_empty_s=ago_s)
+
     def degrade(self, *codes: str) -> None:
         """Report trouble of the cluster's own."""
         self._view = replace(self._view, degraded=codes)

@@ -102,7 +102,7 @@ class CatalogPaths:
         query, blocking = self._query(listing, request), options.blocking(request)
         max_stale_s = options.duration_s(request, "max_stale") or inf
         is_consistent = await self._reach(request, max_stale_s)
-        known = await self._confirmed(blocking.index)
+        known = await self._confirmed(request, blocking.index)
         with self._cache.using(query) as live:
             answer = await self._cache.answer(live)
             self._callers.note(request, WATCH if blocking.index else READ, live.query)
@@ -195,7 +195,7 @@ class CatalogPaths:
         await self._context.reach(wanted)
         return wanted.consistent
 
-    async def _confirmed(self, index: int) -> int:
+    async def _confirmed(self, request: Request, index: int) -> int:
         """Catch up with a client's index. Return it, or 0 if the log never had it."""
         if index > FIRST_INDEX:
             try:
@@ -203,6 +203,7 @@ class CatalogPaths:
                     index, deadline_s=self._context.deadline_s()
                 )
             except IndexUnknownHistory:
+                self._context.new_cluster.note_watcher(request.remote)
                 return 0
         return index
 

@@ -146,8 +146,7 @@ class Writes:
     async def _set(self, state: CheckState, request: Request) -> Reply:
         note = _text_option(request, "note", limits.MAX_OUTPUT_LENGTH)
         finding = Finding(request.match_info["check_id"], state, note)
-        await self._writer(request).report(finding)
-        return Reply()
+        return await self._report(request, finding)
 
     async def _update(self, request: Request) -> Reply:
         body = await self._body(request, spelling.judge_check)
@@ -155,7 +154,14 @@ class Writes:
             raise body.invalid("Status", "is missing")
         finding = checks.finding(body, request.match_info["check_id"])
         self._warn_of_unread(body)
-        await self._writer(request).report(finding)
+        return await self._report(request, finding)
+
+    async def _report(self, request: Request, finding: Finding) -> Reply:
+        try:
+            await self._writer(request).report(finding)
+        except UnknownCheck:
+            self._context.new_cluster.note_heartbeat(request.remote, finding.check_id)
+            raise
         return Reply()
 
     async def _register_in_catalog(self, request: Request) -> Reply:

@@ -215,8 +215,11 @@ class ServicesApi(Endpoints):
         await context.discovery.reach(PLAIN, deadline_s=deadline_s)
         condition = request.headers.get("If-None-Match", "*")
         own_etag = f'"{context.discovery.cluster_id()[:8]}-'
+        if not asked.index:
+            return None
         # If the client's list is from another cluster, then so is its index.
-        if not asked.index or (condition != "*" and own_etag not in condition):
+        if condition != "*" and own_etag not in condition:
+            context.new_cluster.note_watcher(request.remote)
             return None
         await watch.confirm(asked.index, deadline_s=deadline_s)
         if watch.has_changed(name, asked.index):

@@ -28,7 +28,7 @@ from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options, parameters
 from registry.protocols.native.rules import watched
-from registry.protocols.native.stream.catch_up import Feed
+from registry.protocols.native.stream.catch_up import OTHER_HISTORY, Feed
 from registry.protocols.native.stream.client_stream import FAILED, LOST, Stream
 from registry.protocols.native.stream.event_text import Block, end_event, retry
 from registry.services.callers.lookups import WATCH
@@ -130,6 +130,8 @@ class EventsApi(Endpoints):
         await self._context.discovery.reach(wanted, deadline_s=deadline_s)
         last_id = options.last_event_id(request.headers, request.rel_url)
         reset, at = await self._feed.resume(last_id, deadline_s=deadline_s)
+        if reset == OTHER_HISTORY:
+            self._context.new_cluster.note_watcher(request.remote)
         wire = HttpWire(request, self._context.gate)
         follows = options.follows_policies(request.headers)
         wire.stream = stream = Stream(wire, names, at, wants_policies=follows)

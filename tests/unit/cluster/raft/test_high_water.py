@@ -36,13 +36,15 @@ def test_the_file_is_read_as_it_was_written() -> None:
     assert files.names() == [FILE]
 
 
-def test_a_damaged_or_newer_file_says_nothing() -> None:
+def test_a_damaged_file_is_an_error_and_a_newer_one_says_nothing() -> None:
     files = SimFiles()
     high_water.write(files, KEPT)
     files.flip_bit(FILE, 9)
-    assert high_water.read(files, "c1") is None
+    with pytest.raises(high_water.Damaged):
+        high_water.read(files, "c1")
     files.put(FILE, b"")
-    assert high_water.read(files, "c1") is None
+    with pytest.raises(high_water.Damaged):
+        high_water.read(files, "c1")
     newer = Remembered(FORMAT + 1, "c1", {})
     high_water.write(files, newer)
 
