@@ -26,7 +26,7 @@ from cluster.raft.peers import Peers
 from cluster.raft.transport import RaftTransport
 from cluster.raft.wire import IndexAnswer, IndexQuery, Message
 
-# A replica that has caught up asks once in so many append periods.
+# A replica that is near asks once in so many append periods, any other in each.
 ASK_EVERY_PERIODS = 5
 # Answers whose index is not applied yet. A further one replaces the newest.
 MAX_ANSWERS = 1_024
@@ -97,8 +97,10 @@ class Nearness:
 
     def tick(self, now_s: float) -> None:
         """After catching up: keep asking, and note when a lag begins and ends."""
-        self._ask(now_s, every_s=ASK_EVERY_PERIODS * self._timing.append_period_s)
-        if self.is_near():
+        is_near = self.is_near()
+        periods = ASK_EVERY_PERIODS if is_near else 1
+        self._ask(now_s, every_s=periods * self._timing.append_period_s)
+        if is_near:
             if self.is_lagging:
                 self._report("this replica is near the leader again", {})
             self.is_lagging, self._heard_late_s = False, None

@@ -14,6 +14,7 @@ from tests.support.pages import TOP, block_with
 RULES = TOP / "deploy" / "prometheus" / "alerts.yaml"
 PROMETHEUS = frozenset({"up"})  # Prometheus makes these itself.
 SAME_ADVICE = {
+    "RegistryReplicaLags": "lagging",
     "RegistryReplicaAlone": "leader_silent",
     "RegistryDiskSlow": "slow_disk",
     "RegistryDiskNearlyFull": "disk_low",
