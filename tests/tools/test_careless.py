@@ -12,6 +12,7 @@ DEADLINE_S = 300
 # Mistakes that need a rare seed begin with one that shows them today.
 FIRST = {
     "merges-nothing": 3,
+    "trusts-late-appends": 35,
     "admits-late-writes": 2,
     "hands-out-late": 23,
     "announces-no-panic": 4,
