@@ -104,8 +104,8 @@ _MAKE_ROOM = (
     " larger volume"
 )
 _REACH_ISSUER = (
-    "let the replica reach the API server or the issuer; it tries again by itself."
-    " See docs/service-accounts.md#keys"
+    "check the issuer's address in the tokens file, and let the replica reach it or the"
+    " API server; it tries again by itself. See docs/service-accounts.md#keys"
 )
 _MORE_FILES = (
     "allow it more open files (LimitNOFILE in its systemd unit, ulimit -n, --ulimit"

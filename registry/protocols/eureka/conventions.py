@@ -58,7 +58,7 @@ def refuse_if_cut_off(discovery: Discovery, longest_s: float) -> None:
     silent_s = discovery.silent_ms() / 1000
     if silent_s > longest_s:
         raise NoLeader(
-            f"this replica has not heard a leader for {silent_s:.0f} s; ask another one"
+            f"this replica may be {silent_s:.0f} s behind the leader; ask another one"
         )
 
 
