@@ -123,6 +123,14 @@ def sync_expired(sync: str, ttl_s: float) -> str:
     return f"lease_expired: no report of the sync {sync} for {ttl_s:g} s"
 
 
+def sync_lost_right(sync: str, ttl_s: float) -> str:
+    """Return the cause of the end of a copy that its sync may no longer renew."""
+    return (
+        f"lease_expired: the token of the sync {sync} has had no right to register it"
+        f" for {ttl_s:g} s"
+    )
+
+
 def sync_removed(sync: str) -> str:
     """Return the cause of the end of a copy whose sync an operator has removed."""
     return f"deregistered: the sync {sync} was removed"

@@ -413,9 +413,28 @@ class Separate(Command, frozen=True, gc=False, tag="separate", kw_only=True):
     at_ms: int
 
 
+# From this schema on, the copies of a sync have a lease only within its token's rights.
+SYNC_RIGHTS = 12
+# For ``ReportSync.expected``, since schema 12: any report of the same client.
+SAME_CLIENT = -1
+
+
+class Unrenewed(
+    msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
+):
+    """Services whose copies a sync no longer renews, as its token has lost them."""
+
+    services: tuple[ServiceName, ...]
+    # The position, wall time and lease of the last report that renewed them.
+    position: int
+    at_ms: int
+    ttl_seconds: float
+
+
 class SyncReport(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     """What a process of a sync says of itself and of its source."""
 
+    # The kind of source. Empty: an administrator has taken the name from ``client``.
     kind: str
     # The name of the process.
     holder: str
@@ -432,6 +451,8 @@ class SyncReport(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     problems: tuple[str, ...] = ()
     problem_count: int = 0
     is_stopping: bool = False
+    # Schema 12. The replica that takes the report sets it.
+    unrenewed: tuple[Unrenewed, ...] = ()
 
 
 class ReportSync(Command, frozen=True, gc=False, tag="report_sync", kw_only=True):
@@ -467,6 +488,9 @@ class EndSync(Command, frozen=True, gc=False, tag="end_sync", kw_only=True):
     # False: its lease ran out, and the record stays to show that.
     removes_record: bool
     at_ms: int
+    # Schema 12: the sync goes on, and only the copies end that are ``Unrenewed`` since
+    # the report at ``expected``.
+    only_unrenewed: bool = False
 
 
 class Dependency(
@@ -629,4 +653,9 @@ def needing(command: AnyCommand) -> int:
         return 2 if command.by_check or command.by_service else 1
     if type(command) is Deregister:
         return 5 if command.name else 1
+    if type(command) is ReportSync:
+        if command.report.unrenewed or command.expected == SAME_CLIENT:
+            return SYNC_RIGHTS
+    elif type(command) is EndSync and command.only_unrenewed:
+        return SYNC_RIGHTS
     return command.schema

@@ -1,11 +1,19 @@
 """What the commands of syncs do to the catalog. Pure; the rules are in ``syncs``."""
 
+from collections.abc import Iterable
 from heapq import nsmallest
 
 from msgspec.structs import replace
 
 from registry.catalog import cause_texts
-from registry.catalog.commands import EndCopies, EndSync, Fence, Register, ReportSync
+from registry.catalog.commands import (
+    SAME_CLIENT,
+    EndCopies,
+    EndSync,
+    Fence,
+    Register,
+    ReportSync,
+)
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.records import Slot, When
 from registry.catalog.state import State
@@ -17,7 +25,11 @@ def report_sync(state: State, position: int, command: ReportSync) -> Outcome:
     """Renew a sync's lease, or begin a term. The outcome's generation is the term."""
     records, report = state.syncs.records, command.report
     former, term, step = records.get(command.name), position, 0
-    if command.expected != (0 if former is None else former.position):
+    if command.expected == SAME_CLIENT:
+        is_expected = former is None or former.report.client == report.client
+    else:
+        is_expected = command.expected == (0 if former is None else former.position)
+    if not is_expected:
         return Outcome(Code.STALE_GENERATION)
     if former is None and len(records) >= state.limits.syncs:
         return Outcome(Code.TOO_MANY_SYNCS)
@@ -45,19 +57,31 @@ def end_copies(state: State, position: int, command: EndCopies) -> Outcome:
 def end_sync(state: State, position: int, command: EndSync) -> Outcome:
     """End a sync, and a bounded number of its copies."""
     name, syncs = command.name, state.syncs
-    record = syncs.records.get(name)
+    record, when = syncs.records.get(name), When(position, command.at_ms)
+    if record is not None and command.only_unrenewed:
+        for lease in record.report.unrenewed:
+            if lease.position == command.expected:
+                cause = cause_texts.sync_lost_right(name, lease.ttl_seconds)
+                ids = syncs.copies_in(name, lease.services)
+                return Outcome(Code.OK, _end_some(state, ids, when, cause))
+        return Outcome(Code.RENEWED_SINCE)
     if record is None or record.position != command.expected:
         return Outcome(Code.RENEWED_SINCE)
     syncs.records[name] = replace(record, term=0)
     cause = cause_texts.sync_expired(name, record.report.ttl_seconds)
     if command.removes_record:
         cause = cause_texts.sync_removed(name)
-    ended = nsmallest(state.limits.copies_ended, syncs.copies_of(name))
-    for service_id in ended:
-        state.end_copy(service_id, When(position, command.at_ms), cause)
+    ended = _end_some(state, syncs.copies_of(name), when, cause)
     if command.removes_record and not syncs.copies_of(name):
         del syncs.records[name]
-    return Outcome(Code.OK, len(ended))
+    return Outcome(Code.OK, ended)
+
+
+def _end_some(state: State, ids: Iterable[ServiceId], when: When, cause: str) -> int:
+    ended = nsmallest(state.limits.copies_ended, ids)
+    for service_id in ended:
+        state.end_copy(service_id, when, cause)
+    return len(ended)
 
 
 def is_by_holder(state: State, name: str, fence: Fence) -> bool:

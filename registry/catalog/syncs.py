@@ -9,16 +9,18 @@ all copies of a sync end with the lease of its record, which each report renews.
 3. One process writes: the ``holder``. Its commands carry a fence, which is the term in
    which it holds the sync and the number of its request. So a command is void if it
    comes from a former holder, or after a later request has taken effect.
+4. Since schema 12 a report names the services that its token may no longer register.
+   Their copies keep the lease of the last report that renewed them, and end with it.
 """
 
 import zlib
-from collections.abc import Collection
+from collections.abc import Collection, Iterable, Iterator
 
 import msgspec
 
 from registry.catalog.commands import Fence, Key, SyncReport
 from registry.catalog.records import key_of
-from registry.model import Registration, ServiceId
+from registry.model import Registration, ServiceId, ServiceName
 
 REPORT_EACH_S = 5.0
 # A standby takes over from a holder that was silent, or without its source, so long.
@@ -39,6 +41,11 @@ class SyncRecord(
     # The newest request of this term that took effect.
     step: int = 0
 
+    @property
+    def is_removed(self) -> bool:
+        """True if this is no sync, and only keeps ``report.client`` from the name."""
+        return not self.report.kind
+
     def is_held_by(self, report: SyncReport) -> bool:
         """True if a report continues the term. The holder's name is no secret."""
         last = self.report
@@ -58,7 +65,7 @@ def checksum_of(service_id: str, digest: str) -> int:
 class Syncs:
     """All syncs. Snapshots hold ``records``; the rest is derived (I8)."""
 
-    __slots__ = ("at", "checksums", "ids", "records")
+    __slots__ = ("at", "checksums", "ids", "records", "services")
 
     def __init__(self) -> None:
         self.records: dict[str, SyncRecord] = {}
@@ -66,6 +73,8 @@ class Syncs:
         self.ids: dict[str, set[ServiceId]] = {}
         self.at: dict[Key, set[ServiceId]] = {}
         self.checksums: dict[str, int] = {}
+        # The copies by sync, and then by service.
+        self.services: dict[str, dict[ServiceName, set[ServiceId]]] = {}
 
     def __len__(self) -> int:
         return len(self.at)
@@ -73,6 +82,18 @@ class Syncs:
     def copies_of(self, name: str) -> Collection[ServiceId]:
         """Return the copies of a sync, in no certain order; valid until a change."""
         return self.ids.get(name, ())
+
+    def copies_in(
+        self, name: str, services: Iterable[ServiceName]
+    ) -> Iterator[ServiceId]:
+        """Yield a sync's copies of these services, in no certain order."""
+        by_service = self.services.get(name, {})
+        for service in services:
+            yield from by_service.get(service, ())
+
+    def names(self) -> list[str]:
+        """Return the names of all syncs."""
+        return [name for name, one in self.records.items() if not one.is_removed]
 
     def add(self, registration: Registration) -> None:
         """Add a registration, if it is a copy."""
@@ -83,6 +104,8 @@ class Syncs:
             )
             self.ids.setdefault(copy.sync, set()).add(service_id)
             self.at.setdefault(key_of(registration), set()).add(service_id)
+            by_service = self.services.setdefault(copy.sync, {})
+            by_service.setdefault(registration.name, set()).add(service_id)
             self.checksums[copy.sync] = checksum + checksum_of(service_id, copy.digest)
 
     def remove(self, registration: Registration) -> None:
@@ -92,8 +115,13 @@ class Syncs:
             self.ids[copy.sync].remove(service_id)
             self.at[key].remove(service_id)
             self.checksums[copy.sync] -= checksum_of(service_id, copy.digest)
+            by_service = self.services[copy.sync]
+            by_service[registration.name].remove(service_id)
+            if not by_service[registration.name]:
+                del by_service[registration.name]
             if not self.ids[copy.sync]:
                 del self.ids[copy.sync], self.checksums[copy.sync]
+                del self.services[copy.sync]
             if not self.at[key]:
                 del self.at[key]
 

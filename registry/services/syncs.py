@@ -2,25 +2,32 @@
 
 Ages are by wall clocks here. A wrong clock can only make another process the holder
 early or late; the log fences the former one, and only lease time ends copies.
+
+A sync reaches only the services that its token may register now. It neither sees,
+renews, changes nor ends its other copies. Each replica judges that by its own file of
+tokens, for the requests that it takes, and the last report in the log counts.
 """
 
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from enum import StrEnum
 
 from msgspec.structs import replace
 
-from registry.catalog import limits
+from registry.catalog import cause_texts, limits
 from registry.catalog.commands import (
+    SAME_CLIENT,
+    SYNC_RIGHTS,
     AnyCommand,
     EndCopies,
     EndSync,
     Fence,
     ReportSync,
     SyncReport,
+    Unrenewed,
 )
 from registry.catalog.outcomes import Code, Outcome
-from registry.catalog.syncs import REPORT_EACH_S, TAKE_OVER_S, SyncRecord
+from registry.catalog.syncs import REPORT_EACH_S, TAKE_OVER_S, SyncRecord, checksum_of
 from registry.catalog.views import Catalog
 from registry.errors import (
     NotPermitted,
@@ -29,7 +36,7 @@ from registry.errors import (
     TooManySyncs,
     UnknownSync,
 )
-from registry.model import ServiceId
+from registry.model import ServiceId, ServiceName
 from registry.replication.context import ReplicaContext
 from registry.services.advice import Finding, finding
 from registry.services.discovery import CONSISTENT, Discovery
@@ -39,6 +46,13 @@ from registry.services.findings import time_of
 GONE_S = TAKE_OVER_S + REPORT_EACH_S
 # Another source with the same name waits longer than any restart of the holder takes.
 OTHER_SOURCE_S = 300.0
+# How long a client cannot take a name that an administrator has taken from it.
+BARRED_S = 300.0
+# Bounds for the ``Unrenewed`` of one report. Further services get their turn when these
+# have ended.
+MAX_UNRENEWED, MAX_UNRENEWED_BYTES = 100, 64 * 1024
+# The services that a problem names.
+MAX_NAMED = 5
 # So many syncs have metrics of their own: first those that are in trouble.
 MAX_WITH_METRICS = 500
 
@@ -81,7 +95,7 @@ def state_of(record: SyncRecord, now_ms: int) -> SyncState:
 def has_trouble(record: SyncRecord, now_ms: int) -> bool:
     """True if something of a sync's source may be missing, or outdated."""
     is_well = state_of(record, now_ms) in (SyncState.CURRENT, SyncState.APPLIED)
-    return not is_well or bool(record.report.problems)
+    return not record.is_removed and (not is_well or bool(record.report.problems))
 
 
 def sync_findings(
@@ -93,7 +107,7 @@ def sync_findings(
     concerns: Callable[[str], bool] = lambda _problem: True,
 ) -> Iterator[Finding]:
     """Say what is wrong with a sync. The details may tell of any of its services."""
-    if (record := catalog.syncs.records.get(name)) is None:
+    if (record := catalog.syncs.records.get(name)) is None or record.is_removed:
         return
     report, state = record.report, state_of(record, now_ms)
     last = f"its last report came at {time_of(record.at_ms)}, from {report.holder}"
@@ -124,7 +138,7 @@ def sync_findings(
 
 def sync_metrics(catalog: Catalog, now_ms: int) -> dict[str, dict[str, float]]:
     """Return the numbers of each metric by the value of its label."""
-    records = catalog.syncs.records
+    records = {name: catalog.syncs.records[name] for name in catalog.syncs.names()}
     states = {name: state_of(record, now_ms) for name, record in records.items()}
     counts = Counter(states.values())
     names = sorted(records, key=lambda name: not has_trouble(records[name], now_ms))
@@ -136,6 +150,42 @@ def sync_metrics(catalog: Catalog, now_ms: int) -> dict[str, dict[str, float]]:
         "registry_sync_copies": {n: len(catalog.syncs.copies_of(n)) for n in names},
         "registry_sync_problems": {n: records[n].report.problem_count for n in names},
     }
+
+
+def _unrenewed(
+    record: SyncRecord, lost: Collection[ServiceName]
+) -> tuple[Unrenewed, ...]:
+    """Return the leases that the next report leaves as they are, oldest first."""
+    last, left = record.report, set(lost)
+    newest = Unrenewed(tuple(lost), record.position, record.at_ms, last.ttl_seconds)
+    found, room_bytes = [], MAX_UNRENEWED_BYTES
+    for lease in (*last.unrenewed, newest):
+        services = []
+        for service in lease.services:
+            if service in left and (room_bytes := room_bytes - len(service) - 2) >= 0:
+                services.append(service)
+                left.remove(service)
+        if services:
+            found.append(replace(lease, services=tuple(services)))
+    return tuple(found[:MAX_UNRENEWED])
+
+
+def _lost_right(lost: list[ServiceName], leases: tuple[Unrenewed, ...]) -> str:
+    """Return the problem of a sync whose token has lost these services."""
+    names = ", ".join(lost[:MAX_NAMED])[: limits.MAX_ORIGIN_LENGTH // 2]
+    if len(lost) > MAX_NAMED:
+        names += f" and {len(lost) - MAX_NAMED} more"
+    ends_ms = [e.at_ms + int(e.ttl_seconds * 1000) for e in leases if e.ttl_seconds]
+    if ends_ms:
+        fate = f"end with their lease, from {time_of(min(ends_ms))} on"
+    elif leases:
+        fate = "have no lease, so they stay"
+    else:
+        fate = "stay until `registry upgrade finalize` has been run"
+    return (
+        f"its token may no longer register {names}, whose copies do not follow the"
+        f" source and {fate}. Give the right back, or deregister them"
+    )
 
 
 class SyncWriter:
@@ -159,21 +209,70 @@ class SyncWriter:
         self._client = client
         self._covers = covers
         self._deadline_s = deadline_s
+        # What the last call of ``report`` has added to the process's own problems.
+        self.problems: tuple[str, ...] = ()
 
     def record(self) -> SyncRecord | None:
         """Return the record. Raises NotPermitted if it is out of the client's reach."""
         record = self._catalog.syncs.records.get(self._name)
         if record is None or self._owns(record):
             return record
-        ids = self._catalog.syncs.copies_of(self._name)
-        copies = filter(None, map(self._catalog.registration, ids))
-        # Without copies, nothing shows which services a sync is for.
-        if (record.term and not ids) or not all(self._covers(c.name) for c in copies):
+        if self._lost() or self._is_stranger_to(record):
             raise NotPermitted(
                 f"the sync {self._name} belongs to another client: choose another name,"
                 " or let an administrator run `registry sync remove`"
             )
         return record
+
+    def _is_stranger_to(self, record: SyncRecord) -> bool:
+        """True if a sync has no copies, and may be for other clients' services."""
+        if record.is_removed or self._catalog.syncs.copies_of(self._name):
+            return False
+        if record.term:
+            return True
+        cause = cause_texts.sync_expired(self._name, record.report.ttl_seconds)
+        had = {
+            gone.registration.name
+            for gone in self._catalog.gone_lately()
+            if gone.position > record.position and gone.cause == cause
+        }
+        return bool(had) and not any(map(self._covers, had))
+
+    def _lost(self) -> list[ServiceName]:
+        """Return the services of the sync's copies that the client may not register."""
+        if self._covers("*"):
+            return []
+        services = self._catalog.syncs.services.get(self._name, ())
+        return sorted(name for name in services if not self._covers(name))
+
+    def copies(self) -> Collection[ServiceId]:
+        """Return the copies that the client may see; valid until a change."""
+        syncs = self._catalog.syncs
+        hidden = set(syncs.copies_in(self._name, self._lost()))
+        ids = syncs.copies_of(self._name)
+        return set(ids) - hidden if hidden else ids
+
+    def checksum(self) -> int:
+        """Return the checksum of ``copies``."""
+        syncs = self._catalog.syncs
+        ids = syncs.copies_in(self._name, self._lost())
+        return syncs.checksums.get(self._name, 0) - sum(
+            checksum_of(one.service_id, one.copy.digest)
+            for one in map(self._catalog.registration, ids)
+            if one and one.copy
+        )
+
+    def forbidden(self, service_id: str) -> str:
+        """Return why the client may not replace or end this copy; empty: it may."""
+        one = self._catalog.registration(service_id)
+        if one is None or one.copy is None or one.copy.sync != self._name:
+            return ""  # The catalog lets a sync change only its own copies.
+        if self._covers(one.name):
+            return ""
+        return (
+            f"the client {self._client!r} may not change the copy {service_id}: it"
+            f" needs {one.name} in register in the tokens file"
+        )
 
     def _owns(self, record: SyncRecord) -> bool:
         return record.report.client == self._client or self._covers("*")
@@ -186,7 +285,11 @@ class SyncWriter:
         # After a refusal, this replica has applied the report that it had missed.
         for _ in range(3):
             record = self.record()
-            if record is not None and (
+            if record is not None and record.is_removed:
+                self._demand_not_barred(record)
+                if report.is_stopping:
+                    return 0
+            elif record is not None and (
                 record.report.holder != report.holder or not self._owns(record)
             ):
                 if not self._may_take_over(record, report):
@@ -196,28 +299,60 @@ class SyncWriter:
                     self.record()
             elif record is not None and record.term and record.report.source_error:
                 self._demand_same_source(record, report)  # It may know only now.
-            command = ReportSync(
-                name=self._name,
-                report=self._to_store(record, report),
-                expected=record.position if record else 0,
-                at_ms=self._context.clock.wall_ms(),
-            )
-            outcome = await self._propose(command)
-            if outcome.code is Code.TOO_MANY_SYNCS:
-                raise TooManySyncs(
-                    f"there are {limits.MAX_SYNCS} syncs already:"
-                    " `registry sync remove` makes room"
-                )
+            stored = self._within_rights(record, self._to_store(record, report))
+            outcome = await self._store(stored, record.position if record else 0)
             if outcome.code is Code.OK:
                 return outcome.generation
         return 0
+
+    async def _store(self, report: SyncReport, expected: int) -> Outcome:
+        at_ms = self._context.clock.wall_ms()
+        outcome = await self._propose(
+            ReportSync(name=self._name, report=report, expected=expected, at_ms=at_ms)
+        )
+        if outcome.code is Code.TOO_MANY_SYNCS:
+            raise TooManySyncs(
+                f"there are {limits.MAX_SYNCS} syncs already:"
+                " `registry sync remove` makes room"
+            )
+        return outcome
+
+    def _within_rights(
+        self, record: SyncRecord | None, report: SyncReport
+    ) -> SyncReport:
+        """Return a report that does not renew the copies of lost services."""
+        self.problems = ()
+        if record is None or not (lost := self._lost()):
+            return report
+        leases = _unrenewed(record, lost) if self._knows_rights() else ()
+        self.problems = (_lost_right(lost, leases),)
+        # All copies end with the sync, so a shorter lease would end these early.
+        ttls_s = (record.report.ttl_seconds, report.ttl_seconds)
+        return replace(
+            report,
+            ttl_seconds=max(ttls_s) if all(ttls_s) else 0.0,
+            problems=(*self.problems, *report.problems)[: limits.MAX_SYNC_PROBLEMS],
+            problem_count=report.problem_count + 1,
+            unrenewed=leases,
+        )
+
+    def _knows_rights(self) -> bool:
+        return self._context.proposals.agreed_schema() >= SYNC_RIGHTS
+
+    def _demand_not_barred(self, removed: SyncRecord) -> None:
+        if removed.report.client == self._client:
+            end_ms = removed.at_ms + int(removed.report.ttl_seconds * 1000)
+            raise SyncNameTaken(
+                f"an administrator has removed the sync {self._name}, and this client"
+                f" cannot have the name until {time_of(end_ms)}: choose another name"
+            )
 
     def _to_store(self, record: SyncRecord | None, report: SyncReport) -> SyncReport:
         """A process without a list may be a typing error, so it only renews."""
         report = replace(report, client=self._client)
         if not report.source_error:
             return report
-        if record is None or not record.term:
+        if record is None or record.is_removed or not record.term:
             return replace(report, identity="")
         old = record.report
         return replace(report, identity=old.identity, ttl_seconds=old.ttl_seconds)
@@ -228,7 +363,10 @@ class SyncWriter:
         if not record.term:
             return True
         self._demand_same_source(record, new)
-        is_better = record.report.source_age_s >= TAKE_OVER_S and not new.source_error
+        old = record.report
+        # A standby that has the right saves the copies that the holder does not renew.
+        saves = bool(old.unrenewed and new.ttl_seconds) and not self._lost()
+        is_better = (saves or old.source_age_s >= TAKE_OVER_S) and not new.source_error
         return is_better or not self._is_held(record)
 
     def _demand_same_source(self, record: SyncRecord, new: SyncReport) -> None:
@@ -259,46 +397,106 @@ class SyncWriter:
 
         def is_holder() -> bool:
             record = self._catalog.syncs.records.get(self._name)
-            return record is not None and record.admits(fence) and self._owns(record)
+            if record is None or record.is_removed:
+                return False
+            return record.admits(fence) and self._owns(record)
 
-        if not is_holder():
+        # ``forbidden`` must also know a copy that another replica has just made.
+        if not is_holder() or not self._covers("*"):
             await self._catch_up()
             if not is_holder():
                 raise self._not_the_holder()
 
     async def end_copies(
         self, fence: Fence, ids: tuple[ServiceId, ...], crashed: str
-    ) -> None:
-        """End some copies, after ``demand_holder``. Raises SyncHeld."""
+    ) -> dict[ServiceId, str]:
+        """End some copies, after ``demand_holder``. Raises SyncHeld.
+
+        Returns those that are ``forbidden``, each with the reason.
+        """
+        refused = {one: why for one in ids if (why := self.forbidden(one))}
+        if not (ids := tuple(one for one in ids if one not in refused)):
+            return refused
         at_ms = self._context.clock.wall_ms()
         command = EndCopies(
             name=self._name, fence=fence, service_ids=ids, at_ms=at_ms, crashed=crashed
         )
         if (await self._propose(command)).code is not Code.OK:
             raise self._not_the_holder()
+        return refused
 
-    async def remove(self) -> int:
-        """Remove the sync; count the ended copies. Raises UnknownSync, SyncHeld."""
+    async def remove(self, *, is_admin: bool = False, force: bool = False) -> int:
+        """Remove the sync; count the ended copies.
+
+        An administrator can remove the sync of another token while it runs: with
+        ``force``, or if it has no copies. Raises UnknownSync, SyncHeld, NotPermitted.
+        """
         await self._catch_up()
-        if self.record() is None:
+        record, copies = self.record(), self._catalog.syncs.copies_of(self._name)
+        if record is None or (record.is_removed and not (is_admin and copies)):
             raise UnknownSync(
                 f"there is no sync {self._name}; `registry sync list` shows the names"
             )
+        client = record.report.client
+        can_evict = is_admin and client not in ("", self._client)
+        is_empty = self._is_held(record) and not copies
+        if record.is_removed or (can_evict and (force or is_empty)):
+            return await self._evict(client)
         ended = 0
-        while (record := self.record()) is not None:
-            if self._is_held(record):
-                raise SyncHeld(
-                    f"the sync {self._name} seems to run, as {record.report.holder}:"
-                    f" stop it first. If it was killed, wait {TAKE_OVER_S:g} s"
+        while (record := self.record()) is not None and not record.is_removed:
+            if lost := self._lost():
+                raise NotPermitted(
+                    f"the sync {self._name} has copies of {lost[0]}, which the client"
+                    f" {self._client!r} may no longer register: let an administrator"
+                    " remove it"
                 )
-            command = EndSync(
-                name=self._name,
-                expected=record.position,
-                removes_record=True,
-                at_ms=self._context.clock.wall_ms(),
-            )
-            ended += (await self._propose(command)).generation
+            if self._is_held(record):
+                raise self._still_runs(record, can_evict=can_evict)
+            ended += await self._end_some(record)
         return ended
+
+    async def _evict(self, client: str) -> int:
+        """Replace a client's sync by a record that keeps the client from the name.
+
+        Otherwise its next report would race with the sync that should have the name.
+        """
+        bar = SyncReport(kind="", holder="", ttl_seconds=BARRED_S, client=client)
+        syncs, ended = self._catalog.syncs, 0
+        while True:
+            record = syncs.records.get(self._name)
+            if record is not None and record.report.client != client:
+                return ended
+            # The record ends with the last copy, so it may be stored twice.
+            if record is None or not record.is_removed:
+                expected = record.position if record else 0
+                await self._store(
+                    bar, SAME_CLIENT if self._knows_rights() else expected
+                )
+            elif syncs.copies_of(self._name):
+                ended += await self._end_some(record)
+            else:
+                return ended
+
+    async def _end_some(self, record: SyncRecord) -> int:
+        command = EndSync(
+            name=self._name,
+            expected=record.position,
+            removes_record=True,
+            at_ms=self._context.clock.wall_ms(),
+        )
+        return (await self._propose(command)).generation
+
+    def _still_runs(self, record: SyncRecord, *, can_evict: bool) -> SyncHeld:
+        detail = (
+            f"the sync {self._name} seems to run, as {record.report.holder}: stop it"
+            f" first. If it was killed, wait {TAKE_OVER_S:g} s"
+        )
+        if can_evict:
+            detail += (
+                f". To end its copies now and take the name from the client"
+                f" {record.report.client!r}, add --force (in a URL: ?force=true)"
+            )
+        return SyncHeld(detail)
 
     def _not_the_holder(self) -> SyncHeld:
         return SyncHeld(f"this process does not hold the sync {self._name} now")

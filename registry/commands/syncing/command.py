@@ -48,10 +48,16 @@ def list_(url: str, output: str) -> None:
 
 @sync.command()
 @click.argument("name")
+@click.option(
+    "--force",
+    is_flag=True,
+    help="For administrators: remove the sync of another token even if it runs, and"
+    " keep that token from the name for 5 minutes.",
+)
 @target_options
-def remove(name: str, url: str, output: str) -> None:
+def remove(name: str, url: str, output: str, *, force: bool) -> None:
     """Remove a stopped sync with all its copies."""
-    path = path_of("syncs", checked_name(name, "NAME"))
+    path = path_of("syncs", checked_name(name, "NAME"), force="true" if force else None)
     answer = ask(parse_urls(url), "DELETE", path, has="removed")
     ended = plain(answer.field("removed"))
     print_result(output, answer.body, f"{name} removed; copies ended: {ended}")

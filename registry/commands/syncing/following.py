@@ -54,6 +54,7 @@ class Follower:
             is_writer=is_writer,
             source_error=source.error,
             registry_error=self._registry_error,
+            problem_count=len(self._reconciler.problems()) if is_writer else 0,
             changes=self._changes,
         )
 

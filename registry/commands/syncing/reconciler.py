@@ -72,12 +72,16 @@ class Reconciler:
         self._must_report = not is_dry_run
         self._refused: dict[str, tuple[Wanted, Remark]] = {}
         self._duplicates: list[str] = []
+        self._registry_problems: Sequence[str] = ()
         self.listing = Listing(())
         self.known: dict[str, Known] = {}
         self.report_due_s = 0.0
 
     def problems(self) -> list[str]:
-        """Return what keeps something of the source off the list."""
+        """Return what keeps something of the source off the list, or outdated."""
+        return [*self._registry_problems, *self._own_problems()]
+
+    def _own_problems(self) -> list[str]:
         refusals = (
             f"{wanted.origin}: {remark.detail}"
             for wanted, remark in self._refused.values()
@@ -87,7 +91,7 @@ class Reconciler:
 
     async def report(self, *, is_stopping: bool = False) -> None:
         """Renew the lease, or take it. Refused while another process has it."""
-        source, problems, now_s = self._source, self.problems(), time.monotonic()
+        source, problems, now_s = self._source, self._own_problems(), time.monotonic()
         report = {
             "kind": source.kind,
             "holder": stored(self._holder),
@@ -101,6 +105,7 @@ class Reconciler:
         }
         held = await self._target.report(source.name, report)
         self._term, self._must_report = held.term, bool(report["source_error"])
+        self._registry_problems = held.problems
         expected = sum(checksum_of(i, one.digest) for i, one in self.known.items())
         if held.checksum != expected and not is_stopping:
             await self.read_copies()
@@ -225,11 +230,15 @@ class Reconciler:
             self._tell(Change(result, copy, wanted.trouble, remark.warnings))
 
     async def _remove(self, batch: list[Known], crashed: str) -> None:
+        refused: set[str] = set()
         if not self._is_dry_run:
-            await self._write((), [one.service_id for one in batch], crashed)
+            remarks = await self._write((), [one.service_id for one in batch], crashed)
+            refused = {one.service_id for one in remarks}
         for known in batch:
+            # The registry hides a copy that this token may not end, and reports it.
             self.known.pop(known.service_id, None)
-            self._tell(Change("removed", known))
+            if known.service_id not in refused:
+                self._tell(Change("removed", known))
 
     async def _write(
         self, put: Sequence[Wanted], ids: Sequence[str], crashed: str = ""

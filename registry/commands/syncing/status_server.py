@@ -21,6 +21,7 @@ class Condition:
     is_writer: bool
     source_error: str
     registry_error: str
+    problem_count: int
     # How many copies had each result.
     changes: Mapping[str, int]
 
@@ -30,6 +31,7 @@ def _metrics(now: Condition) -> str:
         ("writer", "1 if this process writes.", now.is_writer),
         ("source_up", "1 if its list of the source is current.", not now.source_error),
         ("registry_up", "1 if the registry accepts it.", not now.registry_error),
+        ("problems", "Problems that its log has named.", now.problem_count),
     )
     lines = []
     for ending, about, value in gauges:

@@ -52,6 +52,8 @@ class Held(msgspec.Struct, frozen=True):
     term: int
     holder: str
     checksum: int
+    # What only the registry knows, such as copies that the token has lost.
+    problems: tuple[str, ...] = ()
 
 
 class Remark(msgspec.Struct, frozen=True):

@@ -363,17 +363,25 @@ class LeaseExpiry(Listener):
         syncs = self._catalog.syncs
         if (record := syncs.records.get(name)) is None:
             return None
+        end = partial(EndSync, name=name, at_ms=self._clock.wall_ms())
         ttl_s = record.report.ttl_seconds
-        reported_s = self._apply_times.at(record.position >> POSITION_BITS)
-        late_s = self._now_s() - reported_s - ttl_s
-        removes = not record.term and late_s >= GONE_FOR_S
+        late_s = self._since_s(record.position) - ttl_s
         is_due = ttl_s > 0 and late_s >= 0 if record.term else syncs.copies_of(name)
-        if not is_due and not removes:
-            return None
-        at_ms = self._clock.wall_ms()
-        return EndSync(
-            name=name, expected=record.position, removes_record=removes, at_ms=at_ms
-        )
+        kept_s = 0.0 if record.is_removed else GONE_FOR_S
+        is_old = not record.term and late_s >= kept_s
+        if is_due or is_old:
+            removes = is_old or record.is_removed
+            return end(expected=record.position, removes_record=removes)
+        for lease in record.report.unrenewed:
+            is_over = 0 < lease.ttl_seconds <= self._since_s(lease.position)
+            if is_over and any(syncs.copies_in(name, lease.services)):
+                return end(
+                    expected=lease.position, removes_record=False, only_unrenewed=True
+                )
+        return None
+
+    def _since_s(self, position: int) -> float:
+        return self._now_s() - self._apply_times.at(position >> POSITION_BITS)
 
     async def _forget_old(self) -> None:
         """Let the catalog forget registrations that ended a day ago."""

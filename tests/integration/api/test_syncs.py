@@ -1,98 +1,21 @@
 """The reconciler of `registry sync` against a server, with a source that tests set."""
 
-from contextlib import asynccontextmanager, suppress
+from contextlib import suppress
 
 import msgspec
 import pytest
 
 from registry.catalog.commands import OUTAGES, SYNCS, SetStatus
 from registry.client import Refused
-from registry.client.credentials import Authorization
 from registry.commands.syncing.kubernetes.objects import Slice
 from registry.commands.syncing.kubernetes.pods import START_S
 from registry.commands.syncing.listing import Listing, Wanted
-from registry.commands.syncing.reconciler import Reconciler
-from registry.commands.syncing.source import Source
-from registry.commands.syncing.target import Target
 from registry.model import Status
-from registry.protocols.consul.frontend import ConsulFrontend
 from registry.services.registration import Settings
 from tests.integration.syncing.kubernetes import fake
 from tests.support.api.consul import finalize
-from tests.support.api.harness import running
-from tests.support.api.tokens import TOKENS, by, gate_of
-from tests.support.oracles import catalog_invariants
-
-
-def pod(number, trouble="", *, sync="east", **more):
-    body = {"name": "shop", "host": f"10.0.0.{number}", "port": 80} | more
-    key = (f"web-{number}", body["name"])
-    return Wanted.of(sync, key, f"pod prod/web-{number}", body, trouble)
-
-
-class Process(Source):
-    kind = "kubernetes"
-
-    def __init__(self, name, target, **options):
-        super().__init__(name)
-        self.target, self.changes, self.now = target, [], Listing(())
-        options = {"ttl_s": 60.0} | options
-        self.reconciler = Reconciler(self, target, self.changes.append, **options)
-
-    async def follow(self):
-        raise AssertionError("the test sets the list")
-
-    def listing(self):
-        return self.now
-
-    async def has(self, *wanted, **more):
-        self.now = Listing(wanted, **more)
-        self.changed()
-        await self.round()
-
-    async def round(self):
-        await self.reconciler.report()
-        await self.reconciler.retry_refused()
-        await self.reconciler.reconcile()
-
-
-class Bed:
-    def __init__(self, api):
-        self.api, self.targets = api, []
-        self.catalog = api.cases.machine.catalog
-
-    def process(self, name="east", client=None, **options):
-        urls = [self.api.url]
-        token = Authorization(urls, TOKENS[client][0] if client else "")
-        self.targets.append(Target(urls, token, None))
-        return Process(name, self.targets[-1], **options)
-
-    def listed(self, name="shop"):
-        view = self.catalog.service(name)
-        hosts = (one.registration.host for one in (view.listed if view else ()))
-        return sorted(int(host.rpartition(".")[2]) for host in hosts)
-
-    def later(self, seconds):
-        clock = self.api.cases.clock
-        before = clock.wall_ms
-        clock.wall_ms = lambda: before() + seconds * 1000
-
-    async def findings(self, query="shop", **options):
-        answer = await self.api.get(f"/why?q={query}", **options)
-        return {one["code"]: one["text"] for one in answer.json["findings"]}
-
-
-@asynccontextmanager
-async def registry(**options):
-    async with running(protocols=[ConsulFrontend], **options) as api:
-        finalize(api, SYNCS)
-        bed = Bed(api)
-        try:
-            yield bed
-            catalog_invariants.check(api.cases.machine.state)
-        finally:
-            for target in bed.targets:
-                await target.transport.close()
+from tests.support.api.syncs import pod, registry
+from tests.support.api.tokens import by, gate_of
 
 
 async def test_copies_follow_their_source_and_say_where_they_come_from():

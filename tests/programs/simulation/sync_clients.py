@@ -2,15 +2,19 @@
 
 Each sync has two processes, which are killed, stopped, paused, or lose their source.
 Some requests arrive late or twice. Sources change, and sometimes claim the id of
-another sync or of a service. Operators remove syncs and deregister copies.
+another sync or of a service. Operators remove syncs and deregister copies. The
+token of a sync loses the right for `db` and gets it back, at one replica after another.
+Some standbys have a token of their own.
 
 ``sync_judge`` judges each command. When all is calm, every replica must show the
-sources. Then the syncs with a lease are killed, and their copies must end.
+sources. Then the syncs with a lease lose `db`, and only these copies must end. At last
+those syncs are killed, and all their copies must end.
 """
 
 import asyncio
 from collections.abc import Iterator, Mapping, MutableMapping
 from dataclasses import replace
+from functools import partial
 from itertools import count
 from typing import Any, NoReturn
 
@@ -27,19 +31,18 @@ from tests.programs.simulation.clients import Ask, Caller
 from tests.programs.simulation.duty_replica import PROBE_TAKES_S, SimProber
 from tests.programs.simulation.lease_calm import replica_of
 from tests.programs.simulation.lease_clients import LeaseWorkload
-from tests.programs.simulation.sync_judge import SyncJudge
+from tests.programs.simulation.sync_judge import NAMES, SyncJudge
 from tests.programs.simulation.sync_process import (
     POLL_S,
+    Client,
     Request,
     SimSource,
     SyncProcess,
     use_clock,
-    writer_at,
 )
 from tests.support.simulation.node import SimNode
 from tests.support.simulation.node_loop import NodeLoop
 
-NAMES = ("web", "db")
 HOSTS = tuple(f"10.2.0.{number}" for number in range(4))
 PORT = 80
 # The hosts of the instances of `web` that register themselves, by their ids.
@@ -84,6 +87,13 @@ class SyncWorkload(LeaseWorkload):
         self._processes: dict[tuple[str, int], SyncProcess] = {}
         self._beating: set[str] = set()
         self._serials = count()
+        self._tokens = {
+            (sync, place): f"{sync}/{place * random.randrange(2)}"
+            for sync in self._syncs
+            for place in range(2)
+        }
+        # The pairs of a token and a replica at which it may not register `db`.
+        self._lost: set[tuple[str, str]] = set()
         # With wrong wall clocks a standby takes over at once, so few leases end.
         self._has_wrong_clocks = random.random() < 0.5
 
@@ -94,6 +104,7 @@ class SyncWorkload(LeaseWorkload):
     async def live(self, *, ends_s: float) -> None:
         for sync in self._syncs:
             self._go_on(self._change_source(sync))
+            self._go_on(self._change_rights(self._tokens[sync, 0]))
             for place in range(2):
                 self._go_on(self._harm_process(sync, place))
         for service_id in OWN:
@@ -104,6 +115,7 @@ class SyncWorkload(LeaseWorkload):
     async def calm(self, nodes: list[SimNode]) -> None:
         self._watchers.calm_down()
         self._has_wrong_clocks = False
+        self._lost.clear()
         for (sync, place), process in self._processes.items():
             process.is_paused = process.source.is_away = False
             if process.task.cancelling():
@@ -113,6 +125,14 @@ class SyncWorkload(LeaseWorkload):
                 if not pod.service_id.startswith(sync):  # Either side may win that id.
                     del pods[number]
         await self._demand_sources(nodes, CALM_WITHIN_S, "all is calm")
+        for (sync, _), token in self._tokens.items():
+            if self._ttls_s[sync]:
+                self._lost |= {(token, node.node_id) for node in nodes}
+                pods = self._sources[sync].items()
+                # The processes still have the former list.
+                self._sources[sync] = {n: p for n, p in pods if p.body["name"] != "db"}
+        within_s = REPORT_EACH_S + max(LEASES_S) + SLACK_S
+        await self._demand_sources(nodes, within_s, "the syncs with a lease lose db")
         for (sync, _), process in self._processes.items():
             if self._ttls_s[sync]:
                 process.kill()
@@ -178,10 +198,27 @@ class SyncWorkload(LeaseWorkload):
             trouble = "not ready" if random.random() < 0.25 else ""
             pods[number] = Wanted.of(sync, (), f"pod {number}", body, trouble)
 
+    async def _change_rights(self, token: str) -> None:
+        is_lost = False
+        while await self._is_rough_after(6.0):
+            is_lost = not is_lost
+            for _ in range(8):  # Now and then a replica keeps the former file.
+                if not await self._is_rough_after(0.1):
+                    return
+                change = self._lost.add if is_lost else self._lost.discard
+                change((token, self.caller.some_node().node_id))
+
+    def _covers(self, token: str, node_id: str, service: str) -> bool:
+        return service == "web" or (
+            service == "db" and (token, node_id) not in self._lost
+        )
+
     def _start(self, sync: str, place: int) -> SyncProcess:
         holder = f"process-{next(self._serials)}"
         source = SimSource(sync, self._sources[sync])
-        process = SyncProcess(holder, source, self._ttls_s[sync], self._send)
+        token = self._tokens[sync, place]
+        client = Client(sync, token, partial(self._covers, token))
+        process = SyncProcess(holder, client, source, self._ttls_s[sync], self._send)
         process.task.add_done_callback(self._ended)
         self._processes[sync, place] = process
         return process
@@ -240,7 +277,9 @@ class SyncWorkload(LeaseWorkload):
     async def _remove(self, node: SimNode) -> None:
         sync = self._random.choice(self._syncs[1:])  # Only its lease ends the first.
         self.lease_judge.removals.add(sync)
-        await self._ask(node, lambda at, by_s: writer_at(at, sync, by_s).remove())
+        await self._ask(
+            node, lambda at, by_s: Client(sync).writer_at(at, by_s).remove()
+        )
 
     async def _meddle(self, node: SimNode) -> None:
         """Deregister a copy, or report it as healthy against its source."""

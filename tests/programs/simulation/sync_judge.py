@@ -30,6 +30,8 @@ from tests.programs.simulation.lease_judge import (
     LeaseJudge,
 )
 
+NAMES = ("web", "db")
+
 
 @dataclass(slots=True)
 class Holding:
@@ -50,6 +52,8 @@ class SyncJudge(LeaseJudge):
         # The syncs that an operator has tried to remove.
         self.removals: set[str] = set()
         self._holdings: dict[str, Holding] = {}
+        # The last report of each sync that has renewed its copies of a service.
+        self._renewals: dict[tuple[str, str], Holding] = {}
         self._before: dict[str, Registration] = {}
 
     def _weigh(
@@ -82,6 +86,9 @@ class SyncJudge(LeaseJudge):
                 violated(f"LOST COPY: {command} changes {old}")
             elif isinstance(command, EndCopies):
                 self._demand_cause(machine, command, old)
+            elif isinstance(command, EndSync) and command.only_unrenewed:
+                self._judge.counts["sync:ended without a right"] += 1
+                self._demand_lease_over(sync, self._renewals[sync, old.name], decision)
         for one in after.values():
             if one.copy and key_of(one) in own:
                 violated(f"a copy stands beside a self-registration: {one}")
@@ -111,8 +118,15 @@ class SyncJudge(LeaseJudge):
                 fence = held.fence
             elif held:
                 self._judge.counts["sync:takeovers"] += 1
-            self._holdings[sync] = Holding(report, fence, self._now_s(), self._able_s)
+            held = self._holdings[sync] = Holding(
+                report, fence, self._now_s(), self._able_s
+            )
+            for name in NAMES:
+                if not any(name in one.services for one in report.unrenewed):
+                    self._renewals[sync, name] = held
         elif isinstance(command, EndSync):
+            if command.only_unrenewed:
+                return  # It is judged for each copy.
             self._holdings.pop(sync, None)
             if held and not (command.removes_record and sync in self.removals):
                 self._demand_lease_over(sync, held, decision)

@@ -6,6 +6,7 @@ It has the real ``Follower`` and ``Reconciler``, and its requests reach the real
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
 from functools import partial
 from types import SimpleNamespace
 from typing import Any
@@ -17,7 +18,7 @@ from registry.commands.syncing import following, reconciler, source
 from registry.commands.syncing.listing import Listing, Wanted
 from registry.commands.syncing.source import Source
 from registry.commands.syncing.target import Known, Remark, Target
-from registry.errors import SelfRegistered, ServiceIdTaken
+from registry.errors import NotPermitted, SelfRegistered, ServiceIdTaken
 from registry.http.warnings import ignore
 from registry.protocols.native.messages import syncs as messages
 from registry.protocols.registrations.registration import Terms
@@ -42,16 +43,24 @@ def use_clock(now_s: Callable[[], float]) -> None:
         module.time = SimpleNamespace(monotonic=now_s)
 
 
-def writer_at(replica: DutyReplica, sync: str, deadline_s: float) -> SyncWriter:
-    """Return the writer of a client with all rights."""
-    return SyncWriter(
-        replica.context,
-        replica.discovery,
-        sync,
-        client="",
-        covers=lambda _: True,
-        deadline_s=deadline_s,
-    )
+@dataclass(frozen=True)
+class Client:
+    """The holder of a token, at work on one sync."""
+
+    sync: str
+    name: str = "operator"
+    # Tells by a replica's id whether its file of tokens permits a service.
+    covers: Callable[[str, str], bool] = lambda _node_id, _service: True
+
+    def writer_at(self, replica: DutyReplica, deadline_s: float) -> SyncWriter:
+        return SyncWriter(
+            replica.context,
+            replica.discovery,
+            self.sync,
+            client=self.name,
+            covers=partial(self.covers, replica.context.view().node_id),
+            deadline_s=deadline_s,
+        )
 
 
 class SimSource(Source):
@@ -79,7 +88,10 @@ class SimSource(Source):
 class SyncProcess(Target):
     """A process, and its way to the registry. Cancelling ``task`` stops it."""
 
-    def __init__(self, holder: str, source: SimSource, ttl_s: float, send: Send):
+    def __init__(
+        self, holder: str, client: Client, source: SimSource, ttl_s: float, send: Send
+    ):
+        self._client = client
         self.source = source
         self.is_paused = False
         self._is_killed = False
@@ -100,24 +112,24 @@ class SyncProcess(Target):
         handler = {"PUT": _report, "GET": _copies, "POST": _write}[method]
         if path.endswith("/preview"):
             handler = _preview
-        request = partial(handler, self.source.name, msgspec.json.encode(body))
+        request = partial(handler, self._client, msgspec.json.encode(body))
         if self._is_killed or (answer := await self._send(request)) is None:
             raise Unavailable("no answer")
         return msgspec.convert(answer, kind)
 
 
-# The handlers of `protocols/native/endpoints/syncs.py`, without HTTP and rights.
+# The handlers of `protocols/native/endpoints/syncs.py`, without HTTP.
 
 
-async def _report(sync: str, body: bytes, replica: DutyReplica, deadline_s: float):
-    term = await writer_at(replica, sync, deadline_s).report(messages.report(body))
-    checksum = replica.catalog.syncs.checksums.get(sync, 0)
-    return {"term": term, "holder": "", "checksum": checksum}
+async def _report(client: Client, body: bytes, replica: DutyReplica, deadline_s: float):
+    writer = client.writer_at(replica, deadline_s)
+    term = await writer.report(messages.report(body))
+    return {"term": term, "holder": "", "checksum": writer.checksum()}
 
 
-async def _copies(sync: str, _: bytes, replica: DutyReplica, deadline_s: float):
+async def _copies(client: Client, _: bytes, replica: DutyReplica, deadline_s: float):
     await replica.discovery.reach(CONSISTENT, deadline_s=deadline_s)
-    ids = sorted(replica.catalog.syncs.copies_of(sync))
+    ids = sorted(client.writer_at(replica, deadline_s).copies())
     found = [
         Known(r.service_id, r.copy.origin, r.copy.digest, r.name, r.host, r.port)
         for r in map(replica.catalog.registration, ids)
@@ -125,21 +137,23 @@ async def _copies(sync: str, _: bytes, replica: DutyReplica, deadline_s: float):
     return {"copies": found}
 
 
-async def _write(sync: str, body: bytes, replica: DutyReplica, deadline_s: float):
+async def _write(client: Client, body: bytes, replica: DutyReplica, deadline_s: float):
     fence, items, ids, crashed = messages.changes(body)
-    writer = writer_at(replica, sync, deadline_s)
+    writer = client.writer_at(replica, deadline_s)
     await writer.demand_holder(fence)
-    answer = await _put_all(sync, items, fence, replica, deadline_s)
-    if ids:
-        await writer.end_copies(fence, ids, crashed)
+    answer = await _put_all(client, items, fence, replica, deadline_s)
+    for service_id in await writer.end_copies(fence, ids, crashed):
+        answer["remarks"].append(Remark(service_id, NotPermitted.code))
     return answer
 
 
-async def _preview(sync: str, body: bytes, replica: DutyReplica, deadline_s: float):
-    return await _put_all(sync, messages.preview(body), None, replica, deadline_s)
+async def _preview(
+    client: Client, body: bytes, replica: DutyReplica, deadline_s: float
+):
+    return await _put_all(client, messages.preview(body), None, replica, deadline_s)
 
 
-async def _put_all(sync, items, fence, replica: DutyReplica, deadline_s: float):
+async def _put_all(client, items, fence, replica: DutyReplica, deadline_s: float):
     registrar = Registrar(
         replica.context,
         renewer=replica.duties.heartbeats,
@@ -147,10 +161,16 @@ async def _put_all(sync, items, fence, replica: DutyReplica, deadline_s: float):
         settings=Settings(ttl_seconds=1.0),  # No copy may get this lease.
         checks=SimpleNamespace(judge=lambda *_: None),
     )
-    remarks = []
+    remarks, writer = [], client.writer_at(replica, deadline_s)
     # One by one, so that other commands get between the copies of a request.
     for item in items:
-        copy = messages.copy_of(item, sync, ignore, "", Terms(registrar.settings))
+        copy = messages.copy_of(
+            item, client.sync, ignore, "", Terms(registrar.settings)
+        )
+        may = client.covers(replica.context.view().node_id, copy.name)
+        if not may or writer.forbidden(item.service_id):
+            remarks.append(Remark(item.service_id, NotPermitted.code))
+            continue
         try:
             await registrar.register_copy(copy, fence, deadline_s=deadline_s)
         except (SelfRegistered, ServiceIdTaken) as error:

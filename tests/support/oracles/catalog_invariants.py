@@ -136,7 +136,7 @@ def _check_slots(state: State) -> None:
 
 
 def _check_syncs(state: State) -> None:
-    ids, at, checksums, own = {}, {}, {}, set()
+    ids, at, checksums, services, own = {}, {}, {}, {}, set()
     for service_id, lease in state.leases.items():
         r, copy = lease.registration, lease.registration.copy
         key = (r.name, r.host, r.port)
@@ -145,11 +145,12 @@ def _check_syncs(state: State) -> None:
             continue
         ids.setdefault(copy.sync, set()).add(service_id)
         at.setdefault(key, set()).add(service_id)
+        services.setdefault(copy.sync, {}).setdefault(r.name, set()).add(service_id)
         more = checksum_of(service_id, copy.digest)
         checksums[copy.sync] = checksums.get(copy.sync, 0) + more
     syncs = state.syncs
     is_same = (ids, at, checksums) == (syncs.ids, syncs.at, syncs.checksums)
-    _demand(is_same, "the indexes of copies differ")
+    _demand(is_same and services == syncs.services, "the indexes of copies differ")
     _demand(ids.keys() <= syncs.records.keys(), "a copy without its sync")
     _demand(own.isdisjoint(at), "a copy beside an instance that registered itself")
     _demand(len(syncs.records) <= state.limits.syncs, "too many syncs")

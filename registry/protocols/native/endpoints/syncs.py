@@ -48,7 +48,7 @@ class SyncsApi(Endpoints):
         page, consistency = options.services_options(request.rel_url)
         provenance = await self._context.reach(consistency)
         catalog, now_ms = self._context.catalog, self._context.clock.wall_ms()
-        names, more = _page_of(catalog.syncs.records, page)
+        names, more = _page_of(catalog.syncs.names(), page)
         found = [syncs.sync_fields(catalog, name, now_ms) for name in names]
         body = orjson.dumps({"syncs": found, **more})
         return json_response(body, read_headers(catalog.index, provenance))
@@ -59,27 +59,31 @@ class SyncsApi(Endpoints):
         Rights(request).permit_any()
         report = syncs.report(await self._context.read_body(request))
         await self._context.reach()
-        term = await self._writer(request).report(report)
-        name, known = parameters.SYNC.read(request), self._context.catalog.syncs
-        record = known.records.get(name)
+        writer = self._writer(request)
+        term, record = await writer.report(report), writer.record()
         return self._written(
             term=term,
             holder=record.report.holder if record else "",
-            checksum=known.checksums.get(name, 0),
+            checksum=writer.checksum(),
+            problems=writer.problems,
         )
 
     @handles("DELETE /syncs/{sync}")
     async def remove(self, request: web.Request) -> web.Response:
-        removed = await self._writer(request).remove()
+        grant = judged_grant(request)
+        removed = await self._writer(request).remove(
+            is_admin=grant is not None and grant.is_admin,
+            force=bool(options.FORCE.read(request.query)),
+        )
         return self._written(name=parameters.SYNC.read(request), removed=removed)
 
     @handles("GET /syncs/{sync}/copies")
     async def copies(self, request: web.Request) -> web.Response:
         page, consistency = options.services_options(request.rel_url)
         provenance = await self._context.reach(consistency)
-        self._writer(request).record()
-        catalog, name = self._context.catalog, parameters.SYNC.read(request)
-        ids, more = _page_of(catalog.syncs.copies_of(name), page)
+        writer, catalog = self._writer(request), self._context.catalog
+        writer.record()
+        ids, more = _page_of(writer.copies(), page)
         found = [
             {
                 "service_id": r.service_id,
@@ -100,20 +104,27 @@ class SyncsApi(Endpoints):
         fence, items, ids, crashed = syncs.changes(await self._large_body(request))
         writer = self._writer(request)
         await writer.demand_holder(fence)
-        remarks = await self._put_all(request, items, fence)
-        if ids:
-            await writer.end_copies(fence, ids, crashed)
+        remarks = await self._put_all(request, writer, items, fence)
+        for service_id, why in (await writer.end_copies(fence, ids, crashed)).items():
+            remarks.append(
+                {"service_id": service_id, "code": NotPermitted.code, "detail": why}
+            )
         return self._written(remarks=remarks)
 
     @handles("POST /syncs/{sync}/preview")
     async def preview(self, request: web.Request) -> web.Response:
         items = syncs.preview(await self._large_body(request))
         await self._context.reach()
-        self._writer(request).record()
-        return self._written(remarks=await self._put_all(request, items, None))
+        writer = self._writer(request)
+        writer.record()
+        return self._written(remarks=await self._put_all(request, writer, items, None))
 
     async def _put_all(
-        self, request: web.Request, items: Sequence[syncs.Item], fence: Fence | None
+        self,
+        request: web.Request,
+        writer: SyncWriter,
+        items: Sequence[syncs.Item],
+        fence: Fence | None,
     ) -> list[Remark]:
         """Write copies, or without a fence only check them."""
         context, rights = self._context, Rights(request)
@@ -125,6 +136,8 @@ class SyncsApi(Endpoints):
             try:
                 copy = syncs.copy_of(item, name, warnings.append, peer, terms)
                 rights.permit(copy.name)
+                if why := writer.forbidden(item.service_id):
+                    raise NotPermitted(why)
                 warnings += self._copied_twice(name, copy)
                 await context.registrar.register_copy(
                     rights.confined(copy),

@@ -418,6 +418,12 @@ CRASHED = Option(
     "How the program has failed. If it was the last instance, the service is down",
     if_empty=IGNORED,
 )
+FORCE = Option(
+    "force",
+    _FLAG,
+    "For administrators: remove the sync of another token even if it runs, and keep"
+    " that token from the name for 5 minutes",
+)
 CONFIRM = Option(
     "confirm",
     _FLAG,

@@ -731,12 +731,15 @@ class Syncs(Struct):
 class SyncTerm(Struct):
     """The term in which this process writes; 0 while another one holds the sync.
 
-    `checksum` is the sum of the CRC-32 of `SERVICE_ID DIGEST` of all its copies.
+    `checksum` is the sum of the CRC-32 of `SERVICE_ID DIGEST` of its copies. Like the
+    list of copies, it leaves out services that the client may not register. `problems`
+    then says so.
     """
 
     term: int
     holder: str
     checksum: int
+    problems: list[str]
 
 
 class SyncRemoved(Struct):

@@ -330,7 +330,8 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
         "DELETE /syncs/{sync}": Operation(
             "Remove a sync that has stopped, with all its copies",
             answers.SyncRemoved,
-            (*problems.WRITE, InvalidField, UnknownSync, SyncHeld),
+            (*problems.WRITE, InvalidField, UnknownSync, SyncHeld, TooManySyncs),
+            (options.FORCE,),
         ),
         "GET /syncs/{sync}/copies": Operation(
             "The copies of a sync",
