@@ -48,7 +48,13 @@ def for_option(until: str) -> Callable[[F], F]:
 
 
 def reason_option(*, required: bool = False) -> Callable[[F], F]:
-    return click.option("--reason", required=required, help="Shown by `registry why`.")
+    return click.option(
+        "--reason",
+        required=required,
+        # Bytes that are not UTF-8 must not keep an instance from being drained.
+        callback=lambda _c, _p, text: text and text.encode(errors="replace").decode(),
+        help="Shown by `registry why`.",
+    )
 
 
 _INSTANCE_OPTIONS = (

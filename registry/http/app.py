@@ -13,6 +13,7 @@ from aiohttp.typedefs import Handler, Middleware
 
 from registry.errors import MalformedRequest, RegistryError, Removed
 from registry.http.answers import NODE_HEADER, Held, Reply, route_template
+from registry.http.connections.connection import MAX_LINE_BYTES, judge_long_line
 from registry.http.connections.request_queue import Priority
 from registry.http.context import ServerContext
 from registry.http.guard import Guard
@@ -83,6 +84,8 @@ def outermost(context: ServerContext, mounts: Mounts) -> Middleware:
     async def run(request: web.Request, handler: Handler) -> web.StreamResponse:
         began_s = perf_counter()
         try:
+            if len(request.raw_path) > MAX_LINE_BYTES:
+                judge_long_line(request)
             route = mounts.route_of(request)
             priority = Priority.COSTLY if route is None else route.priority
             if (waiting := context.queues.enter(request, priority)) is not None:

@@ -9,6 +9,7 @@ from registry.errors import BodyTooLarge
 from registry.http.access.gate import Gate
 from registry.http.connections.request_queue import SHARES, Priority, RequestQueues
 from registry.http.connections.turn_queue import Share
+from registry.http.problems import MAX_BODY_BYTES, MAX_EXPLAINED_BYTES
 from registry.http.reading import parse
 from registry.http.refusal_log import RefusalLog
 from registry.http.request import PlainRequest, Request
@@ -87,6 +88,17 @@ class ServerContext(ReplicaContext):
             body = request[parse.BODY] = request.sent.body
             return body
         return await parse.read_body(request, within_s=self.body_within_s)
+
+    async def read_explained_body(self, request: Request) -> bytes:
+        """Read an optional body that may hold a long text, such as a stack trace."""
+        if not request.body_exists:
+            return b""
+        if isinstance(request, PlainRequest) or (
+            (request.content_length or MAX_BODY_BYTES) < MAX_BODY_BYTES
+        ):
+            return await self.read_body(request)
+        rule = f"this body may have at most {MAX_EXPLAINED_BYTES} bytes"
+        return await self.read_large_body(request, MAX_EXPLAINED_BYTES, rule)
 
     async def read_large_body(
         self, request: Request, max_bytes: int, too_large: str

@@ -126,6 +126,8 @@ def unexpected(exc: BaseException | None, method: str, path: str) -> InternalErr
 
 
 MAX_BODY_BYTES = 64 * 1024
+# A body that explains why an instance fails or is drained.
+MAX_EXPLAINED_BYTES = 1024 * 1024
 _LOGGED_PATH_CHARS = 256
 
 

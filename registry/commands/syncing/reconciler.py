@@ -153,7 +153,9 @@ class Reconciler:
             await self._put(batch)
         by_crash: dict[str, list[Known]] = {}
         for known in self._ended(wanted, listing):
-            by_crash.setdefault(listing.crash_of(known.origin), []).append(known)
+            by_crash.setdefault(stored(listing.crash_of(known.origin)), []).append(
+                known
+            )
         # Crashes go last, since the last instance decides whether a service is down.
         for crashed, ended in sorted(by_crash.items()):
             for at in range(0, len(ended), limits.MAX_COPIES_AT_ONCE):

@@ -7,6 +7,7 @@ the client sends nothing more on it, and no request is lost.
 """
 
 import asyncio
+import re
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -26,6 +27,9 @@ from registry.http.problems import from_status, problem_response, unexpected
 from registry.telemetry.counters import Counters
 
 MAX_LINE_BYTES = 8 * 1024
+# The request line of a write whose option only explains, as with a stack trace.
+MAX_EXPLAINED_LINE_BYTES = 256 * 1024
+_EXPLANATION = re.compile(r"[?&](?:crashed|note|reason)=[^&]*")
 MAX_HEADERS = 64
 READS = ("GET", "HEAD")
 # aiohttp has no exception class for too many headers, only this message.
@@ -36,6 +40,20 @@ GIVES_UP_AFTER_S = 1.0
 # After the end of the input we poll whether all requests are answered, because aiohttp
 # does not tell. These are the first and the longest pause.
 FIRST_LOOK_S, LOOK_EVERY_S = 0.001, 0.1
+
+
+def judge_long_line(request: web.Request) -> None:
+    """Raise HeadTooLarge unless only an explanation makes a target too long."""
+    path, mark, query = request.raw_path.partition("?")
+    rest = path + _EXPLANATION.sub("", mark + query)
+    if request.method in READS or len(rest) > MAX_LINE_BYTES:
+        raise _head_too_large()
+
+
+def _head_too_large() -> HeadTooLarge:
+    return HeadTooLarge(
+        f"at most {MAX_HEADERS} headers, each line of at most {MAX_LINE_BYTES} bytes"
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,7 +136,7 @@ class ApiProtocol(web.RequestHandler):
             keepalive_timeout=settings.keep_alive_s,
             lingering_time=LINGER_S,
             access_log_class=NoAccessLog,
-            max_line_size=MAX_LINE_BYTES,
+            max_line_size=MAX_EXPLAINED_LINE_BYTES,
             max_field_size=MAX_LINE_BYTES,
             max_headers=MAX_HEADERS,
             # A small compressed body can unpack to a huge one. Such bodies are refused.
@@ -321,10 +339,7 @@ class ApiProtocol(web.RequestHandler):
         error: RegistryError
         reason = (message or "").partition("\n")[0].rstrip(": ")
         if isinstance(exc, LineTooLong) or reason == TOO_MANY_HEADERS:
-            error = HeadTooLarge(
-                f"at most {MAX_HEADERS} headers, each line of at most {MAX_LINE_BYTES}"
-                " bytes"
-            )
+            error = _head_too_large()
         elif status < 500:
             error = from_status(status, reason)
         else:

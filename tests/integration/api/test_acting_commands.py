@@ -49,7 +49,7 @@ async def test_an_address_stands_for_the_instance_in_any_spelling(
 ) -> None:
     async with running() as harness:
         await harness.register({**WEB, "host": host})
-        drained = await run(harness, "drain", typed, "--reason", "disk")
+        drained = await run(harness, "drain", typed, "--reason", "new\ndisk\udcff")
         during = await statuses(harness)
         undrained = await run(harness, "undrain", typed)
         after = await statuses(harness)

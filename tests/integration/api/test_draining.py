@@ -128,7 +128,6 @@ async def test_a_replica_without_a_leader_refuses_drains_at_the_deadline(
         ("/instances/id-1/undrain", None, 409, "not_drained"),
         ("/instances/id-1/drain", {"seconds": 0.5}, 400, "invalid_field"),
         ("/instances/id-1/drain", {"seconds": True}, 400, "invalid_field"),
-        ("/instances/id-1/drain", {"reason": "x" * 201}, 400, "invalid_field"),
         ("/hosts/no%20host/drain", None, 400, "invalid_field"),
     ],
 )

@@ -413,7 +413,6 @@ def test_drain_and_undrain_name_an_instance_or_a_host() -> None:
         ("history", BAD),
         ("drain", BAD),
         ("drain", "--host", BAD),
-        ("drain", "i", "--reason", BAD),
         ("undrain", BAD),
         ("services", BAD),
         ("deregister", BAD),

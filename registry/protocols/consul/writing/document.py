@@ -15,6 +15,7 @@ from typing import Self
 from registry import fields
 from registry.errors import InvalidField
 from registry.fields import kind_of
+from registry.http.reading.explanations import kept_text, parsed
 from registry.http.reading.json_body import Fields, json_object
 from registry.http.warnings import Warn, ignore
 from registry.texts import scalars
@@ -61,16 +62,6 @@ def _seconds_in(text: str) -> float | None:
     return -total_s if text.startswith("-") else total_s
 
 
-def kept_text(text: str, name: str, max_length: int, warn: Warn) -> str:
-    """Return a text for people as it is stored, with a warning if that differs."""
-    kept = fields.remark(text, max_length)
-    if len(text) > max_length:
-        warn(f"{name} was cut to {max_length} characters")
-    elif kept.strip() != text.strip():
-        warn(f"{name} was made one line of printable characters")
-    return kept
-
-
 class _Folded(dict[str, str]):
     """Maps a key to what all its spellings have in common, and caches short keys."""
 
@@ -115,7 +106,7 @@ class Document:
     @classmethod
     def of_body(cls, body: bytes, warn: Warn = ignore) -> Self:
         """Parse a whole body. Raises InvalidJson."""
-        return cls(json_object(body), warn=warn)
+        return cls(parsed(body, json_object, ("output", "notes"), warn), warn=warn)
 
     def name(self, key: str) -> str:
         """Return the full name of a field, as the client wrote it."""

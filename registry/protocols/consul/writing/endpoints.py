@@ -11,13 +11,13 @@ from registry.http.access.rules import Rule
 from registry.http.answers import Answer, Reply
 from registry.http.connections.request_queue import Priority
 from registry.http.mounts import Route, RouteHandler
-from registry.http.reading import parse
+from registry.http.reading import explanations, parse
 from registry.http.request import Request
 from registry.http.warnings import warn
 from registry.model import CheckState, Finding, NamedCheck, Registration
 from registry.protocols.consul.conventions import PREFIX
 from registry.protocols.consul.writing import changes, checks, services, spelling
-from registry.protocols.consul.writing.document import Document, kept_text
+from registry.protocols.consul.writing.document import Document
 from registry.protocols.consul.writing.ids import Client
 from registry.protocols.consul.writing.origin import client_of, default_host
 from registry.protocols.consul.writing.writer import Writer
@@ -149,7 +149,8 @@ class Writes:
         return await self._report(request, finding)
 
     async def _update(self, request: Request) -> Reply:
-        body = await self._body(request, spelling.judge_check)
+        sent = await self._context.read_explained_body(request)
+        body = _judged(request, sent, spelling.judge_check)
         if not body.get("Status"):
             raise body.invalid("Status", "is missing")
         finding = checks.finding(body, request.match_info["check_id"])
@@ -228,10 +229,13 @@ class Writes:
         return Writer(self._context, client, Rights(request), partial(warn, request))
 
     async def _body(self, request: Request, judge: _Judge) -> Document:
-        sent = await self._context.read_body(request)
-        body = Document.of_body(sent, partial(warn, request))
-        judge(body)
-        return body
+        return _judged(request, await self._context.read_body(request), judge)
+
+
+def _judged(request: Request, sent: bytes, judge: _Judge) -> Document:
+    body = Document.of_body(sent, partial(warn, request))
+    judge(body)
+    return body
 
 
 def _put(
@@ -255,7 +259,9 @@ def _put(
 
 def _text_option(request: Request, option: str, max_length: int) -> str:
     text = request.query.get(option, "")
-    return text and kept_text(text, option, max_length, partial(warn, request))
+    return text and explanations.kept_text(
+        text, option, max_length, partial(warn, request)
+    )
 
 
 def _maintenance(request: Request) -> tuple[bool, str]:

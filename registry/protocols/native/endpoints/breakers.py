@@ -40,7 +40,7 @@ class BreakerApi(Endpoints):
     async def order(self, request: web.Request) -> web.Response:
         name = parameters.NAME.read(request)
         action = parameters.ACTION.read(request)
-        sent = await self._context.read_body(request) if request.body_exists else b""
+        sent = await self._context.read_explained_body(request)
         order = orders.breaker(action, sent, partial(warn, request))
         deadline_s = self._context.deadline_s()
         await self._context.discovery.reach(CONSISTENT, deadline_s=deadline_s)

@@ -74,9 +74,7 @@ class DrainingApi(Endpoints):
         return await self._done(host, "undrained", done, deadline_s)
 
     async def _request(self, request: web.Request) -> DrainRequest:
-        if not request.body_exists:
-            return DrainRequest()
-        body = await self._context.read_body(request)
+        body = await self._context.read_explained_body(request)
         return orders.drain(body, partial(warn, request))
 
     async def _caught_up(self) -> float:

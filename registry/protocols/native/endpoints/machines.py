@@ -82,7 +82,7 @@ class MachinesApi(Endpoints):
     @handles("PUT /machines/{machine}/maintenance")
     async def begin_maintenance(self, request: web.Request) -> web.Response:
         """The body is optional. The machine need not be known yet."""
-        body = await self._context.read_body(request) if request.body_exists else b""
+        body = await self._context.read_explained_body(request)
         reason = orders.maintenance(body, partial(warn, request))
         machine, writer, deadline_s = await self._to_write(request)
         is_new = not machine.records and not machine.instances

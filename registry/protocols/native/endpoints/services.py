@@ -98,12 +98,12 @@ class ServicesApi(Endpoints):
 
     @handles("DELETE /deregister/{service_id}")
     async def deregister(self, request: Request) -> Answer:
-        service_id = parameters.ID.read(request)
+        service_id, query = parameters.ID.read(request), request.query
         index = await self._context.registrar.deregister(
             service_id,
             deadline_s=self._context.deadline_s(),
             name=judged_service(request),
-            crashed=options.CRASHED.read(request.query) or "",
+            crashed=options.crashed(query, partial(warn, request)) if query else "",
         )
         ended = self._context.catalog.last_holder(service_id)
         if ended is not None and (copy := ended.copy) is not None:

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Iterable, Sequence
+from functools import partial
 from heapq import nsmallest
 
 import orjson
@@ -19,6 +20,7 @@ from registry.errors import (
 )
 from registry.http.answers import INDEX_HEADER, json_response, read_headers
 from registry.http.guard import judged_grant
+from registry.http.warnings import warn
 from registry.model import RegistrationRequest
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
@@ -57,7 +59,8 @@ class SyncsApi(Endpoints):
     async def report(self, request: web.Request) -> web.Response:
         """A standby gets the term 0, and no error: nothing is wrong with it."""
         Rights(request).permit_any()
-        report = syncs.report(await self._context.read_body(request))
+        body = await self._context.read_explained_body(request)
+        report = syncs.report(body, partial(warn, request))
         await self._context.reach()
         writer = self._writer(request)
         term, record = await writer.report(report), writer.record()
@@ -101,7 +104,8 @@ class SyncsApi(Endpoints):
 
     @handles("POST /syncs/{sync}/copies")
     async def write(self, request: web.Request) -> web.Response:
-        fence, items, ids, crashed = syncs.changes(await self._large_body(request))
+        body = await self._large_body(request)
+        fence, items, ids, crashed = syncs.changes(body, partial(warn, request))
         writer = self._writer(request)
         await writer.demand_holder(fence)
         remarks = await self._put_all(request, writer, items, fence)
@@ -113,7 +117,7 @@ class SyncsApi(Endpoints):
 
     @handles("POST /syncs/{sync}/preview")
     async def preview(self, request: web.Request) -> web.Response:
-        items = syncs.preview(await self._large_body(request))
+        items = syncs.preview(await self._large_body(request), partial(warn, request))
         await self._context.reach()
         writer = self._writer(request)
         writer.record()

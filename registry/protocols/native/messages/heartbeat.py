@@ -8,14 +8,14 @@ from registry.fields import (
     HEALTHY_WORDS,
     Field,
     Kind,
-    Reading,
     Table,
     described,
-    remark,
     reordered,
     text,
 )
 from registry.http.context import ServerContext
+from registry.http.reading import explanations
+from registry.http.reading.explanations import Explained
 from registry.http.reading.json_body import optional_object
 from registry.http.reading.known_fields import KnownFields
 from registry.http.request import Request
@@ -25,6 +25,7 @@ from registry.services.registration import StatusReport
 from registry.texts.spelling import Names
 
 _REPORTED = (Status.HEALTHY.value, Status.UNHEALTHY.value)
+_NOTE = explanations.explanation(MAX_CAUSE_LENGTH)
 _WARNING = CheckState.WARNING.value
 # These words count only for a check.
 _OF_CHECKS = Names((_WARNING, CheckState.FAILING.value), also={"warn": _WARNING})
@@ -39,11 +40,7 @@ _STATUSES = Names(
 )
 
 
-class _Heartbeat(Reading, gc=False, kw_only=True):
-    warn: Warn
-
-
-def _check(value: object, field: str, reading: _Heartbeat) -> str:
+def _check(value: object, field: str, reading: Explained) -> str:
     if not isinstance(value, str):
         reading.warn(f"{field} must be the id of a check; it does not count")
         return ""
@@ -52,7 +49,7 @@ def _check(value: object, field: str, reading: _Heartbeat) -> str:
     return value
 
 
-def _status(value: object, field: str, reading: _Heartbeat) -> Status | None:
+def _status(value: object, field: str, reading: Explained) -> Status | None:
     word, words = value if isinstance(value, str) else "", '"healthy"'
     if (reported := _STATUSES.meant(word)) is not None:
         return Status(reported)
@@ -66,12 +63,10 @@ def _status(value: object, field: str, reading: _Heartbeat) -> Status | None:
     return None
 
 
-def _note(value: object, field: str, reading: _Heartbeat) -> str:
+def _note(value: object, field: str, reading: Explained) -> str:
     if not isinstance(value, str) or not reading.parsed.get("status"):
         return ""
-    if len(value) > MAX_CAUSE_LENGTH:
-        reading.warn(f"{field} was cut to {MAX_CAUSE_LENGTH} characters")
-    return remark(value[:MAX_CAUSE_LENGTH], MAX_CAUSE_LENGTH)
+    return _NOTE.check(value, field, reading)
 
 
 # These checks warn instead of raising.
@@ -88,7 +83,7 @@ _FIELDS: Table = (
         "`warning` is only for a check",
         unset=("",),
     ),
-    Field("note", Kind(_note, text(MAX_CAUSE_LENGTH).schema), "Shown as the cause"),
+    Field("note", Kind(_note, _NOTE.schema), "Shown as the cause"),
 )
 SCHEMA = described(
     "Heartbeat", "The service's own status.", reordered(_FIELDS, "status", "note")
@@ -104,7 +99,7 @@ async def read_status_report(
     A wrong body only causes a warning: the service is alive, whatever it sends.
     """
     try:
-        body = await context.read_body(request)
+        body = await context.read_explained_body(request)
     except (BodyTimeout, BodyTooLarge, EncodedBody) as error:
         warn(request, f"the body does not count: {error.detail}")
         return None
@@ -114,9 +109,10 @@ async def read_status_report(
 def status_report(body: bytes, warn: Warn = ignore) -> StatusReport | None:
     """Parse the body of a heartbeat; None where it reports nothing."""
     try:
-        sent, _ = _KNOWN.renamed(optional_object(body), warn)
+        fields = explanations.parsed(body, optional_object, ("note",), warn)
+        sent, _ = _KNOWN.renamed(fields, warn)
     except InvalidJson as error:
         warn(f"{error.detail}; the heartbeat counts without it")
         return None
-    found = _Heartbeat(sent, warn=warn).values(_FIELDS)
+    found = Explained(sent, warn=warn).values(_FIELDS)
     return StatusReport(**found) if found.get("status") else None

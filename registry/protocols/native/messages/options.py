@@ -30,6 +30,7 @@ from registry.fields import (
     text,
     whole,
 )
+from registry.http.reading.explanations import kept_text
 from registry.http.warnings import Warn
 from registry.labels import (
     LABEL_NAMES,
@@ -414,9 +415,13 @@ OUTAGES_LIMIT = replace(LIMIT, kind=whole(1, 1_000))
 DEPENDENCIES_LIMIT = replace(LIMIT, kind=whole(1, 5_000))
 CRASHED = Option(
     "crashed",
-    text(limits.MAX_REASON_LENGTH),
+    Kind(
+        lambda given, *_: "; ".join(filter(None, given)),
+        text(limits.MAX_REASON_LENGTH).schema,
+    ),
     "How the program has failed. If it was the last instance, the service is down",
     if_empty=IGNORED,
+    may_repeat=True,
 )
 FORCE = Option(
     "force",
@@ -432,3 +437,9 @@ CONFIRM = Option(
 LEADER = Option(
     "leader", _FLAG, "Ready only if a leader is in contact, so that writes work"
 )
+
+
+def crashed(query: Query, warn: Warn) -> str:
+    """Return how a program has failed, as it is stored. No text is refused."""
+    sent = CRASHED.read(query) or ""
+    return kept_text(sent, CRASHED.name, limits.MAX_REASON_LENGTH, warn)

@@ -7,14 +7,12 @@ other name.
 from registry.catalog.limits import MAX_REASON_LENGTH
 from registry.fields import (
     Field,
-    Reading,
     Table,
-    any_text,
     described,
     invalid,
-    remark,
     seconds,
 )
+from registry.http.reading.explanations import Explained, explanation, parsed
 from registry.http.reading.json_body import optional_object
 from registry.http.reading.known_fields import KnownFields
 from registry.http.warnings import Warn, ignore
@@ -42,7 +40,7 @@ _TIME_LIMITS = (
 
 _REASON = Field(
     "reason",
-    any_text(MAX_REASON_LENGTH).then(lambda r: remark(r, MAX_REASON_LENGTH).strip()),
+    explanation(MAX_REASON_LENGTH).then(str.strip),
     "The reason, for other people",
 )
 
@@ -66,8 +64,7 @@ _KNOWN_OF_DRAIN, _KNOWN_OF_BREAKER = KnownFields(_DRAIN), KnownFields(_BREAKER)
 
 def drain(body: bytes, warn: Warn = ignore) -> DrainRequest:
     """Parse the optional body of a drain."""
-    sent, _ = _KNOWN_OF_DRAIN.renamed(optional_object(body), warn)
-    found = Reading(sent).values(_DRAIN)
+    found = _reading(body, _KNOWN_OF_DRAIN, warn).values(_DRAIN)
     return DrainRequest(limit_seconds=found.pop("seconds", 0.0), **found)
 
 
@@ -81,10 +78,15 @@ def maintenance(body: bytes, warn: Warn = ignore) -> str:
 
 def breaker(action: Action, body: bytes, warn: Warn = ignore) -> Order:
     """Parse the body of an order to a breaker. Only a reset needs no body."""
-    sent, _ = _KNOWN_OF_BREAKER.renamed(optional_object(body), warn)
-    reason = Reading(sent).values([_REASON]).get("reason", "")
+    reading = _reading(body, _KNOWN_OF_BREAKER, warn)
+    reason = reading.values([_REASON]).get("reason", "")
     if action is Action.RESET:
         return Order(action, reason)
     if not reason:
         raise invalid("reason", "is missing: it tells other people why")
-    return Order(action, **Reading(sent).values(_BREAKER))
+    return Order(action, **reading.values(_BREAKER))
+
+
+def _reading(body: bytes, known: KnownFields, warn: Warn) -> Explained:
+    sent, _ = known.renamed(parsed(body, optional_object, (_REASON.name,), warn), warn)
+    return Explained(sent, warn=warn)

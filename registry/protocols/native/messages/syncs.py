@@ -15,7 +15,6 @@ from registry.fields import (
     SERVICE_ID,
     Field,
     Kind,
-    Reading,
     Table,
     any_text,
     described,
@@ -25,13 +24,13 @@ from registry.fields import (
     matching,
     number,
     object_schema,
-    remark,
     tested,
     text,
 )
 from registry.http.problems import MAX_BODY_BYTES
+from registry.http.reading.explanations import Explained, explanation, parsed
 from registry.http.reading.json_body import json_object
-from registry.http.warnings import Warn
+from registry.http.warnings import Warn, ignore
 from registry.model import Copy, RegistrationRequest, ServiceId, Status
 from registry.protocols.native.messages.render import timestamp
 from registry.protocols.registrations import registration
@@ -39,9 +38,8 @@ from registry.services.syncs import age_s, state_of, sync_findings
 
 _MAX_NUMBER = 2**63 - 1
 _SHORT = text(limits.MAX_LABEL_LENGTH, 1)
-_LINE = any_text(limits.MAX_ORIGIN_LENGTH).then(
-    lambda sent: remark(sent, limits.MAX_ORIGIN_LENGTH)
-)
+_LINE = explanation(limits.MAX_ORIGIN_LENGTH)
+_LINES = ("crashed", "origin", "source_error", "trouble", "problems")
 _ID = matching(SERVICE_ID, limits.SERVICE_ID_RULE)
 _OBJECT = tested("must be an object", {"type": "object"}, lambda v: type(v) is dict)
 
@@ -57,17 +55,19 @@ class Item(msgspec.Struct, frozen=True):
 
 
 def _list_of(kind: Kind[Any], max_items: int) -> Kind[tuple[Any, ...]]:
-    def check(value: object, field: str, _: object) -> tuple[Any, ...]:
+    def check(value: object, field: str, reading: object) -> tuple[Any, ...]:
         if not isinstance(value, list) or len(value) > max_items:
             raise invalid(field, f"must be a list of at most {max_items} items")
-        return tuple(kind.check(v, f"{field}[{n}]", None) for n, v in enumerate(value))
+        return tuple(
+            kind.check(v, f"{field}[{n}]", reading) for n, v in enumerate(value)
+        )
 
     return Kind(check, list_schema(kind.schema, max_items))
 
 
-def _item(value: object, field: str, _: object) -> Item:
+def _item(value: object, field: str, reading: Explained) -> Item:
     sent = _OBJECT.check(value, field, None)
-    return Item(**Reading(sent).values(_ITEM, f"{field}."))
+    return Item(**Explained(sent, warn=reading.warn).values(_ITEM, f"{field}."))
 
 
 _REPORT: Table = (
@@ -113,9 +113,13 @@ CHANGES_SCHEMA = described("CopyChanges", "Copies to write and to end.", _CHANGE
 PREVIEW_SCHEMA = described("CopyPreview", "Copies to check.", (_PUT,))
 
 
-def report(body: bytes) -> SyncReport:
+def _values(body: bytes, table: Table, warn: Warn) -> dict[str, Any]:
+    return Explained(parsed(body, json_object, _LINES, warn), warn=warn).values(table)
+
+
+def report(body: bytes, warn: Warn = ignore) -> SyncReport:
     """Parse the report of a sync."""
-    found = Reading(json_object(body)).values(_REPORT)
+    found = _values(body, _REPORT, warn)
     stale_s = float(found.pop("source_age_seconds", 0))
     ttl_s, is_stopping = float(found.pop("ttl_seconds")), found.pop("stopping", False)
     return SyncReport(
@@ -123,9 +127,11 @@ def report(body: bytes) -> SyncReport:
     )
 
 
-def changes(body: bytes) -> tuple[Fence, tuple[Item, ...], tuple[ServiceId, ...], str]:
+def changes(
+    body: bytes, warn: Warn = ignore
+) -> tuple[Fence, tuple[Item, ...], tuple[ServiceId, ...], str]:
     """Parse a write: its fence, the copies to write, the ids to end, and how."""
-    found = Reading(json_object(body)).values(_CHANGES)
+    found = _values(body, _CHANGES, warn)
     fence = (found["term"], found["step"])
     return (
         fence,
@@ -135,9 +141,9 @@ def changes(body: bytes) -> tuple[Fence, tuple[Item, ...], tuple[ServiceId, ...]
     )
 
 
-def preview(body: bytes) -> tuple[Item, ...]:
+def preview(body: bytes, warn: Warn = ignore) -> tuple[Item, ...]:
     """Parse the copies of a preview."""
-    return tuple(Reading(json_object(body)).values((_PUT,)).get("put", ()))
+    return tuple(_values(body, (_PUT,), warn).get("put", ()))
 
 
 def copy_of(
