@@ -34,7 +34,8 @@ BRINGS = {
     " bodies of failed checks, two services at an exclusive address",
     10: "`registry sync`: copies of pods, containers and files",
     11: "services that are down, and who calls whom",
-    12: "no token takes over a name, or erases a tombstone, of another token's service",
+    12: "no token takes over a name, or erases a tombstone, of another token's service;"
+    " copies end with their lease when a sync's token loses their service",
 }
 # From this schema on, the catalog compares addresses by value.
 ADDRESSES_BY_VALUE = 6
@@ -44,6 +45,8 @@ SEPARATE_INSTANCES = 9
 SYNCS = 10
 OUTAGES = 11
 GUARDED_NAMES = 12
+# The copies of a sync have a lease only within the rights of its token.
+SYNC_RIGHTS = 12
 # The newest schema that this version writes and understands.
 SCHEMA = max(BRINGS)
 
@@ -413,8 +416,6 @@ class Separate(Command, frozen=True, gc=False, tag="separate", kw_only=True):
     at_ms: int
 
 
-# From this schema on, the copies of a sync have a lease only within its token's rights.
-SYNC_RIGHTS = 12
 # For ``ReportSync.expected``, since schema 12: any report of the same client.
 SAME_CLIENT = -1
 

@@ -30,6 +30,7 @@ from registry.catalog.commands import (
     NAMED_CHECKS,
     OUTAGES,
     SEPARATE_INSTANCES,
+    SYNC_RIGHTS,
     SYNCS,
     Dependency,
     Key,
@@ -300,6 +301,8 @@ def _slots_of(state: State) -> list[Slot]:
 
 
 def _schema(state: State) -> int:
+    if any(record.report.unrenewed for record in state.syncs.records.values()):
+        return SYNC_RIGHTS
     if state.claims.since or state.claims.left:
         return GUARDED_NAMES
     if state.outages or state.callers:
