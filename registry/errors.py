@@ -33,6 +33,7 @@
     +- SyncNameTaken          409  the name belongs to the sync of another source
     +- SelfRegistered         409  the instance has registered itself: it needs no copy
     +- ServiceIdTaken         409  the id belongs to a service of another name
+    +- AmbiguousId            409  the short id fits several registrations
     +- RegistrationChanged    409  the registration changed since it was read
     +- NotDrained             409  the instance is not drained
     +- NotDown                409  the service is not down
@@ -357,6 +358,14 @@ class ServiceIdTaken(RegistryError):
     status = 409
     code = "service_id_taken"
     title = "The service_id belongs to another service"
+
+
+class AmbiguousId(RegistryError):
+    """A short id fits several registrations. Nothing was changed."""
+
+    status = 409
+    code = "ambiguous_id"
+    title = "The id fits several registrations"
 
 
 class RegistrationChanged(RegistryError):

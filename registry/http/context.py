@@ -20,6 +20,7 @@ from registry.services.discovery import PLAIN, Consistency, Discovery, Provenanc
 from registry.services.new_cluster import NewCluster
 from registry.services.refusals import Refusals
 from registry.services.registration import Registrar
+from registry.services.short_ids import ShortIds
 from registry.telemetry.metrics import Metrics
 
 
@@ -68,6 +69,11 @@ class ServerContext(ReplicaContext):
     def new_cluster(self) -> NewCluster:
         """Where the protocols note clients that know another cluster."""
         return NewCluster(self, self.refusals.troubles)
+
+    @cached_property
+    def short_ids(self) -> ShortIds:
+        """Finds registrations by their short ids."""
+        return ShortIds(self)
 
     @cached_property
     def refusal_log(self) -> RefusalLog:

@@ -8,6 +8,7 @@ only it can parse the body.
 """
 
 from dataclasses import replace
+from functools import partial
 from math import ceil
 
 import msgspec
@@ -26,6 +27,7 @@ from registry.http.context import ServerContext
 from registry.http.mounts import Mount, Route, RouteHandler
 from registry.http.request import Caller, PlainRequest, Request
 from registry.http.watchers import WAS_HELD
+from registry.model import ServiceId
 from registry.services.discovery import CONSISTENT
 
 
@@ -35,6 +37,8 @@ class Judged(msgspec.Struct, frozen=True):
     grant: Grant | None
     # The service of the registration whose id is in the path.
     service: str = ""
+    # Its full id; the path may have a short one.
+    service_id: str = ""
 
 
 _JUDGED = web.RequestKey("judged", Judged)
@@ -102,8 +106,14 @@ class Guard:
         if grant is None:  # Without tokens, from another machine.
             demand(None, rule.right, is_local=rule.is_local)
         if rule.is_by_id:
-            name = await self._name_of(request.match_info["service_id"])
-            request[_JUDGED] = Judged(grant, name)
+            service_id = request.match_info["service_id"]
+            if self._context.short_ids.may_be_short(service_id):
+                # Only drains are local, and a drain belongs to an address.
+                service_id = await _meant(
+                    self._context, request, rule.right, grant, by_address=rule.is_local
+                )
+            name = await self._name_of(service_id)
+            request[_JUDGED] = Judged(grant, name, service_id)
             demand_for_found(grant, rule.right, name)
         else:
             request[_JUDGED] = Judged(grant)
@@ -124,6 +134,40 @@ class Guard:
         return name
 
 
+async def full_id(context: ServerContext, request: Request) -> ServiceId:
+    """Return the id of the registration that the path names, perhaps by a short id.
+
+    Raises AmbiguousId, or like ``ServerContext.reach``.
+    """
+    if _JUDGED in request:
+        return ServiceId(request[_JUDGED].service_id)
+    return await _meant(context, request, Right.DISCOVER, None, by_address=False)
+
+
+async def _meant(
+    context: ServerContext, request: Request, right: Right, grant: Grant | None,
+    *, by_address: bool,
+) -> ServiceId:  # fmt: skip
+    """Look among the services for which the client has the right."""
+    sent, short_ids = ServiceId(request.match_info["service_id"]), context.short_ids
+
+    def covers(right: Right, service: str) -> bool:
+        return grant is None or grant.allows(right, service)
+
+    if short_ids.is_exact(sent, partial(covers, right)):
+        return sent
+    meant = partial(short_ids.meant, sent, by_address=by_address)
+    is_read = request.method in pages.READS
+    if is_read and (found := await meant(partial(covers, right))):
+        return found
+    if not is_read or grant is not None:
+        # A replica that is behind may not know all registrations that the id fits.
+        await context.reach(CONSISTENT)
+    # A client that may only see the registration is told which right it lacks.
+    found = await meant(partial(covers, right))
+    return found or await meant(partial(covers, Right.DISCOVER)) or sent
+
+
 def grant_of(request: Request, gate: Gate, authorization: str | None) -> Grant | None:
     """Return what the client of a request may do. Raises like ``Gate.admit``."""
     token = request.headers.get(TOKEN_HEADER) or authorization
@@ -137,7 +181,7 @@ def admit_again(request: Request, gate: Gate, authorization: str | None) -> None
     """
     if _JUDGED in request:
         grant = grant_of(request, gate, authorization)
-        request[_JUDGED] = Judged(grant, judged_service(request))
+        request[_JUDGED] = msgspec.structs.replace(request[_JUDGED], grant=grant)
 
 
 def page_obstacle(request: web.Request, gate: Gate) -> str:

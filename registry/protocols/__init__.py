@@ -35,6 +35,7 @@ def known_ids(registration: Registration) -> tuple[str, ...]:
     sent = (
         original.instance_id if original else annotations.consul_id(registration),
         wanted_id(registration),
+        stored.short_id_of(registration) or registration.service_id,
     )
     return tuple(one for one in dict.fromkeys(sent) if one != registration.service_id)
 

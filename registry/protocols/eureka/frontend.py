@@ -1,16 +1,18 @@
 """Wires the parts of Eureka's HTTP API."""
 
 from registry.http.mounts import Mount
-from registry.protocols.eureka import conventions
+from registry.protocols.eureka import conventions, stored
 from registry.protocols.eureka.reading.paths import Reads
 from registry.protocols.eureka.writing.endpoints import Writes
 from registry.protocols.frontend import Context, Frontend
+from registry.services.short_ids import Derivation
 
 
 class EurekaFrontend(Frontend):
     def __init__(self, context: Context) -> None:
         self._reads = Reads(context)
         self._writes = Writes(context, self._reads.id_behind)
+        context.short_ids.derive(Derivation(stored.short_id_of, stored.may_be_our_id))
 
     async def run(self) -> None:
         await self._reads.run()

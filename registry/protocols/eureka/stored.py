@@ -100,6 +100,24 @@ def service_id_of(app: str, instance_id: str) -> ServiceId:
     return ServiceId(_ending_with(digest, readable, limits.MAX_SERVICE_ID_LENGTH))
 
 
+def short_id_of(registration: Registration) -> str:
+    """Return the id that 0.2.0 gave a registration; empty if it still has that id."""
+    for key, value in registration.annotations:
+        # Few have an alias, and the others need not be decoded.
+        if key == ANNOTATION and '"alias":' in value:
+            said = _DECODER.decode(value)
+            is_amazons = said.data_center_name == "Amazon"
+            former = said.alias if is_amazons else said.host_name
+            if said.alias and former != said.instance_id:
+                return service_id_of(said.app, former)
+    return ""
+
+
+def may_be_our_id(text: str) -> bool:
+    """False if ``service_id_of`` never returns such a text."""
+    return "~" in text or len(text) - text.rfind("-") == _DIGEST_CHARS_OF_ID + 1
+
+
 def service_name_of(word: str) -> ServiceName:
     """Return our name for one virtual address or application: it is in lower case.
 

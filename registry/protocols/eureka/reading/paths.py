@@ -8,7 +8,7 @@ from functools import partial
 
 from registry.catalog.callers import EVERYTHING
 from registry.catalog.records import instance_key
-from registry.errors import NotFound, Overloaded
+from registry.errors import NotFound, Overloaded, UnknownServiceId
 from registry.http.access.grants import EVERY, Right
 from registry.http.access.rules import KNOWN
 from registry.http.answers import Headers, Reply, Source, body_of
@@ -85,8 +85,13 @@ class Reads:
             if entry.names.identity[0] == app.upper()
             and may(request, Right.REGISTER, entry.names.service)
         ]
-        if len({entry.names.address for entry in found}) != 1:
+        if not found:
             return None
+        if len({entry.names.address for entry in found}) > 1:
+            raise UnknownServiceId(
+                f"this id fits {len(found)} instances, so nothing was done: name one by"
+                " its instanceId"
+            )
         newest = max(found, key=lambda e: e.sighting.instance.registration.generation)
         return newest.names.identity[1] if newest.names.alias == alias else None
 

@@ -5,7 +5,11 @@ from typing import TypeVar
 
 from aiohttp.typedefs import Handler
 
+from registry.http.guard import full_id
+from registry.http.request import Request
+from registry.model import ServiceId
 from registry.protocols.frontend import Context
+from registry.protocols.native.messages import parameters
 
 Method = TypeVar("Method")
 
@@ -25,6 +29,13 @@ class Endpoints:
 
     def __init__(self, context: Context) -> None:
         self._context = context
+
+    async def _service_id(self, request: Request) -> ServiceId:
+        """Return the full id of the registration that the path names."""
+        sent = parameters.ID.read(request)
+        if not self._context.short_ids.may_be_short(sent):
+            return sent
+        return await full_id(self._context, request)
 
     def handlers(self) -> dict[str, Handler]:
         """Return the handlers of this group by their operations."""

@@ -44,8 +44,12 @@ class BreakerApi(Endpoints):
         order = orders.breaker(action, sent, partial(warn, request))
         deadline_s = self._context.deadline_s()
         await self._context.discovery.reach(CONSISTENT, deadline_s=deadline_s)
+        sent_id = request.match_info["instance"]
+        meant = await self._context.short_ids.meant(
+            sent_id, lambda service: service == name, by_address=True
+        )
         ordered = await self._context.breakers.order(
-            name, request.match_info["instance"], order, deadline_s=deadline_s
+            name, meant or sent_id, order, deadline_s=deadline_s
         )
         body = orjson.dumps(breaker_fields(ordered.instance))
         return json_response(body, {INDEX_HEADER: str(ordered.index)})

@@ -29,7 +29,7 @@ class DrainingApi(Endpoints):
     @handles("POST /instances/{service_id}/drain")
     async def drain(self, request: web.Request) -> Reply:
         """The body is optional."""
-        service_id = parameters.ID.read(request)
+        service_id = await self._service_id(request)
         wanted = await self._request(request)
         deadline_s = await self._caught_up()
         index = await self._context.drains.drain(
@@ -42,7 +42,7 @@ class DrainingApi(Endpoints):
 
     @handles("POST /instances/{service_id}/undrain")
     async def undrain(self, request: web.Request) -> Reply:
-        service_id = parameters.ID.read(request)
+        service_id = await self._service_id(request)
         deadline_s = await self._caught_up()
         index = await self._context.drains.undrain(
             service_id, deadline_s=deadline_s, name=judged_service(request)

@@ -96,8 +96,9 @@ class ExplainApi(Endpoints):
     @handles("GET /instances/{service_id}")
     async def instance(self, request: web.Request) -> web.Response:
         """One registration, also after its end."""
-        service_id = parameters.ID.read(request)
+        parameters.ID.read(request)
         headers = await self._reach(request)
+        service_id = await self._service_id(request)
         if (name := self._context.discovery.name_of(service_id)) is not None:
             # The id may have moved to another service during the wait.
             permit_found(request, Right.DISCOVER, name)

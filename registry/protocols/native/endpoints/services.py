@@ -98,7 +98,7 @@ class ServicesApi(Endpoints):
 
     @handles("DELETE /deregister/{service_id}")
     async def deregister(self, request: Request) -> Answer:
-        service_id, query = parameters.ID.read(request), request.query
+        service_id, query = await self._service_id(request), request.query
         index = await self._context.registrar.deregister(
             service_id,
             deadline_s=self._context.deadline_s(),
@@ -117,11 +117,13 @@ class ServicesApi(Endpoints):
         context = self._context
         sent: Any = request.match_info["service_id"]
         if not request.body_exists and SERVICE_ID.fullmatch(sent):  # nearly always
+            if context.short_ids.may_be_short(sent):
+                sent = await self._service_id(request)
             index = await context.registrar.heartbeat(
                 sent, deadline_s=context.deadline_s()
             )
             return written(sent, "ok", index)
-        service_id = parameters.ID.read(request)
+        service_id = await self._service_id(request)
         report = await heartbeat.read_status_report(request, context)
         index = await context.registrar.heartbeat(
             service_id,

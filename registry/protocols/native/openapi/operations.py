@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from types import GenericAlias
 
 from registry.errors import (
+    AmbiguousId,
     AskAnotherMember,
     BreakerChanged,
     ChangeRefused,
@@ -78,7 +79,7 @@ class Operation:
     others: Mapping[int, type] = field(default_factory=dict)
 
 
-_UNKNOWN_ID: Problems = (UnknownServiceId, *problems.WRITE)
+_UNKNOWN_ID: Problems = (UnknownServiceId, AmbiguousId, *problems.WRITE)
 _DRAIN: Problems = (*_UNKNOWN_ID, *problems.BODY, TooManyDrains)
 _SET_POLICY: Problems = (*problems.WRITE, InvalidField, PolicyChanged)
 _PICK: Problems = (*problems.READ, UnknownService, NoAvailableInstance)
@@ -220,6 +221,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
                 *problems.BODY,
                 UnknownService,
                 UnknownInstance,
+                AmbiguousId,
                 BreakerChanged,
             ),
             body=orders.BREAKER_SCHEMA,
@@ -364,7 +366,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
         "GET /instances/{service_id}": Operation(
             "One registration, also after its end",
             (answers.Living, answers.Gone),
-            (*problems.READ, UnknownServiceId),
+            (*problems.READ, UnknownServiceId, AmbiguousId),
             _READ,
         ),
         "GET /services/{service_name}/registrations": Operation(

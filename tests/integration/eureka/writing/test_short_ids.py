@@ -1,0 +1,147 @@
+"""The id ``app~host`` of 0.2.0 works in our API, beside the one from the metadata."""
+
+from typing import Any
+
+import pytest
+
+from registry.protocols.eureka.conventions import CAUSE_HEADER
+from registry.protocols.eureka.stored import service_id_of
+from tests.integration.eureka.writing.client import APP, Eureka, eureka_api
+from tests.integration.eureka.writing.fields import AMAZON, NO_ID
+from tests.support.api.consul import finalize
+from tests.support.api.harness import Answer
+from tests.support.api.tokens import by, gate_of
+
+SHORT, FIRST, SECOND = "shop~web", "shop~web:1", "shop~web:2"
+# In an order in which all can succeed.
+BY_ID = (
+    "POST /heartbeat/{}",
+    "GET /instances/{}",
+    "POST /instances/{}/drain",
+    "POST /instances/{}/undrain",
+    "POST /breakers/shop/{}/reset",
+    "DELETE /deregister/{}",
+    "GET /instances/{}",
+)
+
+
+async def register(eureka: Eureka, run: int, token: str = "ops", **fields: Any) -> None:
+    finalize(eureka.api)
+    sent = NO_ID | {"metadata": {"instanceId": run}} | fields
+    await eureka.register(by(token), **sent)
+
+
+async def send(eureka: Eureka, line: str, its_id: str, token: str = "ops") -> Answer:
+    method, path = line.format(its_id).split()
+    return await eureka.api.request(method, path, headers=by(token))
+
+
+@pytest.mark.parametrize("has_tokens", [False, True])
+@pytest.mark.parametrize(
+    ("fields", "short_id"),
+    [
+        ({}, SHORT),
+        ({}, FIRST),
+        ({"dataCenterInfo": AMAZON | {"metadata": {"instance-id": "i-1"}}}, "shop~i-1"),
+        ({"app": "LÄDEN", "vipAddress": "shop"}, service_id_of("LÄDEN", "web")),
+    ],
+)
+async def test_each_path_takes_both_ids(
+    fields: dict[str, Any], short_id: str, has_tokens: bool
+) -> None:
+    async with eureka_api(**{"gate": gate_of("ops")} if has_tokens else {}) as eureka:
+        await register(eureka, 1, **fields)
+        full_id = service_id_of(fields.get("app", "SHOP"), "web:1")
+
+        for line in BY_ID:
+            answer = await send(eureka, line, short_id)
+            assert (line, answer.status) == (line, 200)
+            assert answer.json["service_id"] == full_id
+        assert eureka.catalog.registrations == 0
+        assert (await send(eureka, "POST /heartbeat/{}", short_id)).status == 404
+
+
+async def test_why_finds_the_short_id() -> None:
+    async with eureka_api() as eureka:
+        await register(eureka, 1)
+
+        (found,) = (await send(eureka, "GET /why?q={}", SHORT)).json["instances"]
+        assert (found["service_id"], found["client_id"]) == (FIRST, "web:1")
+
+
+async def test_an_ambiguous_id_changes_nothing() -> None:
+    async with eureka_api() as eureka:
+        await register(eureka, 1, port=1)
+        assert (await send(eureka, "POST /heartbeat/{}", SHORT)).status == 200
+        await register(eureka, 2, port=2)
+        before = eureka.catalog.service("shop")
+
+        for line in BY_ID:
+            answer = await send(eureka, line, SHORT)
+            assert (line, answer.status, answer.code) == (line, 409, "ambiguous_id")
+            assert answer.json["detail"].endswith(f"{FIRST}, {SECOND}")
+        cancelled = await send(eureka, f"DELETE {APP}/{{}}", "web")
+        assert "fits 2 instances" in cancelled.headers[CAUSE_HEADER]
+        assert eureka.catalog.service("shop") is before
+
+        await send(eureka, "DELETE /deregister/{}", SECOND)
+        assert (await send(eureka, BY_ID[0], SHORT)).json["service_id"] == FIRST
+
+
+async def test_two_runs_at_one_address_are_one_only_for_drains_and_breakers() -> None:
+    async with eureka_api() as eureka:
+        for run in (1, 2):
+            await register(eureka, run)
+
+        statuses = [(await send(eureka, line, SHORT)).status for line in BY_ID]
+        assert statuses == [409, 409, 200, 200, 200, 409, 409]
+
+
+async def test_the_short_id_outlives_the_registration_that_had_it() -> None:
+    async with eureka_api() as eureka:
+        await eureka.register(**NO_ID, metadata={"instanceId": 1})
+        assert (await send(eureka, BY_ID[0], SHORT)).json["service_id"] == SHORT
+        await register(eureka, 1)
+
+        assert (await send(eureka, BY_ID[0], SHORT)).json["service_id"] == FIRST
+
+
+async def test_a_full_id_comes_before_a_short_one() -> None:
+    async with eureka_api() as eureka:
+        await register(eureka, 1, port=1)
+        await eureka.register(**NO_ID, port=2)
+
+        assert (await send(eureka, BY_ID[0], SHORT)).json["service_id"] == SHORT
+
+
+async def test_only_the_services_of_the_token_count() -> None:
+    async with eureka_api(gate=gate_of("shop", "guest", "ops")) as eureka:
+        await register(eureka, 2, port=2, vipAddress="billing")
+        assert (await send(eureka, BY_ID[0], SHORT, "shop")).status == 403
+        assert (await send(eureka, BY_ID[1], SHORT, "guest")).status == 404
+        await register(eureka, 1, "shop", port=1)
+
+        assert (await send(eureka, BY_ID[0], SHORT)).status == 409
+        assert (await send(eureka, BY_ID[1], SHORT, "guest")).status == 404
+        ended = await send(eureka, "DELETE /deregister/{}", SHORT, "shop")
+        assert ended.json["service_id"] == FIRST
+        assert eureka.catalog.names() == ("billing",)
+
+
+async def test_unknown_ids_do_not_read_the_catalog_again(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async with eureka_api() as eureka:
+        await register(eureka, 1)
+        scans: list[None] = []
+        keys = eureka.catalog.keys
+        monkeypatch.setattr(
+            eureka.catalog, "keys", lambda: scans.append(None) or keys()
+        )
+
+        for its_id in (FIRST, "unknown"):
+            await send(eureka, BY_ID[0], its_id)
+        assert not scans
+        for its_id in ("shop~a", "shop~b", SHORT):
+            await send(eureka, BY_ID[0], its_id)
+        assert len(scans) == 1
