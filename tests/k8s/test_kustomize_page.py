@@ -114,13 +114,27 @@ def test_replicas_start_only_after_their_job_has_succeeded(
     kubectl = NotingKubectl(tmp_path)
     calls = kubectl.paste(block)
 
-    assert calls[0].endswith("--replicas=0")
+    scaled = [call.split()[-1] for call in calls if " scale " in call]
+    assert scaled == ["--replicas=0", "--replicas=3"]
     assert calls[-1].endswith("--replicas=3")
-    assert [" logs " in call for call in calls].count(True) == 2
+    assert "--for=jsonpath" in calls[-3 if job == "restore" else -4]
+    assert [" logs " in call for call in calls].count(True) == 2 + (job == "restore")
     for fails in ("--for=delete", "delete pvc", "apply", "--for=jsonpath"):
         stopped = kubectl.paste(block, fails)
         assert fails in stopped[-1]
-        assert stopped == calls[: len(stopped)]
+        # The commands of a pipe start in any order.
+        assert sorted(stopped) == sorted(calls[: len(stopped)])
+
+
+@pytest.mark.parametrize("fails", ["patch", "create", "--for=jsonpath"])
+def test_a_restore_touches_no_replica_unless_its_trial_has_succeeded(
+    fails: str, tmp_path: Path
+) -> None:
+    block = block_with("bash", "apply -k k8s/restore", "docs/kustomize.md")
+    calls = NotingKubectl(tmp_path).paste(block, fails)
+
+    assert any(fails in call for call in calls)
+    assert not [call for call in calls if " scale " in call or "delete pvc" in call]
 
 
 @pytest.mark.parametrize("job", ["recover", "restore"])
@@ -135,12 +149,13 @@ def test_the_steps_can_be_repeated_after_a_failed_job(job: str) -> None:
     """Its pod uses the claim, which would wait for ever to be deleted."""
     block = block_with("bash", f"apply -k k8s/{job}", "docs/kustomize.md")
 
-    assert block.index("delete job") < block.index("delete pvc")
+    assert block.index("delete job --ignore-not-found") < block.index("delete pvc")
 
 
 def test_the_trial_restore_mounts_no_volume_of_a_replica() -> None:
     block = block_with("bash", "trial=", "docs/kustomize.md")
-    script = block.partition(" &&\n")[0] + '; printf %s "$job"'
+    made = block[block.index("trial=") :].partition(" &&\n")[0]
+    script = f'{made}; printf %s "$job"'
     job = yaml.safe_load(
         subprocess.check_output(["bash", "-c", script], cwd=K8S.parent, timeout=60)
     )

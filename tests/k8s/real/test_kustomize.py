@@ -153,24 +153,24 @@ def test_a_cluster_returns_from_a_backup_after_a_failed_try(
     with (tmp_path / "kustomization.yaml").open("a") as file:
         file.write("images: [{name: service-registry, newTag: dev}]\n")
     kubernetes.paste("kubectl apply -k YOUR/OVERLAY", overlay=tmp_path)
-    trial, restore = steps("When all volumes are lost", PAGE)
+    kubernetes.kubectl(SETTLE)
+    (restore,) = steps("When all volumes are lost", PAGE)
+    volumes = "get pvc --output jsonpath='{.items[*].metadata.uid}'"
+    before = kubernetes.kubectl(volumes)
 
     with pytest.raises(AssertionError, match="holds no snapshot"):
-        kubernetes.paste(trial)
-    assert _lists(kubernetes, "saved")
-    with pytest.raises(AssertionError, match="holds no snapshot"):
         kubernetes.paste(restore)
-    # The replicas begin anew, so that there is something to save.
-    kubernetes.kubectl("delete job service-registry-restore")
-    kubernetes.kubectl("scale statefulset/service-registry --replicas=3")
-    kubernetes.kubectl(SETTLE)
-    _register(kubernetes, "saved")
+    assert kubernetes.kubectl(volumes) == before
+    assert _lists(kubernetes, "saved")
+
     kubernetes.kubectl("create job saving --from=cronjob/service-registry-backup")
     kubernetes.kubectl("wait --for=condition=complete --timeout=60s job/saving")
+    _register(kubernetes, "later")
     kubernetes.paste(restore)
 
     kubernetes.kubectl(SETTLE)
     assert _lists(kubernetes, "saved")
+    assert not _lists(kubernetes, "later")
 
 
 def test_a_renamed_cluster_with_certificates_and_tokens_returns_from_a_backup(
@@ -215,8 +215,8 @@ def test_a_renamed_cluster_with_certificates_and_tokens_returns_from_a_backup(
     paste(f"{kubectl} wait --for=condition=complete --timeout=60s job/saving")
 
     render_with("restore", (), tmp_path, transformers=["restore/claim-name"], **own)
-    for block in steps("When all volumes are lost", PAGE):
-        paste(replaced(block, {"k8s/restore": "YOUR/OVERLAY"}))
+    (restore,) = steps("When all volumes are lost", PAGE)
+    paste(replaced(restore, {"k8s/restore": "YOUR/OVERLAY"}))
     paste(f"{kubectl} {SETTLE} --timeout=3m")
     assert "10.1.2.3" in paste(f"{curl}/services/saved")
     paste("kubectl delete namespace platform")
