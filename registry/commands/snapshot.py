@@ -103,12 +103,14 @@ def _inspect_all(directory: Path, *, output: str) -> None:
     from registry.replication import backups, snapshot_files
 
     snapshots: list[dict[str, object]] = []
+    newer = 0
     for name in backups.names_in(directory.absolute()):
         found: dict[str, object] = {"file": str(directory / name), "problem": None}
         try:
             summary = snapshot_files.inspect(directory.absolute() / name)
         except snapshot_files.FileRefused as error:
             found["problem"] = str(error)
+            newer += isinstance(error, snapshot_files.FileNewer)
             line = f"{name}: {error}"
         else:
             found |= _fields(summary)
@@ -121,6 +123,8 @@ def _inspect_all(directory: Path, *, output: str) -> None:
     bad = sum(one["problem"] is not None for one in snapshots)
     if bad or not snapshots:
         problem = f"{bad} of {len(snapshots)} snapshots cannot be restored"
+        if newer:
+            problem += f" by this version; {newer} of them only need a newer one"
         raise CommandFailed(problem if bad else f"{directory} holds no snapshot")
 
 
@@ -131,7 +135,8 @@ def newest(directory: Path) -> None:
     """Print which file in DIRECTORY is the newest, for scripts.
 
     The content decides, not the time in the name, as a clock may have been wrong. Exits
-    with 1 if the file is damaged, or if the files do not tell which is the newest.
+    with 1 if this version cannot restore the file, or if the files do not tell which is
+    the newest.
     """
     from registry.replication import snapshot_files
 
@@ -212,9 +217,11 @@ def _choose_newest(directory: Path, command: str) -> "Newest":
 
 
 def _with_former(error: Exception, chosen: "Newest | None") -> CommandFailed:
-    """Say which file comes next if the newest cannot be used."""
+    """Say which file comes next if the newest is damaged."""
+    from registry.replication.snapshot_files import FileNewer
+
     failed = CommandFailed(str(error))
-    if chosen is None or chosen.former is None:
+    if chosen is None or chosen.former is None or isinstance(error, FileNewer):
         return failed
     former = chosen.former
     return failed.with_hint(f"the one before it: {former.path}, {_about(former)}")
@@ -237,7 +244,7 @@ def _print_summary(
     click.echo(
         f"{what}: {_counts(summary)}\n"
         f"cluster {summary.cluster_id}, index {summary.index},"
-        f" schema {summary.schema}" + (f", saved at {at}" if at else "")
+        f" schema {summary.schema or 'unknown'}" + (f", saved at {at}" if at else "")
     )
 
 
@@ -262,6 +269,8 @@ def _time(at_ms: int) -> str | None:
 
 def _counts(summary: "Summary") -> str:
     """Say how large a catalog is."""
+    if summary.unverified:
+        return "the catalog of a newer version"
     return (
         f"{summary.services} services, {summary.instances} instances,"
         f" {summary.registrations} registrations"
@@ -309,6 +318,8 @@ def save(
     verified. It replaces an existing file, but if that file has later writes or is from
     another cluster, it is kept under a second name. If FILE is a directory, the
     snapshot goes into it and is named by the time.
+
+    If the replicas are newer than this command, it may verify only the checksums.
     """
     from registry.replication import backups, offline, snapshot_files
 
@@ -342,11 +353,18 @@ def save(
     pruned = None
     if keep is not None:
         try:
-            pruned = backups.prune(path, keep)
+            pruned = backups.prune(path, keep, is_verified=not summary.unverified)
         except snapshot_files.ArchiveRefused as error:
             problem = f"saved {file}, but old ones could not be removed: {error}"
             raise CommandFailed(problem) from None
-    _print_summary(f"saved {file}", summary, output=output, **_told(file, pruned))
+    told = _told(file, pruned) | {"unverified": summary.unverified or None}
+    _print_summary(f"saved {file}", summary, output=output, **told)
+    if summary.unverified:
+        _note(
+            "all checksums are right, but the content was not verified:"
+            f" {summary.unverified}. Upgrade `registry` on this machine to verify or"
+            " restore it"
+        )
     if pruned is not None and output != "json":
         _print_pruned(pruned)
 
@@ -361,10 +379,10 @@ def _replace(path: Path, _: Path, summary: "Summary") -> Path:
     from registry.replication import backups
 
     if aside := backups.set_aside(path, summary):
-        _note(
-            f"the former {path.name} is of another cluster, or has later writes. It is"
-            f" now {aside}"
-        )
+        why = "is of another cluster, or has later writes"
+        if aside.suffix == backups.VERIFIED:
+            why = "is the last one whose content was verified"
+        _note(f"the former {path.name} {why}. It is now {aside}")
     return path
 
 
@@ -477,6 +495,8 @@ def _print_pruned(pruned: "Pruned") -> None:
     say(kept)
     if pruned.removed:
         say("removed the oldest: " + ", ".join(pruned.removed))
+    if pruned.restorable:
+        _note(f"{pruned.restorable} stays, too, because this version can restore it")
     for name, reason in pruned.damaged.items():
         _note(f"{name} is no good backup, and was not counted: {reason}")
     if pruned.lost:

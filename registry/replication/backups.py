@@ -37,14 +37,17 @@ from registry.replication.snapshot_files import (
     ArchiveRefused,
     FileRefused,
     Summary,
-    inspect,
+    can_restore,
     refusing,
+    verified,
 )
 
 _NAME_TIME = "service-registry-%Y%m%dT%H%M%SZ.snap"
 _SAVED = re.compile(r"service-registry-\d{8}T\d{6}Z\.snap")
 _PART = re.compile(r"\.(.+)\.[0-9a-f]{8}\.part")
 _ASIDE = re.compile(r"\.[0-9a-f]{16}(-[0-9a-f]+)?$")
+# Appended to the name of the last file whose content was verified.
+VERIFIED = ".verified"
 # An unfinished file that has not changed for this long was left by a killed process.
 PART_FOR_S = 600.0
 # This many snapshots of other clusters always stay.
@@ -114,6 +117,8 @@ class Pruned:
     # The newest snapshot of a former cluster. It is set at the first snapshot of a
     # cluster that was not restored from any of them: all disks may have been lost.
     former: str
+    # An older snapshot that has stayed because this version can restore it.
+    restorable: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -176,19 +181,24 @@ def set_aside(path: Path, summary: Summary) -> Path | None:
     """Keep the snapshot at ``path`` if the new snapshot may hold less.
 
     The new snapshot's cluster may have begun with empty disks, or may have lost writes.
-    Returns the old file's second name, in the same directory. At most OTHERS files are
-    set aside. Raises ArchiveRefused.
+    The last snapshot whose content was verified stays, too. Returns the old file's
+    second name, in the same directory. At most OTHERS files are set aside. Raises
+    ArchiveRefused.
     """
     try:
         with closing(DirectoryFiles(path.parent).open_read(path.name)) as file:
             old = read_saved_ends(file)
     except (OSError, SnapshotDamaged, NewerFormat):
         return None  # There is no file, or none that this version could have saved.
-    if old.cluster_id == summary.cluster_id and old.index <= summary.index:
-        return None
-    if came_from(summary.cluster_id, old.cluster_id):
-        return None
+    is_earlier = old.cluster_id == summary.cluster_id and old.index <= summary.index
     aside = path.with_name(f"{path.name}.{old.cluster_id}")
+    if is_earlier or came_from(summary.cluster_id, old.cluster_id):
+        if not summary.unverified or not can_restore(path):
+            return None
+        aside = path.with_name(path.name + VERIFIED)
+        with refusing(path):
+            _link(path, aside)
+        return aside
     with refusing(path):
         beside = (one.name for one in path.parent.iterdir() if one != aside)
         kept = [one for one in beside if _ASIDE.sub("", one) == path.name != one]
@@ -197,12 +207,16 @@ def set_aside(path: Path, summary: Summary) -> Path | None:
                 f"{path} is from another cluster, and {OTHERS} such files were already"
                 " set aside: delete those that you do not need"
             )
-        aside.unlink(missing_ok=True)
-        try:
-            os.link(path, aside)
-        except OSError:  # This file system has no links.
-            path.rename(aside)
+        _link(path, aside)
     return aside
+
+
+def _link(path: Path, aside: Path) -> None:
+    aside.unlink(missing_ok=True)
+    try:
+        os.link(path, aside)
+    except OSError:  # This file system has no links.
+        path.rename(aside)
 
 
 def names_in(directory: Path) -> list[str]:
@@ -247,7 +261,7 @@ def remove_unfinished(directory: Path, name: str = "") -> None:
                         part.unlink()
 
 
-def prune(just_saved: Path, keep: int) -> Pruned:
+def prune(just_saved: Path, keep: int, *, is_verified: bool = True) -> Pruned:
     """Remove old snapshots from the directory of ``just_saved``, which always stays.
 
     The newest ``keep`` snapshots of its cluster stay, and as many of all other clusters
@@ -256,6 +270,9 @@ def prune(just_saved: Path, keep: int) -> Pruned:
     the clusters whose newest snapshot is the smallest go first. The number for other
     clusters is at least OTHERS, and exactly OTHERS if the disk has little room. Damaged
     files are not counted, and stay. Raises ArchiveRefused.
+
+    Unless the new file ``is_verified`` in full, one more stays: of the cluster's older
+    files, the newest that this version can restore.
     """
     directory = just_saved.parent
     found = find(directory)
@@ -275,6 +292,11 @@ def prune(just_saved: Path, keep: int) -> Pruned:
     max_others = max(keep, OTHERS) if has_room else OTHERS
     stays = {just_saved, *(file.path for file in own[:keep])}
     stays |= {file.path for file in islice(_in_turn(others), max_others)}
+    restorable = None
+    if not is_verified:
+        older = (file.path for file in own if file.path not in stays)
+        restorable = next(filter(can_restore, older), None)
+        stays |= {restorable} if restorable else set()
     removed = [
         file.path
         for files in (own, *others)
@@ -295,6 +317,7 @@ def prune(just_saved: Path, keep: int) -> Pruned:
         other_clusters=sum(f[0].path in stays for f in others if f is not lost),
         lost=lost[0].path.name if lost else "",
         former=former.path.name if former else "",
+        restorable=restorable.name if restorable else "",
         damaged=found.damaged | found.unreadable,
         misnamed=sum(path.name > just_saved.name for path in own_left),
     )
@@ -396,5 +419,5 @@ def _undecided(why: str, clusters: list[list[Saved]]) -> Undecided:
 def _candidate(files: list[Saved]) -> Candidate:
     for file in files[:MAX_SHOWN]:
         with suppress(FileRefused):
-            return Candidate(file, inspect(file.path), len(files))
+            return Candidate(file, verified(file.path), len(files))
     return Candidate(files[0], None, len(files))

@@ -4,17 +4,31 @@ import os
 import secrets
 import sys
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
+
+import msgspec
 
 from cluster import offline
 from cluster.errors import StartRefused
 from cluster.ledger import Ledger
+from cluster.ports import ReadFile
+from cluster.state_machine import UnknownCommand
 from cluster.storage.files import DirectoryFiles
+from cluster.storage.snapshot_file import (
+    NewerFormat,
+    SnapshotDamaged,
+    read_chunks,
+    read_saved_meta,
+    verify,
+)
 from cluster.storage.synced_writer import SyncedWriter
+from registry.catalog import snapshot
 from registry.catalog.commands import SCHEMA
 from registry.replication.state_machine import ReplicatedCatalog
+
+USE_NEWER = "Use `registry` in the version of the replicas that it came from"
 
 
 class ArchiveRefused(Exception):
@@ -27,16 +41,29 @@ class FileRefused(ArchiveRefused):
 
 @dataclass(frozen=True, slots=True)
 class Summary:
-    """What a file or a directory holds."""
+    """What a file or a directory holds. None: this version cannot tell."""
 
     cluster_id: str
     index: int
     # Wall time; 0 if it is not known.
     saved_at_ms: int
-    schema: int
-    services: int
-    instances: int
-    registrations: int
+    schema: int | None
+    services: int | None = None
+    instances: int | None = None
+    registrations: int | None = None
+    # Why only the checksums were verified; empty if the content was read, too.
+    unverified: str = ""
+
+
+class FileNewer(FileRefused):
+    """The checksums are right, but only a newer version can read the content."""
+
+    def __init__(self, path: Path, summary: Summary) -> None:
+        super().__init__(
+            f"{path} has right checksums, but a newer version has written it:"
+            f" {summary.unverified}. {USE_NEWER}"
+        )
+        self.summary = summary
 
 
 class LoadedState:
@@ -71,18 +98,103 @@ def inspect(path: Path) -> Summary:
     return load(path)[1]
 
 
+def verified(path: Path) -> Summary:
+    """Like ``inspect``, but for a newer version's file right checksums are enough."""
+    try:
+        return inspect(path)
+    except FileNewer as newer:
+        return newer.summary
+
+
+def can_restore(path: Path) -> bool:
+    """True if this version reads all of a file."""
+    try:
+        inspect(path)
+    except FileRefused:
+        return False
+    return True
+
+
 def load(path: Path) -> tuple[LoadedState, Summary]:
-    """Read a saved file for a restore. Raises FileRefused."""
+    """Read a saved file for a restore. Raises FileRefused, or its subclass."""
     state = LoadedState()
     try:
         with (
             refusing(path),
             closing(DirectoryFiles(path.parent).open_read(path.name)) as file,
         ):
-            meta = offline.load(file, state.ledger)
+            try:
+                meta = offline.load(file, state.ledger)
+            except StartRefused as error:
+                _raise_if_newer(path, file, error)
+                raise
+    except FileRefused:
+        raise
     except ArchiveRefused as error:
         raise FileRefused(str(error)) from error
     return state, state.summary(meta.cluster_id, meta.saved_at_ms)
+
+
+def _raise_if_newer(path: Path, file: ReadFile, failure: BaseException) -> None:
+    """Find out why a file was not loaded. Damage counts before a newer content."""
+    try:
+        verify(file)
+    except SnapshotDamaged as error:
+        raise FileRefused(f"{path}: {error}") from error
+    except NewerFormat as error:  # Not even its checksums can be verified.
+        raise FileRefused(f"{path}: {error}. {USE_NEWER}") from error
+    try:
+        schema = _schema_of(file)
+    except ValueError:
+        return
+    while failure.__cause__ is not None:
+        failure = failure.__cause__
+    if schema is None:
+        why = "its format is unknown here"
+    elif schema > SCHEMA:
+        why = f"it has schema {schema}, and this version knows {SCHEMA}"
+    elif isinstance(failure, msgspec.ValidationError):
+        why = f"it has unknown sections or fields ({failure})"
+    else:
+        return  # The content is understood, and is wrong.
+    meta = read_saved_meta(file)
+    raise FileNewer(
+        path,
+        Summary(meta.cluster_id, meta.index, meta.saved_at_ms, schema, unverified=why),
+    )
+
+
+def _schema_of(file: ReadFile) -> int | None:
+    """Return the schema in a file's headers; None if their format is newer.
+
+    Raises ValueError if it is no snapshot of a catalog.
+    """
+    machine = _HeaderReader()
+    ledger = Ledger(machine, sys.maxsize)
+    try:
+        for _ in ledger.restore(read_chunks(file)):
+            pass
+    except UnknownCommand:
+        return None
+    if not machine.schema and ledger.min_schema <= SCHEMA:
+        raise ValueError("the header of the catalog is missing")
+    return max(ledger.min_schema, machine.schema)
+
+
+class _HeaderReader(ReplicatedCatalog):
+    """Takes nothing from a snapshot but the schema in its header."""
+
+    # 0 if the header is not understood: a newer schema may have changed it.
+    schema = 0
+
+    def restore(self, chunks: Iterator[bytes]) -> Iterator[None]:
+        with suppress(msgspec.DecodeError):
+            header = msgspec.msgpack.decode(next(chunks, b""), type=snapshot.Header)
+            self.schema = header.schema
+        yield
+
+    def agreed(self, schema: int) -> None:
+        pass
 
 
 # Takes the temporary path and the summary of a verified file, and returns its final
@@ -110,7 +222,7 @@ def receive(
         with refusing(path):
             writer.sync()
             _forget_cached(temporary)
-            summary = inspect(temporary)
+            summary = verified(temporary)
             path = settle(temporary, summary)
             writer.publish(path.name)
             # If both names are links to one file, the rename has done nothing.
