@@ -67,7 +67,8 @@ def act(
     answer = None if every else send(wanted)
     if answer is not None:
         if answer.status != HTTPStatus.NOT_FOUND:
-            return [(Target(wanted), answer)]
+            # The answer has the full id, if a short one was sent.
+            return [(Target(str(answer.field("service_id") or wanted)), answer)]
         if not is_address(wanted):
             see = (
                 "if a client of Consul or Eureka has sent it, `registry why"

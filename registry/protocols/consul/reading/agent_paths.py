@@ -227,6 +227,11 @@ class AgentPaths:
             found = find_service(
                 self._scope(request, Right.DISCOVER), consul_id, client
             )
+        if found == Found():
+            seen = self._scope(request, Right.DISCOVER)
+            meant = await self._context.short_ids.meant(consul_id, seen.covers)
+            if meant and meant != consul_id:
+                found = find_service(seen, meant, client)
         if found.registration is None:
             raise UnknownServiceId(f"unknown service ID: {shown(consul_id)}")
         return found.registration

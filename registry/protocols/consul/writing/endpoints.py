@@ -7,9 +7,11 @@ from functools import partial
 from registry.catalog import limits
 from registry.errors import UnknownCheck, UnknownServiceId
 from registry.fields import FLAG
+from registry.http.access.grants import Right
 from registry.http.access.rules import Rule
 from registry.http.answers import Answer, Reply
 from registry.http.connections.request_queue import Priority
+from registry.http.guard import may
 from registry.http.mounts import Route, RouteHandler
 from registry.http.reading import explanations, parse
 from registry.http.request import Request
@@ -96,12 +98,25 @@ class Writes:
         return Reply()
 
     async def _deregister(self, request: Request) -> Reply:
-        await self._writer(request).deregister(request.match_info["service_id"])
-        return Reply()
+        return await self._by_id(request, self._writer(request).deregister)
 
     async def _set_maintenance(self, request: Request) -> Reply:
-        consul_id = request.match_info["service_id"]
-        await self._writer(request).set_maintenance(consul_id, *_maintenance(request))
+        writer, wanted = self._writer(request), _maintenance(request)
+        return await self._by_id(request, lambda i: writer.set_maintenance(i, *wanted))
+
+    async def _by_id(
+        self, request: Request, write: Callable[[str], Awaitable[None]]
+    ) -> Reply:
+        """Write to the service that the path names by its id, or else by a short id."""
+        sent = request.match_info["service_id"]
+        try:
+            await write(sent)
+        except UnknownServiceId:
+            covers = partial(may, request, Right.REGISTER)
+            meant = await self._context.short_ids.meant(sent, covers)
+            if not meant or meant == sent:
+                raise
+            await write(meant)
         return Reply()
 
     async def _set_node_maintenance(self, request: Request) -> Reply:

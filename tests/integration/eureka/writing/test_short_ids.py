@@ -4,12 +4,14 @@ from typing import Any
 
 import pytest
 
+from registry.protocols.consul.frontend import ConsulFrontend
 from registry.protocols.eureka.conventions import CAUSE_HEADER
+from registry.protocols.eureka.frontend import EurekaFrontend
 from registry.protocols.eureka.stored import service_id_of
 from tests.integration.eureka.writing.client import APP, Eureka, eureka_api
 from tests.integration.eureka.writing.fields import AMAZON, NO_ID
 from tests.support.api.consul import finalize
-from tests.support.api.harness import Answer
+from tests.support.api.harness import Answer, running
 from tests.support.api.tokens import by, gate_of
 
 SHORT, FIRST, SECOND = "shop~web", "shop~web:1", "shop~web:2"
@@ -59,6 +61,20 @@ async def test_each_path_takes_both_ids(
             assert answer.json["service_id"] == full_id
         assert eureka.catalog.registrations == 0
         assert (await send(eureka, "POST /heartbeat/{}", short_id)).status == 404
+
+
+async def test_consuls_paths_take_the_short_id() -> None:
+    async with running(protocols=[EurekaFrontend, ConsulFrontend]) as api:
+        eureka = Eureka(api)
+        await register(eureka, 1)
+
+        for line in (
+            "GET /v1/agent/service/{}",
+            "PUT /v1/agent/service/maintenance/{}?enable=true",
+            "PUT /v1/agent/service/deregister/{}",
+        ):
+            assert (line, (await send(eureka, line, SHORT)).status) == (line, 200)
+        assert eureka.catalog.registrations == 0
 
 
 async def test_why_finds_the_short_id() -> None:
