@@ -8,6 +8,7 @@ from registry.commands.options import for_option, reason_option
 from registry.commands.outages import callers_of
 from registry.commands.output import (
     address_of,
+    note,
     plain,
     print_json,
     print_objects,
@@ -50,7 +51,9 @@ def breakers(service: str | None, state: str | None, url: str, output: str) -> N
         print_objects(COLUMNS, [one | {"limit": time_limit(one)} for one in listed])
     elif service and not is_known(urls, service):
         down = callers_of(urls, service).outage_lines()
-        say(*down or [f"{service}: unknown; {NOTHING_REGISTERED}"])
+        first, *details = down or [f"{service}: unknown; {NOTHING_REGISTERED}"]
+        say(first)
+        note(*details)
     else:
         what = f"no breaker of {service}" if service else "no breaker"
         say(f"{what} is {'in that state' if state else 'open'}")

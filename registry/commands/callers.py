@@ -21,6 +21,7 @@ from registry.commands.outages import (
 )
 from registry.commands.output import (
     is_terminal,
+    note,
     print_json,
     print_result,
     print_rows,
@@ -77,8 +78,8 @@ def callers(name: str, url: str, output: str, *, wide: bool) -> None:
     for rows in filter(None, (incoming, outgoing)):
         say("")
         print_rows(rows, optional=OPTIONAL_COLUMNS, wide=wide)
-    if notes := [f"- {note}" for note in _notes(found)]:
-        say("", *notes)
+    if notes := [f"- {text}" for text in _notes(found)]:
+        note("", *notes)
 
 
 def _meant(found: ServiceCallers) -> str:

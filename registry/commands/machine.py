@@ -8,7 +8,14 @@ from registry.commands.answer import JsonAnswer, objects_in
 from registry.commands.failures import WrongSetting
 from registry.commands.known_names import machine_names
 from registry.commands.options import reason_option
-from registry.commands.output import plain, print_json, print_objects, print_result, say
+from registry.commands.output import (
+    note,
+    plain,
+    print_json,
+    print_objects,
+    print_result,
+    say,
+)
 from registry.commands.registrations import say_warnings, to_copy
 from registry.commands.replicas import (
     ask,
@@ -56,7 +63,7 @@ def show(name: str, url: str, output: str) -> None:
     if output != "json" and (instances := answer.items("instances")):
         print_objects(INSTANCE_COLUMNS, instances, service="service_name")
         if len(instances) != (count := answer.field("instance_count")):
-            say(f"these are {len(instances)} of {plain(count)} instances")
+            note(f"these are {len(instances)} of {plain(count)} instances")
 
 
 def _lines(answer: JsonAnswer) -> Iterator[str]:

@@ -9,7 +9,14 @@ from registry.commands.answer import JsonAnswer
 from registry.commands.failures import CommandFailed, Unavailable
 from registry.commands.known_names import member_names
 from registry.commands.options import Seconds
-from registry.commands.output import plain, print_json, print_objects, print_result, say
+from registry.commands.output import (
+    note,
+    plain,
+    print_json,
+    print_objects,
+    print_result,
+    say,
+)
 from registry.commands.replicas import ask, parse_urls, path_of, target_options
 from registry.services.advice import OTHER_CLUSTER
 
@@ -53,7 +60,7 @@ def list_members(url: str, output: str) -> None:
         say(f"SERVICE_REGISTRY_PEERS={plain(peers)}")
     voters = sum(one.get("votes") is not False for one in known)
     if voters % 2 == 0:
-        say(
+        note(
             f"{voters} replicas vote: they survive no more failures than {voters - 1}"
             " would. Add or remove one."
         )

@@ -2,6 +2,9 @@
 
 Names, hosts and notes come from clients. So they are never read as markup, and what
 cannot be seen is written as escapes. Every command prints through this module.
+
+Scripts cut stdout into rows, so it gets only a command's result. A sentence about the
+rows is a ``note``. If there are no rows, one sentence may take the header's line.
 """
 
 import json
@@ -52,6 +55,11 @@ def say(*lines: str, err: bool = False, wrap: bool = True, colour: str = "") -> 
         if colour and not os.environ.get("NO_COLOR"):
             text = click.style(text, fg=colour)
         click.echo(text, err=err)
+
+
+def note(*lines: str) -> None:
+    """Write sentences about a table where a pipe does not take them for rows."""
+    say(*lines, err=True)
 
 
 def wrapped(line: str, width: int) -> list[str]:

@@ -10,6 +10,7 @@ from registry.commands.outages import callers_of, say_trouble
 from registry.commands.output import (
     address_of,
     is_terminal,
+    note,
     plain,
     print_json,
     print_objects,
@@ -88,7 +89,7 @@ def route(
         i | {"policy": picked.get("policy")} for i in objects_in([picked["instance"]])
     ]
     _print(PICK_COLUMNS, chosen, wide=wide)
-    say(*notes(picked))
+    note(*notes(picked))
     if explain:
         say("")
         _print(CANDIDATE_COLUMNS, objects_in(picked.get("candidates")), wide=wide)

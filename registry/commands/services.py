@@ -27,6 +27,7 @@ from registry.commands.outages import (
 from registry.commands.output import (
     address_of,
     is_terminal,
+    note,
     plain,
     print_json,
     print_objects,
@@ -231,7 +232,7 @@ def _explain_shared(urls: list[str], name: str) -> None:
     """Say if the table, which has each address once, leaves out registrations."""
     path = path_of("services", name, "registrations", shared="true", limit=1)
     if total := ask(urls, "GET", path).field("total"):
-        say(
+        note(
             f"{plain(total)} registrations share addresses, and each address is shown"
             f" once. `registry why {plain(name)}` shows them."
         )
@@ -247,7 +248,7 @@ def _explain_missing(
     path = path_of("services", name, status="all")
     found = [] if every else ask(urls, "GET", path).items("instances")
     if len(found) > listed:
-        say(
+        (note if listed else say)(
             f"{name}: {listed} of {len(found)} get calls. --all shows the others, and"
             f" `registry why {name}` gives the reason."
         )

@@ -133,15 +133,27 @@ async def test_ten_thousand_instances_at_one_address_come_in_pages() -> None:
             after = page.get("next")
 
         said = (await run(harness, "why", "10.0.0.5:5432")).stdout
-        table = (await run(harness, "services", "pg")).stdout
+        table = await run(harness, "services", "pg")
         drained = await run(harness, "drain", "10.0.0.5:5432")
         why = await read(harness, "/why?q=pg")
 
     assert (found, after, page["total"]) == (ids, None, 10_000)
     assert "10000 of 10000 healthy\nonly 50 are shown" in said
-    assert "10000 registrations share addresses" in table
+    assert "10000 registrations share addresses" in table.stderr
     assert "drains all instances of this service there: 10000" in drained.stderr
     assert why["counts"] == {"instances": 10_001, "healthy": 1}
+
+
+async def test_a_pipe_gets_no_note_among_the_rows() -> None:
+    async with serving() as harness:
+        await separate(harness, "a", "b")
+        table = await run(harness, "services", "pg", "--all")
+
+    assert [line.split()[0] for line in table.stdout.splitlines()] == [
+        "service_id",
+        "b",
+    ]
+    assert "2 registrations share addresses" in table.stderr
 
 
 async def test_commands_by_address_reach_each_separate_instance() -> None:

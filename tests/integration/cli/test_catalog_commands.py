@@ -130,7 +130,7 @@ def test_list_says_how_many_instances_it_leaves_out() -> None:
         result = run(server.url, "services", "web")
 
     assert "id-1" in result.output
-    assert "web: 1 of 2 get calls" in result.output
+    assert "web: 1 of 2 get calls" in result.stderr
 
 
 def test_policy_without_a_subcommand_shows_it() -> None:

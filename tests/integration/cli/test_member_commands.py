@@ -85,5 +85,5 @@ def test_list_ends_with_the_peer_setting_and_advice() -> None:
 
     assert "SERVICE_REGISTRY_PEERS=a=a:8101,b=b:8101,c=c:8101\n" in listed.output
     assert (
-        "2 replicas vote: they survive no more failures than 1 would." in listed.output
+        "2 replicas vote: they survive no more failures than 1 would." in listed.stderr
     )

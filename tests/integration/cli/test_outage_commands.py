@@ -151,10 +151,11 @@ def test_why_begins_with_the_outage() -> None:
 
 
 def test_callers_says_what_is_known_and_what_is_not(server: CannedServer) -> None:
-    shown = run(server.url, "callers", "checkout").stdout
+    shown = run(server.url, "callers", "checkout")
     too_old = run(server.url, "callers", "shop")
 
-    words = " ".join(shown.split())
+    words = " ".join(shown.output.split())
+    assert shown.stdout.splitlines()[-1].startswith("mail ")
     assert f"shop itself - watch {AT} 12 0.02% 8.2" in words
     assert "p95 8.2 ms, p99 33 s" in words
     for part in (r"[red]\x1b", "mail down", "discover: 1", "spring", "resolvers"):
