@@ -39,6 +39,7 @@ from registry.services.machines import Machine
 from registry.services.refusals import Refusal, Warned
 from registry.services.trouble_rules import LAGGING
 from registry.texts.enumerations import listed
+from registry.texts.redaction import redact_url
 
 # Which advice fits an unhealthy instance, by a phrase of its cause. The first match
 # counts. A service's own report comes first, as it ends in the service's free text.
@@ -402,7 +403,8 @@ def _advice_on_cause(
 
 def _advice_on_lenient(r: Registration, own: Target) -> str:
     probes = (
-        f"{one.kind} {one.path or 'connect'} at {host_port(one.host, one.port)}"
+        f"{one.kind} {redact_url(one.path) or 'connect'}"
+        f" at {host_port(one.host, one.port)}"
         for one in (own.alternative, own)
         if one is not None
     )
@@ -429,7 +431,7 @@ def _filled(
 
 def _path(target: Target, address: str) -> str:
     if target.check is None or target.kind != "http":
-        return target.path
+        return redact_url(target.path)
     # Leave out the URL's user and query, which may hold secrets.
     return address + urlsplit(target.path).path
 

@@ -7,6 +7,7 @@ time in proportion to their length, as some come from clients.
 
 import os
 import re
+from urllib.parse import unquote
 
 HIDDEN = "(hidden)"
 
@@ -31,6 +32,17 @@ _SECRETS = re.compile(
     rf"|((?i:{_NAMES})=)[^\s&\"';,]+"
     r"|(?<![\w-])(eyJ)[\w-]{8,}\.[\w.-]{8,}"
     r"|(-----BEGIN [A-Z ]{0,20}PRIVATE KEY-----)[^\"']+)"
+)
+_PATH = re.compile("/(?!/)")
+# A login ends in front of the path, unless the password has a character such as "/".
+_URL_LOGIN = re.compile(
+    r"\A(\s*(?:[A-Za-z][A-Za-z0-9+.-]*:)?/+)?+(?:[^/?#]*|[^/?#\[:]*:(?!\d+[/?#]).*)@",
+    re.DOTALL,
+)
+_PARAMETER = re.compile(r"([?&;#]([^?&;#=]*)=)[^&#]+")
+# In a URL, these short names mean secrets, too.
+_SECRET_PARAMETER = re.compile(
+    r"(?:\A|[_.-])(?i:key|auth|authorization|pass|pw|sig|jwt)\Z|[a-z]Key\Z"
 )
 # One of these is in each of them. Most texts have none, and are done after this.
 _SIGN = re.compile("=|srt_|srk1:|eyJ|earer |asic |-----BEGIN ")
@@ -70,6 +82,25 @@ def redact_address(text: str) -> str:
             shown = _NO_PORT.sub(rf"\1{HIDDEN}", address, count=1)
         parts += [scheme, shown]
     return redact("".join(parts))
+
+
+def redact_url(url: str) -> str:
+    """Return one URL or path without its login and its secret parameters.
+
+    The rest stays as it is, because programs use the result.
+
+    >>> redact_url("http://me:hunter2@shop/health?full=1&api_key=k")
+    'http://(hidden)@shop/health?full=1&api_key=(hidden)'
+    """
+    if "@" in url and not _PATH.match(url):
+        url = _URL_LOGIN.sub(rf"\1{HIDDEN}@", url)
+    return _PARAMETER.sub(_without_secret, url) if "=" in url else url
+
+
+def _without_secret(parameter: re.Match[str]) -> str:
+    name = unquote(parameter[2])
+    is_secret = is_secret_name(name) or _SECRET_PARAMETER.search(name)
+    return parameter[1] + HIDDEN if is_secret else redact(parameter[0])
 
 
 def _hide_before_last_at(address: str) -> str:

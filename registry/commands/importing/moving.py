@@ -51,6 +51,7 @@ from registry.commands.importing.mirror import (
     Mirror,
     Tracked,
 )
+from registry.texts import redaction
 
 PROBE_S = 2.0
 LEASE_EXPIRED = "lease_expired"
@@ -309,6 +310,10 @@ class EarlierMirror(Mirror[Details]):
                 notes.append(
                     f"no answer at {self._health_endpoint}, so it needs heartbeats"
                 )
+        for name in ("health_endpoint", "check"):
+            if redaction.HIDDEN in str(fields.get(name)):  # It could never log in.
+                del fields[name]
+                notes.append(f"without {name}, whose secret the source hides")
         body = {
             "name": record.name,
             "host": record.host,

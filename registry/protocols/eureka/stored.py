@@ -39,7 +39,7 @@ class EurekaStatus(StrEnum):
 
 
 class Original(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
-    """What a client said of its instance, and callers must get back unchanged.
+    """What a client said of its instance, and callers get back, but for secrets.
 
     Its metadata and its lease are in the registration's own fields.
     """
@@ -78,6 +78,17 @@ class Original(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     alias: str = ""
     # The entries that are beyond the limits of the registration's own metadata.
     more_metadata: dict[str, str] = {}
+
+    @property
+    def urls(self) -> dict[str, str]:
+        """The URLs that were sent, by Eureka's names. They may hold secrets."""
+        urls = {
+            "homePageUrl": self.home_page_url,
+            "statusPageUrl": self.status_page_url,
+            "healthCheckUrl": self.health_check_url,
+            "secureHealthCheckUrl": self.secure_health_check_url,
+        }
+        return {field: url for field, url in urls.items() if url}
 
 
 _DECODER = msgspec.json.Decoder(Original)

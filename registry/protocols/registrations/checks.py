@@ -38,6 +38,7 @@ from registry.http.reading.known_fields import KnownFields, parse_leniently
 from registry.http.warnings import Warn
 from registry.model import Check, OtherProbe
 from registry.services.registration import DEFAULT_KIND
+from registry.texts.redaction import redact_url
 from registry.texts.spelling import Names
 
 # Bounds of the fields.
@@ -350,6 +351,8 @@ def _shown(check: Check) -> str:
         name: int(value) if isinstance(value, float) and value.is_integer() else value
         for name, value in fields_of(check, "").items()
     }
+    if check.path:  # `registry why` shows warnings to readers.
+        fields["path"] = redact_url(check.path)
     return orjson.dumps(fields).decode()
 
 

@@ -23,6 +23,7 @@ from registry.protocols.eureka.reading.lists import (
 )
 from registry.protocols.eureka.stored import ANNOTATION, EurekaStatus, Original
 from registry.services.discovery import as_text
+from registry.texts.redaction import redact_url
 
 # The lease shown for a registration without a TTL: the largest of Java's integers.
 ENDLESS_S = 2**31 - 1
@@ -165,10 +166,7 @@ def _fields(entry: Mirrored, heartbeat_ms: int, overridden: str) -> dict[str, An
     registered_ms = registration.registered_at_ms
     optional = {
         "appGroupName": said.app_group_name,
-        "homePageUrl": said.home_page_url,
-        "statusPageUrl": said.status_page_url,
-        "healthCheckUrl": said.health_check_url,
-        "secureHealthCheckUrl": said.secure_health_check_url,
+        **{field: redact_url(url) for field, url in said.urls.items()},
         "vipAddress": said.vip_address,
         "secureVipAddress": said.secure_vip_address,
         "asgName": said.asg_name,

@@ -27,6 +27,7 @@ from registry.protocols.plain_errors import shown
 from registry.protocols.probe_urls import Address, requesting
 from registry.protocols.writes import by_our_rule, labels_in
 from registry.texts import scalars
+from registry.texts.redaction import HIDDEN, redact_url
 
 # With this key of the metadata an instance asks to be probed.
 PROBE_KEY = "registry.check"
@@ -43,8 +44,11 @@ def request_of(sent: SentInstance, warn: Warn = ignore) -> RegistrationRequest:
     fitting, more = _split(metadata, warn)
     original = msgspec.structs.replace(sent.original, more_metadata=more)
     address = Address(_host(original), _port(original))
-    probes = _probes(original, metadata, address)
     names = stored.names_of(original)
+    probes = _probes(original, metadata, address, warn)
+    for field, url in original.urls.items():
+        if redact_url(url) != url:
+            warn(f"{field} has a login or a secret parameter, which callers do not get")
     return RegistrationRequest(
         name=names[0],
         other_names=names[1:],
@@ -149,7 +153,7 @@ def _shares_address(metadata: Mapping[str, str], warn: Warn) -> bool:
 
 
 def _probes(
-    original: Original, metadata: Mapping[str, str], address: Address
+    original: Original, metadata: Mapping[str, str], address: Address, warn: Warn
 ) -> tuple[NamedCheck, ...]:
     if not FLAG.check(metadata.get(PROBE_KEY) or False, f"metadata.{PROBE_KEY}", None):
         return ()
@@ -161,6 +165,9 @@ def _probes(
         field, url = "secureHealthCheckUrl", original.secure_health_check_url
     if not url:
         raise invalid(field, f"is missing, but the metadata has {PROBE_KEY}")
+    if HIDDEN in url:  # The probe could never log in.
+        warn(f"{field} is not probed: it was copied from a list, without its secret")
+        return ()
     return (requesting(NamedCheck(id=PROBE_ID), url, field, address),)
 
 

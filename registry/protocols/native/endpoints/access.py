@@ -4,6 +4,8 @@
 than those that make backups.
 """
 
+import re
+
 import orjson
 from aiohttp import web
 
@@ -13,7 +15,10 @@ from registry.http.guard import grant_of, page_obstacle
 from registry.model import FROM_ELSEWHERE, Instance
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.services import discovery
+from registry.texts.redaction import redact_url
 
+# A URL in the JSON of an annotation.
+_URL = re.compile(r'"(https?://[^"]*)')
 MAX_EXPOSED = 10
 _ANYONE = (Right.REGISTER, Right.DISCOVER, Right.REPORT)
 
@@ -68,12 +73,15 @@ class AccessApi(Endpoints):
 
 
 def _has_secrets(instance: Instance) -> bool:
-    """True if a named check has a part that lists leave out.
+    """True if a check or a URL has a part that lists leave out.
 
-    A password in its URL has become a header.
+    A password in the URL of a named check has become a header.
     """
-    checks = instance.registration.checks
-    return any(
+    r = instance.registration
+    checks, own = r.checks, r.check
+    urls = [r.health_endpoint, own.path if own else ""]
+    urls += [url for _, value in r.annotations for url in _URL.findall(value)]
+    return any(redact_url(url) != url for url in urls) or any(
         {*check.headers} - {FROM_ELSEWHERE} or check.body or "?" in check.path
         for check in checks
     )

@@ -28,7 +28,7 @@ from registry.protocols.native.messages.explained import (
     machine_fields,
     registered_as,
 )
-from registry.protocols.native.messages.render import timestamp
+from registry.protocols.native.messages.render import timestamp, without_secrets
 from registry.protocols.registrations.checks import lenient_fields
 from registry.replication.readiness import degraded
 from registry.services.callers.dependencies import Dependencies
@@ -115,7 +115,7 @@ class ExplainApi(Endpoints):
                 "renewed_index": lease.renewed_at >> POSITION_BITS,
             }
             plans = why.plans(replace(r, checks=()))
-            fields["check"] = _plan(plans[0]) if plans else None
+            fields["check"] = without_secrets(_plan(plans[0])) if plans else None
             drain = self._context.discovery.drain(instance)
             fields["drain"] = None if drain is None else _drain(drain)
             return json_response(orjson.dumps(fields), headers)

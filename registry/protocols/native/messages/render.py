@@ -21,6 +21,7 @@ from registry.services.discovery import (
     ServicesAnswer,
 )
 from registry.telemetry.activity import EVERY_S, Activity, Sample
+from registry.texts.redaction import redact_url
 
 # Returns the fields of one instance.
 FieldsOf = Callable[[Instance], dict[str, object]]
@@ -59,9 +60,11 @@ def instance_fields(instance: Instance) -> dict[str, object]:
     fields["weight"] = registration.weight
     fields |= labels_of(registration)
     if registration.health_endpoint:
-        fields["health_endpoint"] = registration.health_endpoint
+        fields["health_endpoint"] = redact_url(registration.health_endpoint)
     if registration.check is not None:
-        fields["check"] = fields_of(registration.check, registration.host)
+        fields["check"] = without_secrets(
+            fields_of(registration.check, registration.host)
+        )
     if registration.checks:
         fields["checks"] = list(
             map(check_fields, registration.checks, instance.results)
@@ -73,6 +76,14 @@ def instance_fields(instance: Instance) -> dict[str, object]:
         if (copy := registration.copy) is not None:
             fields["sync"], fields["origin"] = copy.sync, copy.origin
     return fields
+
+
+def without_secrets(check: dict[str, object]) -> dict[str, object]:
+    """Return the fields of a check as readers may see them."""
+    for name in ("path", "http"):
+        if isinstance(url := check.get(name), str):
+            check[name] = redact_url(url)
+    return check
 
 
 def check_fields(check: NamedCheck, result: CheckResult) -> dict[str, object]:

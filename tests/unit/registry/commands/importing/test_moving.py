@@ -196,16 +196,17 @@ async def test_refused_renewals_neither_end_the_run_nor_hold_up_new_services() -
 
 
 @pytest.mark.parametrize(
-    ("status", "result", "note"),
+    ("fields", "result", "note"),
     [
-        ("healthy", "copied", "without its named checks"),
-        ("unhealthy", "refused", "unhealthy there"),
+        ({"checks": [{}]}, "copied", "without its named checks"),
+        ({"checks": [{}], "status": "unhealthy"}, "refused", "unhealthy there"),
+        ({"health_endpoint": "/?key=(hidden)"}, "copied", "without health_endpoint"),
     ],
 )
-async def test_loss_of_named_checks_is_reported(
-    status: str, result: str, note: str
+async def test_loss_of_checks_is_reported(
+    fields: dict[str, object], result: str, note: str
 ) -> None:
-    listed = {"id": "a", "host": "h", "port": 80, "status": status, "checks": [{}]}
+    listed = {"id": "a", "host": "h", "port": 80, "status": "healthy"} | fields
     transport, reported = Transport(), list[News]()
     source = Earlier(EARLIER, transport)
     copies = EarlierMirror(
