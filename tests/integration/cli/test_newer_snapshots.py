@@ -8,16 +8,20 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from click.testing import Result
+from click.testing import CliRunner, Result
 
 from cluster.ledger import Ledger
 from cluster.storage.snapshot_file import SavedMeta, encoded
 from registry.catalog.commands import SCHEMA
+from registry.commands.root import root
 from registry.replication.state_machine import ReplicatedCatalog
-from tests.integration.cli.test_offline_commands import command
 
 CLUSTER = "00000000000000aa"
 Change = Callable[[list[bytes]], list[bytes]]
+
+
+def command(*arguments: object) -> Result:
+    return CliRunner().invoke(root, list(map(str, arguments)))
 
 
 def content(index: int, schema: int = SCHEMA, change: Change = list) -> bytes:
