@@ -3,7 +3,14 @@
 import click
 
 from registry.commands.answer import objects_in
-from registry.commands.output import plain, print_json, print_objects, print_result, say
+from registry.commands.output import (
+    note,
+    plain,
+    print_json,
+    print_objects,
+    print_result,
+    say,
+)
 from registry.commands.replicas import (
     ask,
     ask_pages,
@@ -37,13 +44,13 @@ def list_(url: str, output: str) -> None:
     for one in syncs:
         for finding in objects_in(one.get("findings")):
             if finding.get("code") != "sync_problems":
-                say(f"- {plain(finding.get('text'))}")
-                say(f"    try: {plain(finding.get('advice'))}")
+                note(f"- {plain(finding.get('text'))}")
+                note(f"    try: {plain(finding.get('advice'))}")
         name, problems = plain(one.get("name")), one.get("problems")
         if isinstance(problems, list) and problems:
-            say(*(f"- {name}: {plain(problem)}" for problem in problems))
+            note(*(f"- {name}: {plain(problem)}" for problem in problems))
             if (count := one.get("problem_count")) != len(problems):
-                say(f"- {name} has {plain(count)} problems; its log names them all")
+                note(f"- {name} has {plain(count)} problems; its log names them all")
 
 
 @sync.command()
