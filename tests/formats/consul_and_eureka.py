@@ -7,30 +7,15 @@ and they last 30 days, so none ends during a test.
 
 from typing import Any
 
-from tests.support.processes.http import Reply, ask
+from tests.formats.asking import FIRST, MONTH_S, SECOND, call, send, write
 from tests.support.processes.waiting import wait_until
 
-MONTH_S = 2_592_000
 MONTH = f"{MONTH_S}s"
 # The path at which the checked server answers with a warning.
 BUSY = "/busy"
-# Consul's clients, as a proxy names them. Nothing connects to these addresses.
-FIRST, SECOND = "10.0.2.1", "10.0.2.2"
 # Replicas that open a sample refuse every probe. It takes 1000 refusals to change a
 # status, and a failed probe of a healthy instance is not stored before that.
 RARELY = {"Interval": "24h", "Timeout": "30s", "FailuresBeforeCritical": 1000}
-
-
-def call(url: str, request: str, client: str = FIRST, **body: object) -> Reply:
-    """Send a request such as ``PUT /v1/agent/check/pass/ID`` as one of the clients."""
-    method, path = request.split()
-    headers = {"X-Forwarded-For": client, "Accept": "application/json"}
-    return ask(url, path, method=method, body=body or None, headers=headers)
-
-
-def _write(url: str, request: str, client: str = FIRST, **body: object) -> None:
-    reply = call(url, request, client, **body)
-    assert reply.status < 300, (request, reply.body)
 
 
 def fill_consul(urls: list[str], name: str, checked_port: int) -> None:
@@ -41,7 +26,7 @@ def fill_consul(urls: list[str], name: str, checked_port: int) -> None:
         suffix: str, host: str, client: str = FIRST, /, **fields: object
     ) -> None:
         body = {"ID": f"{name}-{suffix}", "Name": name, "Address": host, "Port": 80}
-        _write(a, "PUT /v1/agent/service/register", client, **body | fields)
+        write(a, "PUT /v1/agent/service/register", client, **body | fields)
 
     def ttl(check: str, **fields: object) -> dict[str, object]:
         return {"CheckID": f"{name}-{check}", "TTL": MONTH} | fields
@@ -59,18 +44,18 @@ def fill_consul(urls: list[str], name: str, checked_port: int) -> None:
             ttl("disk", Notes="ask the storage team"),
         ],
     )
-    _write(b, f"PUT /v1/agent/check/pass/{name}-alive?note=fine")
-    _write(c, f"PUT /v1/agent/check/warn/{name}-disk?note=nearly+full")
+    write(b, f"PUT /v1/agent/check/pass/{name}-alive?note=fine")
+    write(c, f"PUT /v1/agent/check/warn/{name}-disk?note=nearly+full")
 
     silent = ttl("silent", TTL="1s", Status="passing")
     register("failing", "10.0.3.2", Checks=[ttl("db"), ttl("waiting"), silent])
-    _write(b, f"PUT /v1/agent/check/fail/{name}-db?note=no+database")
+    write(b, f"PUT /v1/agent/check/fail/{name}-db?note=no+database")
 
     register("resting", "[FD00:0::C]", Check={"TTL": MONTH, "Status": "passing"})
     maintenance = f"PUT /v1/agent/service/maintenance/{name}"
-    _write(b, f"{maintenance}-resting?enable=true&reason=new+disk")
-    _write(c, f"{maintenance}-full?enable=true")
-    _write(a, f"{maintenance}-full?enable=false")
+    write(b, f"{maintenance}-resting?enable=true&reason=new+disk")
+    write(c, f"{maintenance}-full?enable=true")
+    write(a, f"{maintenance}-full?enable=false")
 
     # With checks, both clients keep their registration; without, the second replaces
     # the first.
@@ -85,10 +70,13 @@ def fill_consul(urls: list[str], name: str, checked_port: int) -> None:
         {"CheckID": f"{name}-http", "HTTP": f"http://{server}{BUSY}"} | request,
         {"CheckID": f"{name}-tcp", "TCP": server},
     ]
-    register("probed", "127.0.0.1", Checks=[probe | RARELY for probe in probes])
+    # Only a client on a replica's machine may have a POST sent to that machine.
+    probed = {"ID": f"{name}-probed", "Name": name, "Address": "127.0.0.1", "Port": 80}
+    checks = [probe | RARELY for probe in probes]
+    send(a, "PUT /v1/agent/service/register", **probed, Checks=checks)
 
     on_node = f"{name}/node"  # Our own API does not allow this id.
-    _write(
+    write(
         b,
         "PUT /v1/catalog/register",
         Node=f"{name}-rack",
@@ -124,7 +112,7 @@ def fill_eureka(urls: list[str], name: str) -> None:
             "dataCenterInfo": {"name": "MyOwn"},
             "leaseInfo": {"durationInSecs": MONTH_S, "renewalIntervalInSecs": 20},
         }
-        _write(a, f"POST {app}", instance=instance | fields)
+        write(a, f"POST {app}", instance=instance | fields)
 
     register(
         "full",
@@ -144,11 +132,11 @@ def fill_eureka(urls: list[str], name: str) -> None:
         metadata={"text": "grün", "weight": "3"},
         lastDirtyTimestamp="1700000000000",
     )
-    _write(b, f"PUT {app}/full/metadata?added=later")
-    _write(c, f"PUT {app}/full")
+    write(b, f"PUT {app}/full/metadata?added=later")
+    write(c, f"PUT {app}/full")
 
     register("resting", "FD00:0::E")
-    _write(b, f"PUT {app}/resting/status?value=OUT_OF_SERVICE")
+    write(b, f"PUT {app}/resting/status?value=OUT_OF_SERVICE")
 
     # This id needs a digest, and only the secure port is enabled.
     register(

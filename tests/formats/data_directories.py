@@ -6,11 +6,13 @@ writes a sample with the code at hand. Run it when a version is released, with t
 version; a sample that exists is kept, because users have such data.
 
 The services ``*-saved`` are in the snapshot, ``*-logged`` in the log behind it, and the
-log changes what the snapshot has of ``both``.
+log changes what the snapshot has of ``both``. Since 0.3.0 the replicas demand tokens
+while they write a sample, which also holds the whole catalog after the log.
 """
 
 import argparse
 import json
+import lzma
 import shutil
 import subprocess
 import sys
@@ -20,19 +22,16 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
+import msgspec
+
 from cluster.raft import high_water
 from cluster.storage.files import DirectoryFiles
-from tests.formats.consul_and_eureka import (
-    BUSY,
-    FIRST,
-    call,
-    fill_consul,
-    fill_eureka,
-    reads,
-)
+from tests.formats import later_features
+from tests.formats.asking import FIRST, call, register, send
+from tests.formats.consul_and_eureka import BUSY, fill_consul, fill_eureka, reads
+from tests.formats.logins import ADMIN, guarded_cluster, new_login, without_token
+from tests.formats.replay import read_directory
 from tests.support.fakes.web_server import web_server
-from tests.support.processes.cluster import process_cluster
-from tests.support.processes.http import Reply, ask
 from tests.support.processes.replica import TOP, environment
 from tests.support.processes.waiting import wait_until
 from tests.support.releases import RELEASES
@@ -41,6 +40,8 @@ SAMPLES = Path(__file__).parent
 DISKS = "disks.tar.xz"
 ANSWERS = "answers.json"
 MARKS = "high-water.json"
+LOGIN = "login.json"
+REPLAYED = "replayed.msgpack.xz"
 SNAPSHOT = "catalog.snap"
 # How the names of the files begin that hold no data.
 NOT_PACKED = ("lock", "reserve", "admin.sock")
@@ -75,11 +76,20 @@ PATHS = (
     "/v1/health/service/both",
     "/v1/catalog/services",
     "/eureka/apps/both",
+    *later_features.reads("saved"),
+    *later_features.reads("logged"),
+    "/machines",
+    "/syncs",
+    "/outages",
+    "/dependencies",
 )
 # Nothing is written after the snapshot to a service with one of these in its name.
 ONLY_IN_SNAPSHOT = ("shop", "saved")
 # In Consul's answers: a restart may raise the index, and a new field changes the hash.
-VOLATILE = ("ModifyIndex", "ContentHash")
+# A caller's ``last_seen`` is never later than the clock of the reading replica.
+VOLATILE = ("ModifyIndex", "ContentHash", "last_seen")
+# What the checked server answers, if not 200.
+CHECKED = {BUSY: (429, ""), later_features.BROKEN: (503, later_features.BODY)}
 
 
 def registry(*words: object) -> None:
@@ -87,24 +97,9 @@ def registry(*words: object) -> None:
     subprocess.run(
         [sys.executable, "-m", "registry", *map(str, words)],
         cwd=TOP,
-        env=environment({}),
+        env=environment({"SERVICE_REGISTRY_TOKEN": ADMIN}),
         check=True,
     )
-
-
-def send(url: str, request: str, **body: object) -> Reply:
-    """Send a request such as ``POST /register``, which must succeed."""
-    method, path = request.split()
-    reply = ask(url, path, method=method, body=body)
-    assert reply.status < 300, (request, reply.body)
-    return reply
-
-
-def register(url: str, service_id: str, host: str, **fields: object) -> None:
-    """Register an instance for good, unless ``fields`` say otherwise."""
-    name = service_id.rpartition("-")[0]
-    body = {"service_id": service_id, "name": name, "host": host, "port": 80}
-    send(url, "POST /register", **body | {"ttl_seconds": 0} | fields)
 
 
 def fill(urls: list[str], checked_port: int) -> None:
@@ -198,13 +193,20 @@ def without_volatile(fields: dict[str, Any]) -> dict[str, Any]:
 
 
 def lasting(path: str, answer: Any) -> Any:
-    """Leave out what a restart may change: order, leader, indexes, and wording."""
+    """Leave out what a restart or time may change: order, leader, ages, and wording."""
     if path == "/cluster":
         members = sorted(member["node_id"] for member in answer["members"])
         return {key: answer[key] for key in ("cluster_id", "epoch")} | {"ids": members}
     if path.startswith("/why"):
         codes = sorted(finding["code"] for finding in answer["findings"])
         return {key: answer[key] for key in ("matched", "counts")} | {"codes": codes}
+    if path == "/outages":
+        return {key: value for key, value in answer.items() if "unknown" not in key}
+    if path == "/syncs":
+        for sync in answer["syncs"]:
+            del sync["state"], sync["age_seconds"], sync["findings"]
+    if path.endswith("/callers"):
+        del answer["nearest"], answer["notes"]
     if path.startswith("/eureka/apps/"):
         answer["application"]["instance"].sort(key=lambda one: one["instanceId"])
     if "instances" in answer:
@@ -229,15 +231,19 @@ def write_sample(folder: Path) -> None:
     """Have replicas write their directories in ``folder``, and note their answers."""
     before = folder / "before"
     before.mkdir()
-    with web_server(lambda _, path, __: (429 if path == BUSY else 200, "")) as checked:
+    login = new_login(folder)
+    with web_server(lambda _, path, __: CHECKED.get(path, (200, ""))) as checked:
         port = int(checked.rpartition(":")[2])
-        with process_cluster(before, settings=lambda _: ONLY_LOOPBACK) as three:
+        with guarded_cluster(before, login, ONLY_LOOPBACK) as three:
             fill(three.urls, port)
-            registry("snapshot", "save", folder / SNAPSHOT, "--url", three.urls[0])
+            later_features.fill(three, "saved", port, login.token)
+            three.wait_caught_up()
+            url = without_token(three.urls[0])
+            registry("snapshot", "save", folder / SNAPSHOT, "--url", url)
         # A cluster that begins with a snapshot has one on each disk, and a log behind.
         registry("snapshot", "restore", folder / SNAPSHOT, "--data-dir", folder / "a")
         (restored,) = snapshots(folder)
-        with process_cluster(folder, settings=lambda _: ONLY_LOOPBACK) as three:
+        with guarded_cluster(folder, login, ONLY_LOOPBACK) as three:
             # Each replica soon replaces that snapshot. Earlier writes would be in the
             # new one, and no replica would read them from the log.
             wait_until(
@@ -246,6 +252,7 @@ def write_sample(folder: Path) -> None:
             )
             before_the_log = snapshots(folder)
             fill_again(three.urls, port)
+            later_features.fill(three, "logged", port, login.token)
             cluster_id = str(three["a"].told("cluster_id"))
             wait_until(
                 lambda: all(len(m) >= 2 for m in marks(folder, cluster_id).values()),
@@ -255,6 +262,10 @@ def write_sample(folder: Path) -> None:
             write_json(folder / ANSWERS, answers(three.urls[0], PATHS))
     assert snapshots(folder) == before_the_log, "a snapshot has replaced the log"
     write_json(folder / MARKS, marks(folder, cluster_id))
+    write_json(folder / LOGIN, login._asdict())
+    machine, crc = read_directory(folder / "a")
+    replayed = msgspec.msgpack.encode((list(machine.snapshot()), crc))
+    (folder / REPLAYED).write_bytes(lzma.compress(replayed))
 
 
 def snapshots(folder: Path) -> list[Path]:
@@ -289,8 +300,8 @@ def main(release: str) -> int:
         folder = Path(name)
         write_sample(folder)
         target.mkdir()
-        shutil.copy(folder / ANSWERS, target)
-        shutil.copy(folder / MARKS, target)
+        for file in (ANSWERS, MARKS, LOGIN, REPLAYED):
+            shutil.copy(folder / file, target)
         pack(folder, target / DISKS)
     return 0
 

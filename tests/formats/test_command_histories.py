@@ -1,13 +1,24 @@
 """The catalog answers a log as released versions do, so both can run in one cluster."""
 
+from collections.abc import Iterator
+from typing import get_args
+
 import msgspec
 import pytest
 
-from registry.catalog import outcomes
+from registry.catalog import commands, outcomes
 from registry.catalog.machine import CatalogMachine
-from tests.formats.command_histories import SAMPLES, History, read
+from registry.catalog.outcomes import Code
+from tests.formats.command_histories import SAMPLES, History, Step, content, read
 from tests.support.one_by_one import apply_one
-from tests.support.releases import RELEASES
+from tests.support.releases import LAST_RELEASE, RELEASES, SCHEMAS
+
+# The kinds of chunks that a snapshot of the last release can have.
+SECTIONS = {
+    *("services", "leases", "slots", "gone", "ended", "drains", "history", "breakers"),
+    *("policies", "notices", "results", "bodies", "maintenances", "syncs", "outages"),
+    *("pulses", "dependencies"),
+}
 
 
 @pytest.fixture(params=[*RELEASES, "0.1.0-spellings"])
@@ -15,9 +26,20 @@ def recorded(request: pytest.FixtureRequest) -> list[History]:
     return read(SAMPLES / f"histories-{request.param}.msgpack.xz")
 
 
-def content(chunks: list[bytes]) -> list[object]:
-    """Return the chunks of a snapshot without the order of their fields."""
-    return [msgspec.msgpack.decode(chunk) for chunk in chunks]
+@pytest.fixture(scope="module")
+def newest() -> list[History]:
+    return read(SAMPLES / f"histories-{LAST_RELEASE}.msgpack.xz")
+
+
+def replay(history: History, machine: CatalogMachine) -> Iterator[Step]:
+    """Yield each step just before it is applied, and compare its outcome."""
+    for step in history.steps:
+        if step.agreed:
+            machine.agreed(step.agreed)
+        yield step
+        outcome = apply_one(machine, step.position, step.command)
+        machine.applied(step.position >> 8)
+        assert outcomes.decode(outcome) == outcomes.decode(step.outcome), step
 
 
 def test_commands_have_the_same_outcomes_and_lead_to_the_same_state(
@@ -25,12 +47,7 @@ def test_commands_have_the_same_outcomes_and_lead_to_the_same_state(
 ) -> None:
     for history in recorded:
         machine = CatalogMachine(history.limits)
-        for step in history.steps:
-            if step.agreed:
-                machine.agreed(step.agreed)
-            outcome = apply_one(machine, step.position, step.command)
-            machine.applied(step.position >> 8)
-            assert outcomes.decode(outcome) == outcomes.decode(step.outcome), step
+        list(replay(history, machine))
 
         assert content(list(machine.snapshot())) == content(history.snapshot)
 
@@ -42,3 +59,67 @@ def test_snapshots_are_restored_completely(recorded: list[History]) -> None:
             pass
 
         assert content(list(machine.snapshot())) == content(history.snapshot)
+
+
+# The tests below judge the sample. If one fails after a release, teach
+# ``every_command.py`` what is missing, and record that release's sample again.
+
+
+def succeeds(step: Step) -> bool:
+    outcome = outcomes.decode(step.outcome)
+    return outcome.code is Code.OK and Code.OK in (outcome.items or (Code.OK,))
+
+
+def test_every_command_of_the_last_release_succeeds(newest: list[History]) -> None:
+    def first_schema(kind: type[msgspec.Struct]) -> int:
+        fields = {field.name: field for field in msgspec.structs.fields(kind)}
+        return int(fields["schema"].default)
+
+    released = {
+        kind
+        for kind in get_args(commands.AnyCommand)
+        if first_schema(kind) <= SCHEMAS[LAST_RELEASE]
+    }
+    steps = [step for history in newest for step in history.steps if succeeds(step)]
+    decoded = [commands.decode(step.command) for step in steps]
+
+    assert set(map(type, decoded)) == released
+    assert {c.schema for c in decoded} == set(range(1, SCHEMAS[LAST_RELEASE] + 1))
+
+
+def test_the_snapshots_have_every_section(newest: list[History]) -> None:
+    found = {chunk[0] for history in newest for chunk in content(history.snapshot)}
+
+    assert found >= SECTIONS
+
+
+def test_ids_of_other_services_tombstones_are_registered(newest: list[History]) -> None:
+    seen = set()
+    for history in newest:
+        machine = CatalogMachine(history.limits)
+        for step in replay(history, machine):
+            command, state = commands.decode(step.command), machine.state
+            if isinstance(command, commands.Register) and state.knows_outages:
+                for kind, tombstones in (
+                    ("expired", state.gone),
+                    ("ended", state.ended),
+                ):
+                    gone = tombstones.get(command.service_id)
+                    if gone is not None and gone.registration.name != command.name:
+                        seen.add((kind, outcomes.decode(step.outcome).code))
+
+    assert seen >= {("expired", Code.SERVICE_ID_TAKEN), ("ended", Code.OK)}
+
+
+def test_similar_names_are_registered_side_by_side(newest: list[History]) -> None:
+    names = [
+        {
+            name
+            for chunk in content(history.snapshot)
+            if chunk[0] == "services"
+            for name, _ in chunk[1]
+        }
+        for history in newest
+    ]
+
+    assert any(each >= {"db", "DB", "primary.db", "Primary.DB"} for each in names)

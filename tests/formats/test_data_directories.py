@@ -1,30 +1,40 @@
 """Data directories and snapshots of released versions can be read completely."""
 
 import json
+import lzma
 import tarfile
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import pytest
 
 from cluster.storage.files import DirectoryFiles
 from cluster.storage.recovery import EndMarker
-from tests.formats.consul_and_eureka import FIRST, SECOND, call
+from registry.catalog.cause_texts import CRASHED, REPLACED
+from registry.catalog.indexes import stands_for
+from registry.catalog.outages import ServiceState
+from registry.catalog.state import State
+from tests.formats import later_features
+from tests.formats.asking import FIRST, SECOND, call, register, send
+from tests.formats.command_histories import content
 from tests.formats.data_directories import (
     ANSWERS,
     DISKS,
+    LOGIN,
     MARKS,
     NO_CHECKS,
     ONLY_IN_SNAPSHOT,
+    REPLAYED,
     SAMPLES,
     SNAPSHOT,
     answers,
     marks,
-    register,
     registry,
-    send,
 )
+from tests.formats.logins import Login, guarded_cluster, with_token
+from tests.formats.replay import read_directory
 from tests.support.processes.cluster import ALONE, ProcessCluster, process_cluster
 from tests.support.processes.http import instances
 from tests.support.processes.waiting import wait_until
@@ -33,6 +43,8 @@ from tests.support.releases import RELEASES
 # The first release has no `high-water`, no API of Consul or Eureka, and keeps the
 # spellings of an address apart.
 FIRST_RELEASE, *LATER_RELEASES = RELEASES
+# These samples were written with tokens, and hold what ``later_features`` writes.
+SINCE_0_3 = LATER_RELEASES[1:]
 # The keys of these objects are a user's data, so another key is no new field.
 MAPS = ("metadata", "Meta", "TaggedAddresses", "Services", "/v1/catalog/services")
 
@@ -110,6 +122,59 @@ def test_a_saved_snapshot_is_restored(release: str, tmp_path: Path) -> None:
         assert_answers(one, expected)
 
 
+@pytest.mark.parametrize("release", SINCE_0_3)
+def test_snapshot_and_log_give_the_catalog_and_outcomes_of_the_release(
+    release: str, tmp_path: Path
+) -> None:
+    packed = (SAMPLES / f"data-{release}" / REPLAYED).read_bytes()
+    chunks, crc = msgspec.msgpack.decode(lzma.decompress(packed))
+    machine, found_crc = read_directory(unpack(release, tmp_path) / "a")
+
+    assert content(machine.snapshot()) == content(chunks)
+    assert found_crc == crc
+
+
+def features(state: State) -> dict[str, int]:
+    """Count what a catalog holds of the schemas 8 to 11."""
+    living = [lease.registration for lease in state.leases.values()]
+    own = [r for r in living if r.name and not r.protocol and r.copy is None]
+    causes = [g.cause for t in (state.gone, state.ended) for g in t.entries.values()]
+    outages = [outage.state for _, outage in state.outages.items()]
+    return {
+        "lenient checks": sum(r.has_lenient_check for r in own),
+        "checks of another port": sum(bool(r.check and r.check.other) for r in own),
+        "separate instances": sum(r.is_separate for r in own),
+        "named checks": sum(bool(r.checks) for r in own),
+        "exclusive addresses": sum(r.exclusive for r in own),
+        "shared addresses": sum(r.shares_address for r in own),
+        "replaced": sum(cause.startswith(REPLACED) for cause in causes),
+        "replaced in maintenance": len(state.gone.maintenance),
+        "machines with checks": sum(bool(not r.name and r.checks) for r in living),
+        "machines in maintenance": sum(
+            not r.name and r.service_id in state.maintenance for r in living
+        ),
+        "bodies": len(state.bodies),
+        "substitutes": sum(bool(stands_for(r)) for r in living),
+        "syncs": len(state.syncs.records),
+        "copies": sum(r.copy is not None for r in living),
+        "crashes": sum(cause.startswith(CRASHED) for cause in causes),
+        "outages": outages.count(ServiceState.DOWN),
+        "dismissals": outages.count(ServiceState.DISMISSED),
+        "callers": len(state.callers.entries),
+    }
+
+
+@pytest.mark.parametrize("release", SINCE_0_3)
+def test_each_feature_is_in_the_snapshot_and_in_the_log(
+    release: str, tmp_path: Path
+) -> None:
+    folder = unpack(release, tmp_path) / "a"
+    saved = features(read_directory(folder, with_log=False)[0].state)
+    both = features(read_directory(folder)[0].state)
+
+    assert [name for name in saved if not 0 < saved[name] < both[name]] == []
+
+
 # A replica starts even if it cannot read these two files, so the tests ask the readers.
 
 
@@ -166,13 +231,29 @@ def test_spellings_of_an_address_merge_when_the_upgrade_is_finalized(
 
 
 @pytest.fixture(scope="module", params=LATER_RELEASES)
-def url(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[str]:
-    disks = unpack(request.param, tmp_path_factory.mktemp("upgraded"))
-    with process_cluster(disks, settings=lambda _: NO_CHECKS) as three:
+def opened(request: pytest.FixtureRequest) -> str:
+    return str(request.param)
+
+
+@pytest.fixture(scope="module")
+def url(opened: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    disks = unpack(opened, tmp_path_factory.mktemp("upgraded"))
+    with (
+        guarded_cluster(disks, Login(**recorded(opened, LOGIN)), NO_CHECKS)
+        if opened in SINCE_0_3
+        else process_cluster(disks, settings=lambda _: NO_CHECKS)
+    ) as three:
         send(three.urls[0], "POST /upgrade/finalize")
         yield three.urls[0]
+
+
+@pytest.fixture
+def team(opened: str, url: str) -> str:
+    """The URL with the token of the team's pod."""
+    return with_token(url, recorded(opened, LOGIN)["token"])
+
+
+since_0_3 = pytest.mark.parametrize("opened", SINCE_0_3, indirect=True)
 
 
 def check_of(url: str, service: str, check_id: str) -> tuple[str, str]:
@@ -255,3 +336,80 @@ def test_eureka_clients_renew_and_end_a_stored_override(url: str, place: str) ->
 
     assert call(url, f"DELETE {app}/resting/status").status == 200
     assert send(url, f"GET /instances/eureka-{place}~resting")["status"] == "healthy"
+
+
+@pytest.mark.e2e
+@since_0_3
+def test_a_pod_logs_in_by_the_stored_keys_of_its_issuer(url: str, team: str) -> None:
+    def is_issuer_away() -> bool:
+        return b"issuer_keys_stale" in send(url, "GET /health").body
+
+    wait_until(is_issuer_away, "a failed fetch of the keys")
+    assert send(team, "GET /access")["register"] == ["team-*", "Case-*"]
+
+
+@pytest.mark.e2e
+@since_0_3
+@in_snapshot_and_log
+def test_clients_find_their_stored_substitutes(url: str, team: str, place: str) -> None:
+    name = f"team-{place}"
+    for request in (
+        f"PUT /v1/agent/check/pass/service:wanted-{place}",
+        f"PUT /eureka/apps/{name}/wanted",
+        f"PUT /v1/agent/service/deregister/wanted-{place}",
+        f"DELETE /eureka/apps/{name}/wanted",
+    ):
+        assert call(team, request).status == 200, request
+
+    assert [one["service_id"] for one in instances(url, name)] == [f"reused-{place}"]
+    first = send(url, f"GET /services/first-{place}/registrations")["registrations"]
+    assert len(first) == 2
+
+
+@pytest.mark.e2e
+@since_0_3
+@in_snapshot_and_log
+def test_a_sync_goes_on_in_its_stored_term(url: str, team: str, place: str) -> None:
+    sync, name = f"/syncs/pods-{place}", f"team-copied-{place}"
+    term = send(team, f"PUT {sync}", **later_features.REPORT)["term"]
+    change = {"put": [later_features.copy(name, 2)], "remove": [f"{name}-1"]}
+
+    late = call(team, f"POST {sync}/copies", term=term, step=2, **change)
+    assert late["code"] == "sync_held"
+    send(team, f"POST {sync}/copies", term=term, step=4, **change)
+    assert [one["service_id"] for one in instances(url, name)] == [f"{name}-2"]
+
+
+@pytest.mark.e2e
+@since_0_3
+@in_snapshot_and_log
+def test_a_team_ends_the_stored_maintenance_of_its_machine(
+    url: str, team: str, place: str
+) -> None:
+    assert send(team, f"DELETE /machines/resting.{place}/maintenance")["ended"] == 1
+    assert len(instances(url, f"team-resting-{place}")) == 1
+
+
+@pytest.mark.e2e
+@since_0_3
+@in_snapshot_and_log
+def test_a_replaced_service_returns_with_its_stored_maintenance(
+    url: str, place: str
+) -> None:
+    send(url, f"POST /heartbeat/replaced-{place}-1")
+
+    assert send(url, f"GET /instances/replaced-{place}-1")["status"] == "draining"
+    assert len(instances(url, f"exclusive-{place}")) == 1
+
+
+@pytest.mark.e2e
+@since_0_3
+@in_snapshot_and_log
+def test_stored_outages_and_dismissals_end_with_an_instance(
+    url: str, place: str
+) -> None:
+    for name, state in (("crashed", "down"), ("dismissed", "dismissed")):
+        request = f"GET /services/{name}-{place}/callers"
+        assert send(url, request)["state"] == state
+        register(url, f"{name}-{place}-2", "10.0.10.2")
+        assert send(url, request)["state"] == "up"

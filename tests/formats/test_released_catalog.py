@@ -1,7 +1,7 @@
 """Until the upgrade is finalized, the real code of a release can follow our log.
 
-Our commands carry the fields of schema 9 all the time. The release does not know them,
-and must reach the same outcomes and the same state. It must also read our snapshots.
+Our commands carry some fields of newer schemas all the time. The release does not know
+them, and must reach the same outcomes and state. It must also read our snapshots.
 """
 
 import subprocess
@@ -12,12 +12,11 @@ import msgspec
 import pytest
 
 from registry.catalog.machine import CatalogMachine
+from tests.formats.every_command import EveryCommand
 from tests.support.one_by_one import apply_one
 from tests.support.processes.other_version import unpack
-from tests.support.random_commands import RandomCommands
-from tests.support.releases import RELEASES
+from tests.support.releases import RELEASES, SCHEMAS
 
-SCHEMAS = {"0.1.0": 5, "0.2.0": 8}
 LOGS, COMMANDS = 20, 300
 NEW_FIELDS = (b"origin", b"machine", b"is_separate", b"shares_address", b"bodies")
 
@@ -46,7 +45,7 @@ def history(seed, schema):
     """Return a log, its outcomes here, and the snapshot after it."""
     machine, log, outcomes = CatalogMachine(), [], []
     machine.agreed(schema)
-    commands = RandomCommands(machine, Random(seed))
+    commands = EveryCommand(machine, Random(seed))
     for index in range(1, COMMANDS):
         log.append(msgspec.msgpack.encode(commands.draw(schema)))
         outcomes.append(apply_one(machine, index << 8, log[-1]))
