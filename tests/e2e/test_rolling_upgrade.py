@@ -9,7 +9,7 @@ import socket
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from functools import partial
 from itertools import cycle, islice
 from pathlib import Path
@@ -18,8 +18,22 @@ from typing import Any
 import pytest
 
 from cluster.upgrade import NONE_YET
-from registry.catalog.commands import NAMED_CHECKS, SCHEMA
+from registry.catalog.commands import (
+    LENIENT_CHECKS,
+    NAMED_CHECKS,
+    OUTAGES,
+    SCHEMA,
+    SEPARATE_INSTANCES,
+)
+from tests.formats.logins import (
+    ADMIN,
+    demand_tokens,
+    new_login,
+    with_token,
+    without_token,
+)
 from tests.support.api.eureka import instance_body
+from tests.support.fakes.web_server import web_server
 from tests.support.figures import Tell
 from tests.support.processes.background import Background
 from tests.support.processes.cluster import ProcessCluster, process_cluster
@@ -31,9 +45,9 @@ from tests.support.processes.other_version import (
     serve_command,
     unpack,
 )
-from tests.support.processes.replica import COMMAND, TOP, ReplicaProcess
+from tests.support.processes.replica import COMMAND, TOP, ReplicaProcess, environment
 from tests.support.processes.waiting import wait_for, wait_until
-from tests.support.releases import RELEASES
+from tests.support.releases import RELEASES, SCHEMAS
 
 pytestmark = pytest.mark.e2e
 
@@ -49,28 +63,39 @@ LARGE = {f"large-{port}" for port in range(1, 101)}
 HOSTS = {"large": "10.8.0.1", "beating": "10.9.0.1"}
 # The answers of a replica without a leader; Eureka's clients get 504.
 TRY_AGAIN = (503, 504)
+# The gate leaves out the first release. `tests/formats/` still opens its data, reads
+# its Raft messages, and has its code follow our log.
+CASES = [
+    pytest.param(release, marks=() if number else pytest.mark.before_release)
+    for number, release in enumerate(RELEASES)
+]
 
 
 @pytest.fixture
 def crowds() -> Iterator["Crowds"]:
-    with socket.create_server(("127.0.0.1", 0)) as open_, socket.socket() as closed:
+    with web_server(lambda *_: (200, "")) as open_, socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
-        yield Crowds(open_.getsockname()[1], closed.getsockname()[1])
+        yield Crowds(int(open_.rpartition(":")[2]), closed.getsockname()[1])
 
 
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", CASES)
 def test_upgrade_from_a_released_version_loses_nothing(
     release: str, tmp_path: Path, crowds: "Crowds", tell: Tell
 ) -> None:
     unpack(RELEASES[release], tmp_path / "released")
     compile_packages(tmp_path / "released")
     old = serve_command(tmp_path / "released")
+    old_schema, login = SCHEMAS[release], new_login(tmp_path)
     with process_cluster(tmp_path, with_key=True, start=False) as cluster:
+        team = None
+        if old_schema >= OUTAGES:
+            demand_tokens(cluster, tmp_path, login)
+            team = Team([replica.url for replica in cluster], login.token)
         for replica in cluster:
             replica.command = old
         cluster.start()
         urls = cluster.urls
-        old_schema = agreed_schema(cluster)
+        assert agreed_schema(cluster) == old_schema
         others = OtherProtocols(urls)
 
         def write_at(replica: ReplicaProcess) -> None:
@@ -78,13 +103,19 @@ def test_upgrade_from_a_released_version_loses_nothing(
                 others.register(replica.url)
                 crowds.register_again(replica.url)
                 crowds.wait_as_released(replica.url)
+            if team:
+                team.write(replica.url)
+                for url in urls:
+                    team.verify(url)
             load.wait_acknowledged(WRITES)
 
-        with others:
+        with others, team or nullcontext():
             if old_schema >= NAMED_CHECKS:
                 others.register(urls[0])
                 crowds.register(urls[0])
-                crowds.note_the_answers(urls[0])
+                crowds.note_the_answers(urls[0], old_schema)
+            if team:
+                team.write(urls[0])
             fill_until_snapshots(cluster)
             beating = [f"beating-{port}" for port in (1, 2, 3)]
             for url, service_id in zip(urls, beating, strict=True):
@@ -97,14 +128,20 @@ def test_upgrade_from_a_released_version_loses_nothing(
                 upgrade(cluster, old, write_at)
                 assert agreed_schema(cluster) == old_schema
                 # Until then it is read as the release did.
-                as_released = {"kind": "tcp"} if old_schema < NAMED_CHECKS else None
-                assert stored_check_of_another_port(urls[0]) == as_released
+                odd = stored_check_of_another_port(urls[0])
+                if old_schema < LENIENT_CHECKS:
+                    assert odd == (
+                        {"kind": "tcp"} if old_schema < NAMED_CHECKS else None
+                    )
+                else:
+                    assert odd["lenient"]
                 for url in urls if old_schema >= NAMED_CHECKS else ():
                     crowds.wait_as_released(url)
                 report = {"kind": "files", "holder": "vm/1", "ttl_seconds": 0}
                 sync = partial(ask, urls[0], "/syncs/vms", method="PUT", body=report)
-                assert sync()["code"] == "upgrade_pending"
-                assert ask(urls[0], "/outages")["code"] == "upgrade_pending"
+                if old_schema < OUTAGES:
+                    assert sync()["code"] == "upgrade_pending"
+                    assert ask(urls[0], "/outages")["code"] == "upgrade_pending"
                 finalize(cluster)
                 assert sync()["term"] > 0
                 assert ask(urls[0], "/outages").status == 200
@@ -113,11 +150,15 @@ def test_upgrade_from_a_released_version_loses_nothing(
                 others.register(urls[0])
                 if old_schema < NAMED_CHECKS:
                     crowds.register(urls[0])
+                if team:
+                    team.write(urls[0])
                 load.wait_acknowledged(WRITES)
 
                 for replica in cluster:
                     others.verify(replica.url)
                     crowds.wait_split(replica.url)
+                    if team:
+                        team.verify(replica.url)
                     assert listed(replica.url, "beating") == set(beating)
 
         wait_until(lambda: have_equal_lists(cluster), "the same lists at all replicas")
@@ -126,7 +167,8 @@ def test_upgrade_from_a_released_version_loses_nothing(
             assert b"diverged" not in replica.log.read_bytes()
             load.verify(replica.url)
             assert listed(replica.url, "large") == LARGE
-    refused = [reply for one in (a, b, c, others) for reply in one.refused]
+    clients = filter(None, (a, b, c, others, team))
+    refused = [reply for one in clients for reply in one.refused]
     assert [reply for reply in refused if reply.status not in TRY_AGAIN] == []
     tell(f"upgrade from {release}: {len(load.acknowledged_s)} writes, none lost")
 
@@ -231,12 +273,7 @@ class OtherProtocols(Background):
             self.pause(0.5)
 
     def _renew(self, urls: Iterator[str], path: str) -> None:
-        for url in islice(urls, len(self._urls)):
-            with suppress(OSError, http.client.HTTPException):
-                reply = ask(url, path, method="PUT", timeout_s=ANSWER_S)
-                if reply.status == 200:
-                    return
-                self.refused.append(reply)
+        self.refused += send_to_any(islice(urls, len(self._urls)), f"PUT {path}")
 
     def verify(self, url: str) -> None:
         """Assert that both APIs show all instances, and that none has ever lapsed."""
@@ -263,6 +300,113 @@ class OtherProtocols(Background):
                 "healthy",
                 "draining",
             }
+
+
+class Team(Background):
+    """A team with a narrow token, which uses what 0.3.0 has brought.
+
+    In the background it renews its sync, reports checks, and looks its workers up.
+    """
+
+    SYNC = "/syncs/team-pods"
+
+    def __init__(self, urls: list[str], token: str) -> None:
+        super().__init__("team")
+        self.refused: list[Reply] = []
+        self._urls = urls
+        self._token = token
+        self._report = {"kind": "files", "holder": "vm/1", "ttl_seconds": TTL_S}
+        # How many rounds `write` has finished. Each round has its own ids and names.
+        self._rounds = 0
+        self._workers: list[str] = []
+
+    def write(self, admin: str) -> None:
+        """Write one of each kind, at the replica with this URL."""
+        url, n = with_token(admin, self._token), self._rounds + 1
+
+        def add(at: str, service_id: str, name: str, **fields: object) -> None:
+            body = {"name": name, "host": f"10.5.0.{n}", "port": 80, "ttl_seconds": 0}
+            send(at, "POST /register", body | {"service_id": service_id} | fields)
+
+        def term() -> object:
+            """It is 0 if reports of the background thread keep overtaking this one."""
+            return send(url, f"PUT {self.SYNC}", self._report)["term"] or None
+
+        check = {"id": "queue", "kind": "reported", "ttl_seconds": TTL_S}
+        worker = {"host": "10.5.1.1", "separate": True, "checks": [check]}
+        add(url, f"worker-{n}", "team-workers", **worker)
+        self._workers.append(f"worker-{n}")
+
+        # The copy of the round before this one crashes.
+        registration = {"name": "team-copies", "host": f"10.5.2.{n}", "port": 80}
+        copy = {"service_id": f"copy-{n}", "origin": "a file", "digest": "1"}
+        changes = {
+            "term": wait_for(term, "the sync's term"),
+            "step": n,
+            "put": [copy | {"registration": registration}],
+            "remove": [f"copy-{n - 1}"],
+            "crashed": "exit code 1",
+        }
+        assert send(url, f"POST {self.SYNC}/copies", changes)["remarks"] == []
+
+        add(url, f"resting-{n}", "team-resting", host=f"rack-{n}")
+        send(url, f"PUT /machines/rack-{n}/maintenance", {"reason": "new kernel"})
+        send(url, f"DELETE /machines/rack-{n - 1}/maintenance")
+
+        for name in (f"team-down-{n}", f"team-retired-{n}"):
+            add(url, name, name)
+            end(url, f"{name}?crashed=OOM")
+        send(url, f"POST /services/team-retired-{n}/dismiss")
+
+        # Another service has the id that the team's Consul client wants.
+        add(admin, f"wanted-{n}", "first")
+        service = {"ID": f"wanted-{n}", "Name": "team-second", "Port": n}
+        send(url, "PUT /v1/agent/service/register", service | {"Address": "10.5.3.1"})
+
+        # The team registers a name that differs from another one only by letter case.
+        add(admin, f"case-{n}", f"case-{n}")
+        add(url, f"Case-{n}", f"Case-{n}", port=82)
+        self._rounds = n
+
+    def run(self) -> None:
+        urls = cycle([with_token(url, self._token) for url in self._urls])
+        passed = {"check": "queue", "status": "healthy"}
+        while not self.is_over:
+            if self._workers:
+                self._send(urls, f"PUT {self.SYNC}", self._report)
+                self._send(urls, "GET /services/team-workers", None)
+            for service_id in list(self._workers):
+                self._send(urls, f"POST /heartbeat/{service_id}", passed)
+            self.pause(0.5)
+
+    def _send(self, urls: Iterator[str], request: str, body: object) -> None:
+        self.refused += send_to_any(islice(urls, len(self._urls)), request, body)
+
+    def verify(self, url: str) -> None:
+        """Assert that a replica shows all rounds, and that no lease has ever lapsed."""
+        last, rounds = self._rounds, range(1, self._rounds + 1)
+        outages: Any = send(url, "GET /outages?consistent=true")["down"]
+        down = {
+            one["service_name"] for one in outages if one["cause"] == "crashed: OOM"
+        }
+        assert down == {f"team-down-{n}" for n in rounds}
+        assert listed(url, "team-copies") == {f"copy-{last}"}
+        assert listed(url, "team-resting") == {f"resting-{n}" for n in rounds[:-1]}
+        assert listed(url, "first") == {f"wanted-{n}" for n in rounds}
+        assert listed(url, f"Case-{last}") == {f"Case-{last}"}
+        second: Any = send(url, "GET /v1/catalog/service/team-second").json
+        assert sorted(one["ServicePort"] for one in second) == list(rounds)
+        workers: Any = send(url, "GET /services/team-workers/registrations").json
+        assert workers["total"] == last
+        assert {line["to"] for line in history(url, "team-workers")} == {"healthy"}
+        ends = {line["cause"] for line in history(url, "team-copies") if not line["to"]}
+        assert ends <= {"crashed: exit code 1"}
+
+        def knows_the_caller() -> bool:
+            callers: Any = send(url, "GET /services/team-workers/callers")["callers"]
+            return "team/web" in [caller["name"] for caller in callers]
+
+        wait_until(knows_the_caller, f"the team as a caller at {url}")
 
 
 class Crowds:
@@ -297,10 +441,13 @@ class Crowds:
         address = {"Address": "127.0.0.1", "Port": self._ports["master"]}
         send(url, "PUT /v1/agent/service/register", service | address)
 
-    def note_the_answers(self, url: str) -> None:
+    def note_the_answers(self, url: str, schema: int) -> None:
         """Ask the release, when its checks have run."""
-        failed = [("pg-replica", "unhealthy", 2)]
-        wait_until(lambda: self._answers(url)["pg"] == failed, "a failed check")
+        if schema >= SEPARATE_INSTANCES:
+            self.wait_split(url)
+        else:
+            failed = [("pg-replica", "unhealthy", 2)]
+            wait_until(lambda: self._answers(url)["pg"] == failed, "a failed check")
         self._released = self._answers(url)
 
     def wait_as_released(self, url: str) -> None:
@@ -361,6 +508,25 @@ def send(url: str, request: str, body: object = None) -> Reply:
     return reply
 
 
+def send_to_any(urls: Iterator[str], request: str, body: object = None) -> list[Reply]:
+    """Try the replicas in turn until one takes a request; return the refusals."""
+    method, path = request.split()
+    refused = []
+    for url in urls:
+        with suppress(OSError, http.client.HTTPException):
+            reply = ask(url, path, method=method, body=body, timeout_s=ANSWER_S)
+            if reply.status == 200:
+                break
+            refused.append(reply)
+    return refused
+
+
+def end(url: str, service_id: str) -> None:
+    """Deregister an id. If the outcome was unknown, the repetition may get a 404."""
+    path = f"/deregister/{service_id}"
+    wait_until(lambda: ask(url, path, method="DELETE").status in (200, 404), path)
+
+
 def register(url: str, service_id: str, **fields: object) -> None:
     """Register an id such as ``large-7``, which holds the name and the port."""
     name, port = service_id.split("-")
@@ -400,10 +566,12 @@ def finalize(cluster: ProcessCluster) -> None:
     It is refused while a replica is not connected, and may then be repeated.
     """
     command = (sys.executable, "-m", "registry", "upgrade", "finalize", "--url")
+    given = environment({"SERVICE_REGISTRY_TOKEN": ADMIN})
 
     def succeeds() -> bool:
-        words = (*command, cluster.leader().url)
-        return subprocess.run(words, cwd=TOP, check=False, timeout=60).returncode == 0
+        words = (*command, without_token(cluster.leader().url))
+        done = subprocess.run(words, cwd=TOP, env=given, check=False, timeout=60)
+        return done.returncode == 0
 
     wait_until(succeeds, "a finalized upgrade")
 
@@ -414,7 +582,10 @@ def have_equal_lists(cluster: ProcessCluster) -> bool:
 
 
 def lists(url: str) -> dict[str, object]:
-    """Return the instances of every service, as a replica lists them."""
+    """Return the instances of every service by id, as their order rotates."""
     services: Any = send(url, "GET /services?consistent=true")["services"]
     names = [service["service_name"] for service in services]
-    return {name: instances(url, name, query="?status=all") for name in names}
+    return {
+        name: {i["service_id"]: i for i in instances(url, name, query="?status=all")}
+        for name in names
+    }
