@@ -6,6 +6,7 @@ they live (memory layout, hash seed). So each turn starts new replicas, and the 
 of the turns counts.
 """
 
+import json
 import shutil
 import sys
 import time
@@ -15,14 +16,19 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from bench import slices
+from bench.load.sockets import ask_all
 from bench.load.stream import NUMBER, TRACEPARENT
+from bench.peers.clients import EurekaClient
 from bench.peers.consul import ConsulWords
 from bench.peers.ours import as_peer, starting, with_token
 from bench.peers.peer import SERVICE, Peer
+from bench.peers.words import TokenWords
 from bench.runs.origin import machine
 from bench.runs.results import Figure, Outcome, ratio
 from bench.runs.screen import Screen
+from bench.scenarios.filling import host
 from bench.scenarios.sides import ONE_CORE, Side, fill, writing
+from tests.support.api import issuer
 from tests.support.processes.other_version import (
     PACKAGES,
     NoSuchVersion,
@@ -47,9 +53,12 @@ WAVES = {
     "read": 4,
     "read with a new traceparent": 3,
     "read with a token": 12,
+    "read by a ServiceAccount": 8,
     "Consul read": 1,
     "heartbeat": 3,
+    "Eureka heartbeat": 1,
     "registration": 2,
+    "registration by a ServiceAccount": 4,
 }
 
 # CPU time per request of the work tree and of the release, by the kind of request.
@@ -136,6 +145,7 @@ def _turn(trees: tuple[Path, Path], folder: Path, number: int) -> Turn:
     with ExitStack() as stack:
         data = Path(stack.enter_context(TemporaryDirectory(dir=folder)))
         settings, words = with_token(data)
+        account = _add_account(Path(settings["SERVICE_REGISTRY_TOKENS_FILE"]))
         started = [
             (
                 tree.name,
@@ -151,6 +161,7 @@ def _turn(trees: tuple[Path, Path], folder: Path, number: int) -> Turn:
                 _sides(
                     as_peer(name, three, ONE_CORE),
                     as_peer(name, alone, ONE_CORE, words),
+                    account,
                 )
             )
             for name, three, alone in started
@@ -162,7 +173,21 @@ def _turn(trees: tuple[Path, Path], folder: Path, number: int) -> Turn:
         return turn
 
 
-def _sides(cluster: Peer, guarded: Peer) -> Iterator[tuple[str, Side]]:
+def _add_account(tokens_file: Path) -> TokenWords:
+    """Let a pod log in with a signed token. It may register only some services."""
+    keys_file = tokens_file.with_name("keys.json")
+    keys_file.write_text(json.dumps({"keys": [issuer.CLUSTER.jwk]}))
+    rights = (f'register = "{SERVICE}-*"', 'discover = "*"')
+    with tokens_file.open("a") as file:
+        file.write(f'\n[[issuer]]\nurl = "{issuer.URL}"\nkeys_file = "{keys_file}"\n')
+        file.write(issuer.entry('service_account = "shop/web"', *rights))
+    # As long as a token of Kubernetes, and valid for longer than any turn.
+    return TokenWords(issuer.CLUSTER.token(padding="x" * 400, exp=time.time() + 3_600))
+
+
+def _sides(
+    cluster: Peer, guarded: Peer, account: TokenWords
+) -> Iterator[tuple[str, Side]]:
     """Fill the replicas of one version, and yield what they are asked.
 
     Requests are spread over all replicas, so it does not matter which one leads.
@@ -172,12 +197,21 @@ def _sides(cluster: Peer, guarded: Peer) -> Iterator[tuple[str, Side]]:
         fill(peer, {SERVICE: INSTANCES})
     services = [f"{SERVICE}-{number}" for number in range(SERVICES)]
     beats = map(words.heartbeat, fill(cluster, dict.fromkeys(services, INSTANCES)))
-    new = [words.register(name, f"node-{NUMBER.decode()}") for name in services]
+    node = f"node-{NUMBER.decode()}"
+    new = [words.register(name, node) for name in services]
+    signed = [account.register(name, node) for name in services]
+    eureka = EurekaClient()
+    apps = [(f"app-{number}", host(number)) for number in range(SERVICES)]
+    ask_all(cluster.urls[0], [eureka.register(*app) for app in apps])
+    renewals = [eureka.heartbeat(*app, b"") for app in apps]
     read = words.read(SERVICE)
     traced = read.removesuffix(b"\r\n") + TRACEPARENT + b"\r\n"
     yield "read", writing(cluster, [read])
     yield "read with a new traceparent", writing(cluster, [traced])
     yield "read with a token", writing(guarded, [guarded.words.read(SERVICE)])
+    yield "read by a ServiceAccount", writing(guarded, [account.read(SERVICE)])
     yield "Consul read", writing(cluster, [ConsulWords().read(SERVICE)])
     yield "heartbeat", writing(cluster, list(filter(None, beats)))
+    yield "Eureka heartbeat", writing(cluster, renewals)
     yield "registration", writing(cluster, list(filter(None, new)))
+    yield "registration by a ServiceAccount", writing(guarded, [*filter(None, signed)])
