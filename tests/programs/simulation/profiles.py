@@ -9,7 +9,7 @@ from enum import Enum
 from random import Random
 
 from cluster.config import KIB, Limits, Timing
-from tests.programs.simulation.versions import LAST_RELEASED, OLD
+from tests.programs.simulation.versions import BEFORE_SEPARATION, NEWEST_OLD, OLD
 from tests.support.simulation.network import Weather
 
 Range = tuple[float, float]
@@ -222,11 +222,12 @@ def draw_for_instances(
 ) -> Conditions:
     """Draw the conditions of one seed with separate instances.
 
-    Half of the seeds begin in the last release, and may finalize among the faults.
+    Half of the seeds begin in an older version, and may finalize among the faults. Most
+    of those begin before separate instances, and the others in the last release.
     """
     nodes = nodes or random.choice((1, 3, 3, 3, 3, 3, 3, 5))
     drawn = _draw_with_services(profile, random, nodes=nodes, seconds=seconds)
-    drawn = replace(drawn, clients=2, old_schema=LAST_RELEASED)
+    drawn = replace(drawn, clients=2)
     if not drawn.upgrades and random.random() < 0.5:
         return drawn
     return replace(
@@ -234,19 +235,20 @@ def draw_for_instances(
         upgrades=True,
         upgraded_within=random.choice((0.3, 0.6, 1.1)),
         faults={**drawn.faults, "roll_back": 2.0, "finalize": 20.0},
+        old_schema=NEWEST_OLD if random.random() < 0.25 else BEFORE_SEPARATION,
     )
 
 
 def draw_for_syncs(
     profile: str, random: Random, *, nodes: int | None, seconds: float
 ) -> Conditions:
-    """Draw the conditions of one seed with syncs. Few seeds begin in the last release,
-    since a sync can write only after the upgrade.
+    """Draw the conditions of one seed with syncs. Few seeds begin in a schema in which
+    a sync cannot write yet.
     """
     if random.random() < UPGRADED:
         return draw_for_instances(profile, random, nodes=nodes, seconds=seconds)
     drawn = _draw_with_services(profile, random, nodes=nodes, seconds=seconds)
-    return replace(drawn, clients=2, old_schema=LAST_RELEASED)
+    return replace(drawn, clients=2, old_schema=NEWEST_OLD)
 
 
 def draw_for_outages(
