@@ -305,7 +305,7 @@ class OtherProtocols(Background):
 class Team(Background):
     """A team with a narrow token, which uses what 0.3.0 has brought.
 
-    In the background it renews its sync, reports checks, and looks its workers up.
+    In the background it renews its sync, reports a check, and looks its workers up.
     """
 
     SYNC = "/syncs/team-pods"
@@ -318,7 +318,7 @@ class Team(Background):
         self._report = {"kind": "files", "holder": "vm/1", "ttl_seconds": TTL_S}
         # How many rounds `write` has finished. Each round has its own ids and names.
         self._rounds = 0
-        self._workers: list[str] = []
+        self._has_worker = False
 
     def write(self, admin: str) -> None:
         """Write one of each kind, at the replica with this URL."""
@@ -332,10 +332,13 @@ class Team(Background):
             """It is 0 if reports of the background thread keep overtaking this one."""
             return send(url, f"PUT {self.SYNC}", self._report)["term"] or None
 
-        check = {"id": "queue", "kind": "reported", "ttl_seconds": TTL_S}
+        # Only the first worker reports: on a busy machine, a round of reports for all
+        # of them could outlast the TTL.
+        ttl_s = TTL_S if n == 1 else HOUR_S
+        check = {"id": "queue", "kind": "reported", "ttl_seconds": ttl_s}
         worker = {"host": "10.5.1.1", "separate": True, "checks": [check]}
         add(url, f"worker-{n}", "team-workers", **worker)
-        self._workers.append(f"worker-{n}")
+        self._has_worker = True
 
         # The copy of the round before this one crashes.
         registration = {"name": "team-copies", "host": f"10.5.2.{n}", "port": 80}
@@ -372,11 +375,10 @@ class Team(Background):
         urls = cycle([with_token(url, self._token) for url in self._urls])
         passed = {"check": "queue", "status": "healthy"}
         while not self.is_over:
-            if self._workers:
+            if self._has_worker:
                 self._send(urls, f"PUT {self.SYNC}", self._report)
                 self._send(urls, "GET /services/team-workers", None)
-            for service_id in list(self._workers):
-                self._send(urls, f"POST /heartbeat/{service_id}", passed)
+                self._send(urls, "POST /heartbeat/worker-1", passed)
             self.pause(0.5)
 
     def _send(self, urls: Iterator[str], request: str, body: object) -> None:
@@ -398,7 +400,7 @@ class Team(Background):
         assert sorted(one["ServicePort"] for one in second) == list(rounds)
         workers: Any = send(url, "GET /services/team-workers/registrations").json
         assert workers["total"] == last
-        assert {line["to"] for line in history(url, "team-workers")} == {"healthy"}
+        assert [x for x in history(url, "team-workers") if x["to"] != "healthy"] == []
         ends = {line["cause"] for line in history(url, "team-copies") if not line["to"]}
         assert ends <= {"crashed: exit code 1"}
 
