@@ -16,11 +16,15 @@ pytestmark = pytest.mark.e2e
 DB = "{name: db, host: 10.0.0.7, port: %d}\n"
 
 
-def registry(*arguments):
+def run(*arguments):
     command = [sys.executable, "-m", "registry", *arguments]
     return subprocess.run(
         command, env=environment({}), capture_output=True, text=True, timeout=END_S
-    ).stdout
+    )
+
+
+def registry(*arguments):
+    return run(*arguments).stdout
 
 
 def test_a_standby_takes_over_and_the_doctor_names_a_stopped_sync(cluster, tmp_path):
@@ -49,7 +53,9 @@ def test_a_standby_takes_over_and_the_doctor_names_a_stopped_sync(cluster, tmp_p
 
     assert "comes from file db.yaml, by the sync vms" in registry("why", "db", *at)
     assert "the sync vms was stopped" in registry("doctor", *at)
-    assert "registry sync remove vms" in registry("sync", "list", *at)
+    listed = run("sync", "list", *at)
+    assert [row.split()[0] for row in listed.stdout.splitlines()[1:]] == ["vms"]
+    assert "registry sync remove vms" in listed.stderr
     assert registry("sync", "remove", "vms", *at) == "vms removed; copies ended: 1\n"
     lists()
 

@@ -1,4 +1,4 @@
-"""Claims on names, as schema 12 first wrote them over a snapshot of schema 11.
+"""What schema 12 first wrote over a snapshot of schema 11: names, and syncs' rights.
 
 Missing files are written by ``python -m tests.formats.test_catalog_schema_12``.
 """
@@ -10,7 +10,7 @@ import msgspec
 from registry.catalog import commands, outcomes, snapshot
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code
-from registry.model import Bar
+from registry.model import Bar, Copy
 from tests.support.one_by_one import apply_one
 from tests.support.oracles import catalog_invariants
 
@@ -31,7 +31,27 @@ def _end(service_id):
     return commands.Deregister(service_id=service_id, at_ms=AT_MS)
 
 
+def _report(expected, **fields):
+    report = commands.SyncReport(
+        kind="files", holder="host-1", ttl_seconds=60.0, client="team", **fields
+    )
+    command = commands.ReportSync(
+        name="narrow", report=report, expected=expected, at_ms=AT_MS
+    )
+    return msgspec.structs.replace(command, schema=commands.needing(command))
+
+
+def _copy(name):
+    copy = Copy("narrow", f"file {name}.yaml", "digest", "")
+    return _register(name, f"copy-{name}", schema=10, copy=copy, fence=(TERM, 1))
+
+
+TERM = FIRST_INDEX << 8
+LOST = commands.Unrenewed(("lost",), TERM, AT_MS, 60.0)
 BEFORE = (
+    _report(0),
+    _copy("kept"),
+    _copy("lost"),
     _register("CART", "early", other_names=("basket",)),
     _register("db", "db-1", tags=("primary",)),
     # The snapshot has a tombstone of another service under each of these ids.
@@ -45,6 +65,15 @@ AFTER = (
     _register("vip", "eureka", other_names=("app",)),
     _register("gone", "gone-1", tags=("blue",)),
     _end("gone-1"),
+    _report(commands.SAME_CLIENT, unrenewed=(LOST,)),
+    commands.EndSync(
+        schema=12,
+        name="narrow",
+        expected=TERM,
+        removes_record=False,
+        only_unrenewed=True,
+        at_ms=AT_MS,
+    ),
 )
 FINALIZED = FIRST_INDEX + len(BEFORE)
 
@@ -103,6 +132,9 @@ def test_the_stored_snapshot_keeps_its_meaning():
     assert catalog.substitutes("unused") == ()
     (kept,) = catalog.substitutes("job")
     assert catalog.gone(kept).registration.name == "job"
+    assert catalog.syncs.records["narrow"].report.unrenewed == (LOST,)
+    assert list(catalog.syncs.copies_of("narrow")) == ["copy-kept"]
+    assert "has had no right" in catalog.gone("copy-lost").cause
 
 
 if __name__ == "__main__":
