@@ -104,6 +104,19 @@ PLANTED: dict[str, list[tuple[str, str]]] = {
         ("registry/node/node.py", "import prometheus_client"),
         ("registry/node/node.py", "from tests.support import fake_clock"),
     ],
+    "tls_contexts_are_made_in_one_place": [
+        ("registry/node/x.py", "ssl.create_default_context(cafile=file)"),
+        ("cluster/x.py", "SSLContext(PROTOCOL_TLS_CLIENT)"),
+        ("registry/client/x.py", "context.verify_flags |= ssl.VERIFY_X509_STRICT"),
+        ("registry/node/x.py", "aiohttp.ClientSession()"),
+        ("registry/node/x.py", "aiohttp.request('GET', url)"),
+        ("registry/node/x.py", "aiohttp.TCPConnector(limit=1)"),
+        ("registry/node/x.py", "aiohttp.TCPConnector(ssl=tls or True)"),
+        ("registry/node/x.py", "http.client.HTTPSConnection(host, context=None)"),
+        ("registry/node/x.py", "urllib.request.urlopen(url)"),
+        ("registry/node/x.py", "asyncio.open_connection(host, 443, ssl=True)"),
+        ("registry/commands/x.py", "HttpTransport(headers)"),
+    ],
     "no_file_imports_a_test": [
         ("tests/e2e/test_a.py", "from tests.e2e.test_b import cluster"),
         ("tests/e2e/test_a.py", "from tests.e2e import test_b"),
@@ -145,6 +158,7 @@ ALLOWED = [
     ("registry/client/aio.py", "import aiohttp\nfrom registry.balancing import NAMES"),
     ("registry/client/integrations/httpx.py", "import httpx"),
     ("registry/commands/watch.py", "from registry.client import AsyncRegistry"),
+    ("registry/node/x.py", "aiohttp.TCPConnector(ssl=tls or client_tls.verifying())"),
     ("tests/x.py", "import pysyncobj, cluster, registry"),
 ]
 

@@ -8,6 +8,7 @@ import os
 import ssl
 from collections.abc import Iterable
 
+from registry import client_tls
 from registry.client.credentials import file_name, shown_name
 from registry.texts.pem_files import CERTIFICATE, require_pem
 
@@ -20,13 +21,15 @@ def ca_file() -> str:
 
 
 def tls_context(urls: Iterable[str]) -> ssl.SSLContext | None:
-    """Return how to verify these replicas; None: as the system does, or not by https.
+    """Return how to verify these replicas; None if none is reached by https.
 
     Raises ValueError if the file cannot be used.
     """
-    file = ca_file()
-    if not file or not any(url.lower().startswith("https:") for url in urls):
+    if not any(url.lower().startswith("https:") for url in urls):
         return None
+    file = ca_file()
+    if not file:
+        return client_tls.system_https()
     try:
         return trusting(file)
     except ValueError as error:
@@ -34,19 +37,14 @@ def tls_context(urls: Iterable[str]) -> ssl.SSLContext | None:
 
 
 def trusting(file: str) -> ssl.SSLContext:
-    """Return a context that trusts only the authorities in this file.
+    """Return a new context that trusts only the authorities in this file.
 
-    It verifies alike on every Python. From 3.13 on, the default is to refuse an
-    authority without ``keyUsage``, and earlier versions of our manual made such ones.
     Raises ValueError with the cause.
     """
     try:
         require_pem(file, CERTIFICATE, is_bundle=True)
-        context = ssl.create_default_context(cafile=file)
+        return client_tls.verifying(file)
     except ssl.SSLError:
         raise ValueError("holds a damaged certificate") from None
     except OSError as error:
         raise ValueError(error.strerror) from None
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-    return context

@@ -12,6 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from registry import client_tls
 from registry.addresses import is_loopback
 from registry.client import authorities
 from registry.client.asking.addresses import DEFAULT_URL
@@ -54,17 +55,17 @@ def named_authorities(urls: Sequence[str]) -> ssl.SSLContext | None:
 
 
 def tls_context(own: Config, urls: Sequence[str]) -> ssl.SSLContext | None:
-    """Return how to reach these replicas by https; None: as the system does.
+    """Return how to reach these replicas by https; None if none is reached so.
 
     The authority beside the replica's certificate is trusted in addition to those of
     SERVICE_REGISTRY_CA_FILE, or else to the system's. So is the certificate itself,
     which may have no other authority. Raises WrongSetting.
     """
     context = named_authorities(urls)
-    if not own.tls.cert_file:
+    if context is None or not own.tls.cert_file:
         return context
-    context = context or ssl.create_default_context()
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # See ``authorities.trusting``.
+    if not authorities.ca_file():
+        context = client_tls.verifying()  # The shared one must not be changed.
     certificate = Path(own.tls.cert_file)
     for file in (certificate, *map(certificate.with_name, AUTHORITIES)):
         with suppress(OSError):  # It is missing or empty: a public one signs.

@@ -6,6 +6,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
+from registry import client_tls
+
 ACCOUNT_FOLDER = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 
 
@@ -39,8 +41,4 @@ class Pod:
 
     def tls_context(self) -> ssl.SSLContext:
         """Return a context that trusts only the cluster's certificate authority."""
-        context = ssl.create_default_context(cafile=self.folder / "ca.crt")
-        # Python 3.13 would refuse the authorities of old clusters, which have no key
-        # identifiers.
-        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-        return context
+        return client_tls.verifying(self.folder / "ca.crt")

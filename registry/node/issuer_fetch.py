@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 import aiohttp
 import msgspec
 
+from registry import client_tls
 from registry.http.access.accounts import Issuer, is_https
 from registry.kubernetes.pod import Pod
 
@@ -95,11 +96,9 @@ async def _ask_api_server(pod: Pod | None, path: str, kind: type[T]) -> T:
 
 def _credentials(issuer: Issuer) -> tuple[str, ssl.SSLContext]:
     try:
-        tls = ssl.create_default_context(cafile=issuer.ca_file or None)
+        tls = client_tls.verifying(issuer.ca_file)
     except OSError as error:
         raise ValueError(f"{issuer.ca_file}: {error.strerror}") from None
-    if issuer.ca_file:  # The authorities of old clusters have no key identifiers.
-        tls.verify_flags &= ~ssl.VERIFY_X509_STRICT
     return issuer.token_file and _read(issuer.token_file).decode().strip(), tls
 
 

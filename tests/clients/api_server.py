@@ -2,7 +2,6 @@
 
 import json
 import secrets
-import ssl
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -12,6 +11,7 @@ import httpx
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
+from registry import client_tls
 from registry.kubernetes.pod import Pod
 from tests.clients.running import Program, installed
 from tests.integration.links.certificates import Authority
@@ -28,7 +28,9 @@ class ApiServer:
     def __init__(self, folder: Path, stack: ExitStack) -> None:
         self._programs, self._stack = installed("conda") / "bin", stack
         port, etcd_port, peer_port = (reserved_port() for _ in range(3))
-        tls = Authority(folder).issue("api", dns=("localhost",))
+        # As in some clusters: `ca.crt` is an intermediate, without key identifiers.
+        authority = Authority(folder, parent=Authority(folder, "root"), is_old=True)
+        tls = authority.issue("api", dns=("localhost",))
         self.url = f"https://localhost:{port}"
         # As a pod has them.
         self.environ = {
@@ -72,12 +74,10 @@ class ApiServer:
             "--service-account-key-file=signing.key",
             "--service-account-signing-key-file=signing.key",
         )
-        trust = ssl.create_default_context(cafile=self.ca_file)
-        trust.verify_flags &= ~ssl.VERIFY_X509_STRICT
         self.http = stack.enter_context(
             httpx.Client(
                 base_url=self.url,
-                verify=trust,
+                verify=client_tls.verifying(self.ca_file),
                 headers={"Authorization": f"Bearer {self.admin_token}"},
                 timeout=TIMEOUT_S,
                 trust_env=False,

@@ -9,8 +9,10 @@ STRICT = ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN
 _create_default_context = ssl.create_default_context
 
 
-def strictly_trusting(cafile: Path | str | None = None) -> ssl.SSLContext:
-    context = _create_default_context(cafile=cafile)
+def strictly_trusting(
+    cafile: Path | str | None = None, cadata: str | None = None
+) -> ssl.SSLContext:
+    context = _create_default_context(cafile=cafile, cadata=cadata)
     context.verify_flags |= STRICT
     return context
 

@@ -236,12 +236,14 @@ def test_authority_without_key_usage_works_and_is_signed_again(
             changed.setenv(CA_SETTING, str(ca_file))
             with Registry(url) as registry:
                 registry.register("shop", "10.0.0.9", 9000)
-        refused = run(url, "services", SSL_CERT_FILE=str(ca_file))
-        assert f"set {CA_SETTING} to the authority's file, or sign" in refused.output
+        assert "shop" in run(url, "services", SSL_CERT_FILE=str(ca_file)).output
+        strict_client = "openssl verify -x509_strict -CAfile ca.pem a.pem 2>&1"
+        assert "key usage" in shell.run(f"{strict_client} || true")
 
         shell.run(*steps("An authority without key usage", PAGE))
 
-        assert "shop" in run(url, "services", SSL_CERT_FILE=str(ca_file)).output
+        shell.run(strict_client)
+        assert "shop" in run(url, "services", **named).output
         assert CA_SETTING not in replica.log.read_text()
 
 

@@ -33,6 +33,7 @@ ROOMS = (
         "addresses",
         "balancing",
         "certificates",
+        "client_tls",
         "errors",
         "kubernetes",
         "labels",
@@ -99,6 +100,7 @@ CLIENT_LIBRARIES = (
     "registry.catalog.policy",
     "registry.catalog.records",
     "registry.client",
+    "registry.client_tls",
     "registry.labels",
     "registry.model",
     "registry.selection",
@@ -124,6 +126,30 @@ OWNERS = {
     "pysyncobj": "cluster/raft/library.py",
     "rich": "registry/commands/",
     "yaml": "registry/commands/syncing/",
+}
+
+TLS_MAKERS = (
+    "registry/client_tls.py",
+    # Certificates grant rights there, so these two verify more narrowly.
+    "cluster/links/tls.py",
+    "registry/http/access/certificates.py",
+    # An application's own calls verify as its HTTP library does.
+    INTEGRATIONS,
+)
+MAKE_A_CONTEXT = (
+    "SSLContext", "create_default_context", "_create_default_https_context",
+    "_create_stdlib_context", "_create_unverified_context",
+)  # fmt: skip
+# These make a context of their own, unless they get this argument.
+NEED_A_CONTEXT = {
+    "ApiTransport": "tls",
+    "ClientSession": "connector",
+    "HTTPSConnection": "context",
+    "HTTPSHandler": "context",
+    "HttpTransport": "tls",
+    "TCPConnector": "ssl",
+    "aiohttp.request": "connector",
+    "urlopen": "context",
 }
 
 
@@ -312,6 +338,32 @@ def libraries_have_one_owner(module: Module) -> list[str]:
     ]
 
 
+def tls_contexts_are_made_in_one_place(module: Module) -> list[str]:
+    """The defaults of Python and of libraries differ from version to version."""
+    if not module.within(("registry/", "cluster/")) or module.within(TLS_MAKERS):
+        return []
+    return [
+        f"{module.path}:{node.lineno} must take its TLS context from {TLS_MAKERS[0]}"
+        for node in ast.walk(module.tree)
+        if (isinstance(node, ast.Attribute) and node.attr == "verify_flags")
+        or (isinstance(node, ast.Call) and _makes_a_context(node))
+    ]
+
+
+def _makes_a_context(call: ast.Call) -> bool:
+    whole_name = ast.unparse(call.func)
+    name = whole_name.rpartition(".")[2]
+    given = {keyword.arg: keyword.value for keyword in call.keywords}
+    needed = NEED_A_CONTEXT.get(name) or NEED_A_CONTEXT.get(whole_name)
+    if name in MAKE_A_CONTEXT or (needed and needed not in given):
+        return True
+    # `ssl=True` and `context=None` ask for the default.
+    value = given.get(needed or "ssl")
+    if isinstance(value, ast.BoolOp):
+        value = value.values[-1]
+    return isinstance(value, ast.Constant)
+
+
 def no_file_imports_a_test(module: Module) -> list[str]:
     """What several tests need stands in a file without tests."""
     return [
@@ -369,6 +421,7 @@ RULES: tuple[Rule, ...] = (
     cluster_is_used_through_few_rooms,
     client_stands_alone,
     libraries_have_one_owner,
+    tls_contexts_are_made_in_one_place,
     no_file_imports_a_test,
     programs_stand_apart,
 )

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from registry import client_tls
 from registry.client.credentials import Authorization
 
 CONNECT_TIMEOUT_S = 2.0
@@ -89,7 +90,10 @@ def _connection(
     host = parts.hostname or ""
     if parts.scheme == "https":
         return http.client.HTTPSConnection(
-            host, parts.port, timeout=timeout_s, context=tls
+            host,
+            parts.port,
+            timeout=timeout_s,
+            context=tls or client_tls.system_https(),
         )
     return http.client.HTTPConnection(host, parts.port, timeout=timeout_s)
 
@@ -105,7 +109,7 @@ def _socket_at(
     if not isinstance(connection, http.client.HTTPSConnection):
         return sock
     with sock:  # Once it is wrapped, this closes nothing.
-        context = tls or ssl.create_default_context()
+        context = tls or client_tls.system_https()
         return context.wrap_socket(sock, server_hostname=connection.host)
 
 

@@ -6,6 +6,7 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import Any
 
+from registry import client_tls
 from registry.client import RegistryError
 from registry.client.asking.asker import now_s
 from registry.client.asking.caller import CALLER_HEADER, NO_CALLER
@@ -113,7 +114,7 @@ async def connected(
     async with (
         ApiTransport(AGENT, authorization=options.token, tls=options.own_tls) as here,
         ApiTransport(AGENT, tls=options.tls) as there,
-        ApiTransport(AGENT) as probes,
+        ApiTransport(AGENT, tls=client_tls.system_https()) as probes,
     ):
         warnings = TargetWarnings(warn)
         here.send_warnings_to(warnings)

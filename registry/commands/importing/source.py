@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
+from registry import client_tls
 from registry.client.authorities import trusting
 from registry.client.credentials import MAX_FILE_BYTES
 from registry.commands.failures import WrongSetting
@@ -158,10 +159,10 @@ class ConsulToken:
             return decode(file.read(MAX_FILE_BYTES))
 
 
-def authorities(file: str) -> ssl.SSLContext | None:
-    """Return how to verify the source; None without a file. Raises WrongSetting."""
+def authorities(file: str) -> ssl.SSLContext:
+    """Return how to verify the source. Raises WrongSetting."""
     if not file:
-        return None
+        return client_tls.system_https()
     try:
         return trusting(file)
     except ValueError as error:

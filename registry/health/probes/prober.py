@@ -7,6 +7,7 @@ import asyncio
 import ssl
 from collections.abc import Sequence
 
+from registry import client_tls
 from registry.health.networks import NetworkRules, parse_network
 from registry.health.probes import PROBES
 from registry.health.probes.causes import (
@@ -44,7 +45,7 @@ def tls_context(*, verify: bool, ca_file: str) -> ssl.SSLContext:
     try:
         if ca_file:
             require_pem(ca_file, CERTIFICATE, is_bundle=True)
-        return ssl.create_default_context(cafile=ca_file or None)
+        return client_tls.verifying(ca_file)
     except (OSError, ssl.SSLError) as error:
         reason = getattr(error, "reason", None) or error.strerror or "unusable"
         raise ValueError(f"health_check.tls_ca_file: {ca_file}: {reason}") from None

@@ -5,6 +5,7 @@ import socket
 import ssl
 from functools import cache
 
+from registry import client_tls
 from registry.health.probes.causes import NotReached
 from registry.ports import Target
 
@@ -14,10 +15,7 @@ HANDSHAKE_FAILED = "TLS handshake failed"
 @cache
 def unverified() -> ssl.SSLContext:
     """Return the settings that accept any certificate. Callers must not change them."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname = False
-    context.verify_mode = ssl.CERT_NONE
-    return context
+    return client_tls.unverified()
 
 
 def context_for(target: Target, configured: ssl.SSLContext) -> ssl.SSLContext:

@@ -9,6 +9,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from registry import client_tls
+
 # Where cert-manager and docs/security.md put the authority: beside the certificate.
 AUTHORITIES = ("ca.crt", "ca.pem")
 
@@ -50,10 +52,8 @@ def flaws_of(
 
     ``content`` is what its file held when it was loaded. An empty host is not checked.
     """
-    served = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    served.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    served = client_tls.verifying(pem=content)
     served.check_hostname = False
-    served.load_verify_locations(cadata=content)
     if itself := _refusal(serving, served):
         return Flaws(itself, "", "")
     served.check_hostname = bool(host)
@@ -64,9 +64,7 @@ def flaws_of(
 
 
 def _usual(cert_file: Path) -> ssl.SSLContext:
-    context = ssl.create_default_context()
-    # As our clients: Python 3.13 would refuse an authority without `keyUsage`.
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    context = client_tls.verifying()
     context.check_hostname = False
     for file in map(cert_file.with_name, AUTHORITIES):
         with suppress(OSError):  # No such file: a public authority has signed.

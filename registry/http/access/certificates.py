@@ -117,6 +117,8 @@ class Certificates:
             # a removed authority, would stay valid.
             context.options |= ssl.OP_NO_TICKET
             context.num_tickets = 0
+            # No partial chains: a certificate grants rights, so it must lead to a root.
+            context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST
             with _reading(f"the clients' authority {files.client_ca_file}"):
                 require_pem(files.client_ca_file, CERTIFICATE, is_bundle=True)
                 context.load_verify_locations(cafile=files.client_ca_file)

@@ -17,7 +17,6 @@ one deadline for a whole request, cookies, proxies, compression.
 """
 
 import asyncio
-import ssl
 from base64 import b64encode
 from collections.abc import Callable, Coroutine, Sequence
 from typing import NamedTuple, TypeVar
@@ -25,6 +24,7 @@ from typing import NamedTuple, TypeVar
 import aiohttp
 import orjson
 
+from registry import client_tls
 from registry.telemetry.sinks import odata_batch
 from registry.telemetry.sinks.entry import LogEntry
 from registry.telemetry.sinks.odata_batch import JSON
@@ -231,7 +231,7 @@ class ODataSink:
 
     def _open(self) -> aiohttp.ClientSession:
         has_tls = self._root.startswith("https:")
-        trusted = ssl.create_default_context(cafile=self._target.tls_ca_file or None)
+        trusted = client_tls.verifying(self._target.tls_ca_file)
         return aiohttp.ClientSession(
             connector=aiohttp.TCPConnector(limit=1, ssl=trusted),
             headers={

@@ -11,6 +11,11 @@ from cryptography.x509.oid import NameOID
 from cluster.links.settings import Tls
 
 DAY = datetime.timedelta(days=1)
+SIGNS_CERTIFICATES = x509.KeyUsage(
+    digital_signature=False, content_commitment=False, key_encipherment=False,
+    data_encipherment=False, key_agreement=False, key_cert_sign=True, crl_sign=True,
+    encipher_only=False, decipher_only=False,
+)  # fmt: skip
 
 
 def _name(text: str) -> x509.Name:
@@ -36,8 +41,14 @@ class Authority:
         left: datetime.timedelta = DAY,
         parent: "Authority | None" = None,
         now: datetime.datetime | None = None,
+        is_old: bool = False,
     ) -> None:
-        """With a ``parent`` it is an intermediate one; ``now`` stops its clock."""
+        """With a ``parent`` it is an intermediate one; ``now`` stops its clock.
+
+        An old one has no key usage, and its certificates do not name its key. Python
+        refuses that by default from 3.13 on.
+        """
+        self._is_old = is_old
         self._now = now
         self._folder = folder
         self._key = ec.generate_private_key(ec.SECP256R1())
@@ -50,12 +61,14 @@ class Authority:
         """Make the authority's certificate again, with the same key."""
         signer = self._parent or self
         key_id = x509.SubjectKeyIdentifier.from_public_key(self._key.public_key())
-        certificate = (
+        builder = (
             signer._builder(self._name, self._key, left)
             .add_extension(x509.BasicConstraints(ca=True, path_length=None), True)
             .add_extension(key_id, False)  # openssl wants it
-            .sign(signer._key, hashes.SHA256())
         )
+        if not self._is_old:
+            builder = builder.add_extension(SIGNS_CERTIFICATES, True)
+        certificate = builder.sign(signer._key, hashes.SHA256())
         self.ca_file.write_bytes(certificate.public_bytes(serialization.Encoding.PEM))
 
     def write_key(self) -> Path:
@@ -113,7 +126,7 @@ class Authority:
         since: datetime.timedelta = DAY,
     ) -> x509.CertificateBuilder:
         now = self._now or datetime.datetime.now(datetime.UTC)
-        return (
+        builder = (
             x509.CertificateBuilder()
             .subject_name(subject)
             .issuer_name(self._name)
@@ -122,3 +135,8 @@ class Authority:
             .not_valid_before(now - since)
             .not_valid_after(now + left)
         )
+        if self._is_old:
+            return builder
+        ours = self._key.public_key()
+        key_id = x509.AuthorityKeyIdentifier.from_issuer_public_key(ours)
+        return builder.add_extension(key_id, False)

@@ -178,7 +178,7 @@ def test_a_peer_that_refuses_our_certificate_is_reached_by_the_key(
 ) -> None:
     async def scenario() -> None:
         (tmp_path / "other").mkdir()
-        foreign = Authority(tmp_path / "other").issue("a", dns=("a",))
+        foreign = Authority(tmp_path / "other", is_old=True).issue("a", dns=("a",))
         foreign = replace(foreign, ca_file=kit.tls["a"].ca_file)
         securities = {"a": TlsAndKey(foreign, kit.key_file), "b": kit.both("b")}
         async with replicas("ab", securities) as (a, b):

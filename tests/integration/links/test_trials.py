@@ -420,7 +420,8 @@ def test_a_different_authority_of_the_same_name_is_told_apart(
     async def scenario() -> None:
         tls = own_files(tmp_path, Authority(tmp_path), "ab")
         (tmp_path / "other").mkdir()
-        put(Authority(tmp_path / "other").issue("a", dns=("a",)), tls["a"])
+        # With a key identifier, OpenSSL would not take one authority for the other.
+        put(Authority(tmp_path / "other", is_old=True).issue("a", dns=("a",)), tls["a"])
         async with replicas("ab", tls) as (a, _):
             assert OTHER_AUTHORITY in a.links.flaw
 

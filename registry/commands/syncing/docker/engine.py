@@ -21,6 +21,7 @@ import aiohttp
 import msgspec
 from aiohttp.http import HttpProcessingError
 
+from registry import client_tls
 from registry.addresses import host_port
 from registry.commands.failures import WrongSetting
 
@@ -184,12 +185,12 @@ def _tls(environment: Mapping[str, str]) -> ssl.SSLContext | None:
         return None
     named = environment.get("DOCKER_CERT_PATH") or environment.get("DOCKER_CONFIG")
     folder = Path(named or os.path.expanduser("~/.docker"))
-    context, reading = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), "ca.pem"
+    reading = "ca.pem"
     try:
         if verifies:
-            context.load_verify_locations(folder / "ca.pem")
+            context = client_tls.verifying(folder / "ca.pem")
         else:
-            context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+            context = client_tls.unverified()
         reading = "cert.pem with key.pem"
         if (folder / "cert.pem").exists():
             context.load_cert_chain(folder / "cert.pem", folder / "key.pem", "")
@@ -215,7 +216,7 @@ class Engine:
         async with aiohttp.ClientSession(
             connector=aiohttp.UnixConnector(address.socket)
             if address.socket
-            else aiohttp.TCPConnector(ssl=address.tls or True),
+            else aiohttp.TCPConnector(ssl=address.tls or client_tls.system_https()),
             timeout=aiohttp.ClientTimeout(),
             read_bufsize=MAX_EVENT_BYTES // 2,
         ) as session:

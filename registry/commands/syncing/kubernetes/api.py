@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 import aiohttp
 import msgspec
 
+from registry import client_tls
 from registry.addresses import is_loopback
 from registry.client.asking.reasons import reason
 from registry.client.asking.transport import FAILURES
@@ -97,7 +98,7 @@ class Api:
 
     def _read_authority(self) -> ssl.SSLContext:
         if self._ca_file is None:
-            return ssl.create_default_context()
+            return client_tls.verifying()
         try:
             return trusting(str(self._ca_file))
         except ValueError as error:
@@ -121,7 +122,7 @@ class Api:
         self._tls = self._tls or self._read_authority()
         # Each watch occupies a connection, so their number has no limit.
         self._session = self._session or aiohttp.ClientSession(
-            connector=aiohttp.TCPConnector(limit=0),
+            connector=aiohttp.TCPConnector(limit=0, ssl=self._tls),
             timeout=aiohttp.ClientTimeout(total=self.answer_s, connect=CONNECT_S),
         )
         try:

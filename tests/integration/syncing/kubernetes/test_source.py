@@ -131,7 +131,7 @@ async def test_pitfall_18_long_lines_are_read_and_silent_watches_replaced():
 
 async def test_pitfall_19_a_lax_authority_is_trusted_and_files_are_read_again(tmp_path):
     """The authority has no key usage, which Python 3.13 refuses by default."""
-    files = Authority(tmp_path).issue("api", dns=("localhost",))
+    files = Authority(tmp_path, is_old=True).issue("api", dns=("localhost",))
     tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     tls.load_cert_chain(files.cert_file, files.key_file)
     api, token, trusted = shop(), tmp_path / "t", Authority(tmp_path, "other").ca_file
