@@ -21,7 +21,6 @@ from typing import NoReturn, TypeVar
 from uuid import uuid4
 
 import structlog
-import uvloop
 
 from cluster.errors import DiskCorrupt, StartRefused
 from registry.catalog.commands import SCHEMA
@@ -37,6 +36,7 @@ from registry.kubernetes.pod import Pod
 from registry.model import Status
 from registry.node import garbage, health_checks, log_shipping, systemd
 from registry.node.certificate_expiry import RAFT
+from registry.node.event_loop import new_event_loop
 from registry.node.issuer_fetch import fetch
 from registry.node.issuer_keys import IssuerKeys
 from registry.node.leader_duties import Duties
@@ -89,7 +89,7 @@ def serve(config: Config, signals: Signals, load: Callable[[], Config]) -> int:
     the process: the loop is not closed, as that waits for threads, and one of them may
     read a file on a volume that hangs.
     """
-    loop = uvloop.new_event_loop()
+    loop = new_event_loop()
     asyncio.set_event_loop(loop)
     return loop.run_until_complete(run(config, signals, load))
 

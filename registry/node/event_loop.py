@@ -1,0 +1,61 @@
+"""Chooses a replica's event loop: uvloop, unless that would kill the process.
+
+uvloop tries io_uring, and does without it if the call fails. But a filter of system
+calls may kill the caller instead. Our unit did so up to version 0.3.0, with a systemd
+that does not know io_uring, such as RHEL 8's. Only the calling thread dies there, so
+the replica would hang without a word. No setting keeps uvloop from that call.
+"""
+
+import asyncio
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import structlog
+import uvloop
+
+TRIAL_S = 10
+# It ends itself in time, as a newer Python may wait for a child with a newer system
+# call. If it is killed, it leaves no core dump.
+_TRIAL = f"""
+import resource, signal
+signal.alarm({TRIAL_S})
+resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+import uvloop
+uvloop.new_event_loop()
+"""
+
+log = structlog.get_logger()
+
+
+def new_event_loop() -> asyncio.AbstractEventLoop:
+    if not (_has_filter() and _is_uvloop_killed()):
+        return uvloop.new_event_loop()
+    log.warning(
+        "System call filter forbids uvloop; using a slower event loop",
+        advice="under systemd, run `registry systemd install` and restart the replica;"
+        " in a unit of your own, set SystemCallErrorNumber=ENOSYS",
+    )
+    return asyncio.SelectorEventLoop()
+
+
+def _has_filter() -> bool:
+    try:
+        return b"\nSeccomp:\t2" in Path("/proc/self/status").read_bytes()
+    except OSError:
+        return False
+
+
+def _is_uvloop_killed() -> bool:
+    """Try it in a child process, which inherits the filter."""
+    try:
+        code = subprocess.call(
+            [sys.executable, "-P", "-c", _TRIAL],
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+        )
+    except OSError:  # Such as a limit of processes.
+        return False
+    return code == -signal.SIGSYS
