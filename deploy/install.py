@@ -50,6 +50,9 @@ OPTIONAL = {
     "hana": "no hdbcli for this platform; all but the HANA sink works",
 }
 
+# The versions that the tests pass on, the newest first.
+PYTHONS = ("3.14", "3.13", "3.12", "3.11")
+
 NOT_OFFERED = r"No matching distribution found for (\S+)"
 # What pip says, the cause, and what to do. The first that fits counts: pip says that it
 # found no distribution after any trouble with the index.
@@ -75,9 +78,9 @@ CAUSES = (
         r"(?:command|execute) '?\S*(?:gcc|g\+\+|cc|clang)\S*'? failed"
         r"|unable to execute|No such file or directory: '\S*(?:cc|clang)'"
         r"|can't find Rust compiler|Python\.h",
-        "a package has no build for this platform and Python {version}, and there is"
-        " no compiler to make one",
-        "take another Python, as in: make run PYTHON=python3.13; or install a compiler:"
+        "{source} has no wheel for Python {version} on this platform, and no compiler"
+        " here can make one",
+        "take another Python: {other_python}\n  or install a compiler:"
         " apt-get install build-essential python3-dev, on macOS xcode-select --install",
     ),
     (
@@ -104,10 +107,16 @@ CAUSES = (
         " another index: export PIP_INDEX_URL=https://HOST/simple",
     ),
     (
+        r"subprocess-exited-with-error|Failed to build|BackendUnavailable",
+        "{source} has no wheel for Python {version} on this platform, and cannot be"
+        " built here",
+        "take another Python: {other_python}",
+    ),
+    (
         NOT_OFFERED,
         "the package index has no {found} for Python {version}",
-        "use another index: export PIP_INDEX_URL=https://HOST/simple; or another"
-        " Python: make run PYTHON=python3.13",
+        "use another index: export PIP_INDEX_URL=https://HOST/simple\n  or another"
+        " Python: {other_python}",
     ),
 )
 
@@ -387,14 +396,40 @@ def explained(output: str) -> str:
         last = "\n  ".join(output.splitlines()[-LINES_SHOWN:])
         return f"the installation failed:\n  {last}{rest}"
     index = re.search(r"Looking in indexes: (.*)", output)
+    version = python_version()
     facts = {
         "found": found,
         "index": index[1] if index else "pypi.org",
         "venv": VENV,
         "temporary": tempfile.gettempdir(),
-        "version": ".".join(map(str, sys.version_info[:2])),
+        "version": version,
+        "source": failed_source(output),
+        # .venv keeps its Python until it is deleted.
+        "other_python": f"make clean && make install PYTHON={other_python(version)}",
     }
     return f"{cause.format(**facts)}\n  {advice.format(**facts)}{rest}"
+
+
+def failed_source(output: str) -> str:
+    """Return the package that pip could not build."""
+    # pip stops at a package that fails early, but tries to build all the others.
+    names = re.findall(r"Failed building wheel for ([\w.-]+)", output)
+    names = names or re.findall(r"([\w.-]+)-\d[\w.]*\.tar\.gz", output)
+    return names[-1] if names else "a package"
+
+
+def python_version() -> str:
+    """Return the version in .venv, which another Python may have made."""
+    for folder in VENV.glob("lib/python3.*"):
+        return folder.name.removeprefix("python")
+    return ".".join(map(str, sys.version_info[:2]))
+
+
+def other_python(version: str) -> str:
+    """Name a Python that may have more wheels: rather an older, installed one."""
+    older = PYTHONS[PYTHONS.index(version) + 1 :] if version in PYTHONS else PYTHONS
+    names = [f"python{other}" for other in older or reversed(PYTHONS[:-1])]
+    return next(filter(shutil.which, names), names[0])
 
 
 if __name__ == "__main__":

@@ -7,6 +7,8 @@ import hashlib
 import os
 import shutil
 import subprocess
+import sys
+import tarfile
 import zipfile
 from contextlib import closing
 from importlib.util import module_from_spec, spec_from_file_location
@@ -121,6 +123,32 @@ def test_index_that_cannot_be_reached_is_named(project: Path) -> None:
     assert len(said) < 12
 
 
+@pytest.mark.slow
+def test_package_without_a_wheel_leads_to_another_python(project: Path) -> None:
+    """Like a package in Rust, it needs a build tool that is not there."""
+    (project / "wheels/two-1.0-py3-none-any.whl").unlink()
+    (project / "two-1.0").mkdir()
+    (project / "two-1.0/pyproject.toml").write_text(
+        '[build-system]\nrequires = []\nbuild-backend = "maturin"\n'
+    )
+    source = project / "wheels/two-1.0.tar.gz"
+    with tarfile.open(source, "w:gz") as archive:
+        archive.add(project / "two-1.0", "two-1.0")
+    digest = hashlib.sha256(source.read_bytes()).hexdigest()
+    lock = project / "deploy/locks/runtime.lock"
+    lock.write_text(f"two==1.0 \\\n    --hash=sha256:{digest}\n")
+    version = ".".join(map(str, sys.version_info[:2]))
+
+    code, said = make(project, PYTHON=sys.executable)
+    (advice,) = (line for line in said if "another Python" in line)
+
+    assert code != 0
+    assert f"make: two has no wheel for Python {version} on this" in "".join(said)
+    assert "make clean && make install PYTHON=python3." in advice
+    assert version not in advice
+    assert len(said) < 12
+
+
 @pytest.mark.parametrize(
     ("output", "cause"),
     [
@@ -128,6 +156,8 @@ def test_index_that_cannot_be_reached_is_named(project: Path) -> None:
          " on device", "the disk is full"),
         ("error: command 'gcc' failed: No such file or directory", "no compiler"),
         ("error: command '/usr/bin/cc' failed with exit code 1", "no compiler"),
+        ("Downloading two-1.0.tar.gz\nerror: subprocess-exited-with-error"
+         "\n  ERROR: Failed building wheel for one", "one has no wheel for Python 3."),
         ("ERROR: THESE PACKAGES DO NOT MATCH THE HASHES FROM THE REQUIREMENTS FILE.",
          "another file than the one in deploy/locks"),
         ("WARNING: Retrying (Retry(total=0)) after connection broken by 'SSLError(SSL"
