@@ -129,6 +129,8 @@ async def test_a_write_behind_a_read_is_carried_out_after_a_reset():
 async def test_a_snapshot_for_a_client_that_may_have_gone_is_no_backup():
     async with running() as harness:
         await harness.register()
+        # A replica waits for a worker thread, and reads its sockets meanwhile.
+        harness.consensus.after_piece = lambda: harness.get("/ready")
         await _half_closed(harness.port, get("/snapshot?consistent=true"))
         metrics = (await harness.get("/metrics")).body
 
