@@ -1,7 +1,8 @@
 """TLS certificates of the HTTP port, renewed without a restart.
 
-The listener keeps its first TLS context. Each handshake switches to the newest one,
-which OpenSSL allows in the callback for the client's server name (SNI).
+The listener keeps one TLS context, which hands each new connection to the newest one.
+That must happen before the handshake: OpenSSL resumes sessions of TLS 1.2 from the
+context that a connection begins with, and does not verify their certificates again.
 """
 
 import asyncio
@@ -11,7 +12,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from socket import AF_UNIX
-from typing import cast
+from typing import Any, cast
 
 from registry.addresses import is_loopback
 from registry.http.access.as_a_client import Flaws, flaws_of
@@ -43,6 +44,16 @@ class Pem:
     client_ca: bytes | None
 
 
+class _Listening(ssl.SSLContext):
+    """The context of a listener: ``newest`` makes its connections."""
+
+    newest: ssl.SSLContext
+
+    def wrap_bio(self, *arguments: Any, **options: Any) -> ssl.SSLObject:
+        self.newest.sslobject_class = self.sslobject_class
+        return self.newest.wrap_bio(*arguments, **options)
+
+
 class Certificates:
     """Invariant: the context of new connections was read whole, and its files match."""
 
@@ -58,10 +69,10 @@ class Certificates:
         self._files = files
         self._is_optional = are_clients_known_otherwise
         self._host = host
-        self._newest, self._content = self._load()
+        self.context = _Listening(ssl.PROTOCOL_TLS_SERVER)
+        self.context.newest, self._content = self._load()
+        self.context.verify_mode = self.context.newest.verify_mode
         self.pem = self._read_pem()
-        self.context = self._newest
-        self.context.sni_callback = self._switch_context
 
     def renew(self) -> None:
         """Read the files again.
@@ -78,19 +89,14 @@ class Certificates:
                     f"clients would refuse the certificate {file}: {worse}"
                 )
         self.pem = self._read_pem()
-        self._newest, self._content = context, content
+        self.context.newest, self._content = context, content
 
     def flaws(self) -> Flaws:
         """Return what clients find wrong with the certificate in use."""
-        return self._flaws(self._newest, self._content)
+        return self._flaws(self.context.newest, self._content)
 
     def _flaws(self, context: ssl.SSLContext, content: str) -> Flaws:
         return flaws_of(context, Path(self._files.cert_file), content, self._host)
-
-    def _switch_context(
-        self, connection: ssl.SSLObject, _name: str | None, _context: ssl.SSLContext
-    ) -> None:
-        connection.context = self._newest
 
     def _read_pem(self) -> Pem:
         try:

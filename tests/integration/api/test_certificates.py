@@ -131,6 +131,9 @@ def greet(
             side.do_handshake()
     here.write(b"x")
     assert there.read(1) == b"x"
+    # OpenSSL forgets the session of a connection that does not end in order.
+    with contextlib.suppress(ssl.SSLWantReadError):
+        here.unwrap()
     return there.session
 
 

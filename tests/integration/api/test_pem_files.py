@@ -53,7 +53,8 @@ def test_bundle_with_a_mark_is_usable_by_what_openssl_finds_in_it(
     two.ca_file.write_bytes(before + b"".join(pems))
 
     files = TlsFiles(str(made.cert_file), str(made.key_file), str(two.ca_file))
-    assert Certificates(files, are_clients_known_otherwise=False).context.get_ca_certs()
+    of_http = Certificates(files, are_clients_known_otherwise=False)
+    assert of_http.context.newest.get_ca_certs()
     assert server_context(made, "a").get_ca_certs()
     two.ca_file.write_bytes(b"\xef\xbb\xbf" + pems[1])
     with pytest.raises(ValueError, match="byte-order mark"):
