@@ -22,7 +22,7 @@ from registry.http.connections.request_queue import SHARES, Priority
 from registry.http.connections.sockets import DEAD_AFTER_MS
 from registry.http.fast.cached_answers import MAX_ANSWERS_BYTES, MAX_READS_BYTES
 from registry.http.fast.parser import MAX_KNOWN_BYTES
-from registry.http.problems import MAX_BODY_BYTES
+from registry.http.problems import MAX_BODY_BYTES, MAX_EXPLAINED_BYTES
 from registry.node import issuer_fetch
 from registry.protocols import host_addresses, writes
 from registry.protocols.consul.missing_features import STRANGERS_WAIT_S
@@ -60,7 +60,7 @@ from registry.routing.policies import rules
 from registry.services import client_troubles, refusals, registration_queue
 from registry.services.callers import dependencies, lookups
 from registry.services.callers.reporter import MAX_BYTES as CALLERS_BYTES
-from registry.services.syncs import MAX_WITH_METRICS
+from registry.services.syncs import MAX_UNRENEWED_BYTES, MAX_WITH_METRICS
 from registry.services.watch import MAX_REMEMBERED
 from registry.telemetry import log_writer
 from registry.telemetry.metric_table import METRICS
@@ -98,6 +98,10 @@ BOUNDS = {
         f"{limits.MAX_METADATA_KEYS} keys ({_size(limits.MAX_METADATA_BYTES)})"
     ),
     "request body": _size(MAX_BODY_BYTES),
+    "body with a `note`": _size(MAX_EXPLAINED_BYTES),
+    "request line of a write": _size(connection.MAX_EXPLAINED_LINE_BYTES),
+    "names and tags that a service": f"{limits.MAX_LEFT_CLAIMS:,}, for a day",
+    "names of the services that a sync": _size(MAX_UNRENEWED_BYTES),
     "clients that watch": {0.75: "three quarters of the connections"}[
         watchers.WATCHERS_SHARE
     ],

@@ -168,7 +168,7 @@ async def test_replica_that_is_cut_off_sends_pollers_to_the_next_one() -> None:
 
         api.consensus.silent_leader(31.0)
         refused = await api.get("/eureka/apps/delta")
-        assert (refused.status, b"for 31 s" in refused.body) == (504, True)
+        assert (refused.status, b"31 s behind" in refused.body) == (504, True)
         # A caller that starts now has no list to keep.
         assert instances_of(await read(api, "apps"))
 
