@@ -75,6 +75,9 @@ class ShortIds(Listener):
         if not found:
             return None
         rivals = [r for r in found if catalog.registration(r.service_id)]
+        own = next((r for r in found if r.service_id == sent), None)
+        if own and any(self._has_run_beside(own, other) for other in rivals):
+            return own.service_id  # A repeated request must not hit the other one.
         if rivals:
             chosen = max(rivals, key=lambda r: (r.service_id == sent, r.generation))
         else:
@@ -88,6 +91,11 @@ class ShortIds(Listener):
 
     def _is_named(self, registration: Registration, sent: str) -> bool:
         return sent in (registration.service_id, self._short_id_of(registration))
+
+    def _has_run_beside(self, ended: Registration, other: Registration) -> bool:
+        """At the same address, the other one is its successor."""
+        is_later = self._ended_at(ended) > other.generation
+        return is_later and key_of(ended) != key_of(other)
 
     def _ended_at(self, registration: Registration) -> int:
         gone = self._catalog.gone(registration.service_id)

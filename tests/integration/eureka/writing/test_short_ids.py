@@ -130,6 +130,17 @@ async def test_a_full_id_comes_before_a_short_one() -> None:
         assert (await send(eureka, BY_ID[0], SHORT)).json["service_id"] == SHORT
 
 
+async def test_a_repeated_deregistration_of_a_full_id_ends_no_other_instance() -> None:
+    async with eureka_api() as eureka:
+        await register(eureka, 1, port=1)
+        await eureka.register(**NO_ID, port=2)
+
+        ends = [await send(eureka, "DELETE /deregister/{}", SHORT) for _ in range(2)]
+
+        assert [answer.status for answer in ends] == [200, 404]
+        assert eureka.catalog.registration(FIRST) is not None
+
+
 async def test_only_the_services_of_the_token_count() -> None:
     async with eureka_api(gate=gate_of("shop", "guest", "ops")) as eureka:
         await register(eureka, 2, port=2, vipAddress="billing")
