@@ -179,7 +179,7 @@ def _lost_right(lost: list[ServiceName], leases: tuple[Unrenewed, ...]) -> str:
     if ends_ms:
         fate = f"end with their lease, from {time_of(min(ends_ms))} on"
     elif leases:
-        fate = "have no lease, so they stay"
+        fate = "have no lease. They stay, and meanwhile no other copy has a lease"
     else:
         fate = "stay until `registry upgrade finalize` has been run"
     return (
