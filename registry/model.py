@@ -209,8 +209,6 @@ class InstanceDescription(msgspec.Struct, frozen=True, gc=False):
     origin: str = ""
     # Schema 10.
     copy: Copy | None = None
-    # Ignored before schema 12: further names by which Eureka's clients find it.
-    other_names: tuple[ServiceName, ...] = ()
 
     @property
     def protocol(self) -> str:
@@ -245,6 +243,7 @@ class RegistrationRequest(InstanceDescription, frozen=True, gc=False, kw_only=Tr
     initial_status: Status | None = None
     # See ``catalog.commands.Register``.
     expected: int = -1
+    keeps_bars: bool = False
 
 
 class Registration(

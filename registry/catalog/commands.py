@@ -106,6 +106,9 @@ class Register(
     # Ignored before schema 12: the other services that its token may register, as names
     # and prefixes with `*`, as far as they matter (see ``name_claims``). None: all.
     rights: tuple[str, ...] | None = None
+    # It changes only a part of the registration, so the bars stay, whatever the rights
+    # of this token. There are no bars before schema 12.
+    keeps_bars: bool = False
 
 
 class Deregister(Command, frozen=True, gc=False, tag="deregister", kw_only=True):

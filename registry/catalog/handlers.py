@@ -124,6 +124,9 @@ def register(
     registration = _registration_of(state, position, command)
     if command.rights is not None and state.guards_names:
         registration = _within_rights(state, registration, command.rights)
+    if command.keeps_bars and known and known.registration.bars:
+        bars = dict.fromkeys((*known.registration.bars, *registration.bars))
+        registration = replace(registration, bars=tuple(bars))
     registration = _placed(state, registration, when)
     status, cause = command.initial_status, cause_texts.REGISTERED
     slot = state.slot(instance_key(registration))
@@ -154,8 +157,6 @@ def _registration_of(state: State, position: int, command: Register) -> Registra
         command = replace(
             command, is_separate=False, shares_address=False, machine=(), origin=""
         )
-    if command.other_names and not state.guards_names:
-        command = replace(command, other_names=())
     return Registration(
         *shared_description(command),
         service_id=command.service_id,

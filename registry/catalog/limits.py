@@ -94,6 +94,7 @@ MAX_ENDED = 20_000
 MAX_ENDED_BYTES = 64 * 1024**2
 # Names and tags that no registration has any more, and that their service still holds.
 MAX_LEFT_CLAIMS = 50_000
+MAX_LEFT_TAGS_OF_SERVICE = 256
 # How long these three kinds are remembered, in lease time: a day.
 GONE_FOR_S = 86_400.0
 
@@ -158,6 +159,7 @@ class Limits:
     callers: int = MAX_CALLERS
     unknown_dependencies: int = MAX_UNKNOWN_DEPENDENCIES
     left_claims: int = MAX_LEFT_CLAIMS
+    left_tags_of_service: int = MAX_LEFT_TAGS_OF_SERVICE
 
 
 LIMITS = Limits()

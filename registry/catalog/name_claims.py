@@ -7,7 +7,8 @@ Our own API tells all services apart, but other protocols do not:
     ports       to xDS, `shop:80` is a service of that name, or `shop`
 
 1. A registration claims the spelling of its service, and a DNS name for each tag. A
-   name with a dot is also claimed in DNS, and one that ends like a port in xDS.
+   name with a dot is also claimed in DNS, and one that ends like a port in xDS. An
+   instance of Eureka also claims the spellings of its application and VIP addresses.
 2. Claims of different services on one name are rivals. The earlier claim is senior.
    Claims from before schema 12 are all equally old.
 3. A registration whose token may not register a senior rival is *barred* from the name.
@@ -18,12 +19,16 @@ Our own API tells all services apart, but other protocols do not:
 """
 
 import re
-from collections import OrderedDict
+from collections import Counter, OrderedDict
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from functools import lru_cache
 from math import inf
 
-from registry.model import Bar, Registration, ServiceName
+import msgspec
+
+from registry.catalog.limits import Limits
+from registry.model import Bar, InstanceDescription, Registration, ServiceName
 
 # A service's name, and one of its tags in lower case, or one of these three.
 Claim = tuple[ServiceName, str]
@@ -39,6 +44,19 @@ _PLAIN_TAG = re.compile(r"[A-Za-z0-9._:~-]{1,253}")
 _SRV_NAME = re.compile(r"_(.+)\._([^.]+)")
 _ANY_TAG = ("tcp", "udp")
 _CACHED = 1_024
+# The key of the annotation that holds what a client of Eureka has said, as JSON.
+EUREKA = "eureka"
+
+
+class _EurekaNames(msgspec.Struct):
+    """The part of that annotation with names. Commas separate several."""
+
+    app: str = ""
+    vip_address: str = ""
+    secure_vip_address: str = ""
+
+
+_decode_eureka = msgspec.json.Decoder(_EurekaNames).decode
 
 
 class NameClaims:
@@ -48,14 +66,20 @@ class NameClaims:
     exactly if it is in ``left``. ``since`` has only such claims.
     """
 
-    def __init__(self, max_left: int) -> None:
-        self._max_left = max_left
+    def __init__(self, limits: Limits) -> None:
+        self._limits = limits
         self.counts: dict[str, dict[str, int]] = {}
         # The position at which a claim began, if it had a rival then.
         self.since: dict[Claim, int] = {}
         # The position at which the last registration of a claim left, oldest first.
-        # With more than ``max_left``, the oldest claims end early.
+        # Beyond the limits, the oldest claims end early.
         self.left: OrderedDict[Claim, int] = OrderedDict()
+        # The tags in ``left`` by service, in the same order. Each service has a limit,
+        # so that one with ever new tags does not push out the claims of others.
+        self._left_tags: dict[str, dict[str, None]] = {}
+        # The ``_readings`` of the claims in ``since``. Not every rivalry is mutual, so
+        # a new claim learns from these that it is not the first.
+        self._contested: Counter[tuple[str, str]] = Counter()
         # The names in ``counts`` that have a capital letter, by their lower case.
         self._capitalized: dict[str, set[ServiceName]] = {}
         # How many registrations have a bar.
@@ -75,7 +99,7 @@ class NameClaims:
     def bars(self, new: Registration, rights: tuple[str, ...]) -> tuple[Bar, ...]:
         """Return the bars of a registration whose token has these rights."""
         found = []
-        for name, tag in _wanted(new.name, new.tags, new.other_names):
+        for name, tag in _wanted_by(new):
             is_new = tag not in self.counts.get(name, ())
             since = inf if is_new else self.since.get((name, tag), 0)
             if not since:
@@ -101,11 +125,12 @@ class NameClaims:
             counts = self.counts.get(name) or self._open(name)
             count = counts.get(tag)
             if count is None:
-                if position and self._rivals(name, tag):
-                    self.since[name, tag] = position
+                is_contested = (name.lower(), tag) in self._contested
+                if position and (is_contested or self._rivals(name, tag)):
+                    self.note_later((name, tag), position)
                 count = 0
             elif not count:
-                del self.left[name, tag]
+                self._drop_left((name, tag))
             counts[tag] = count + 1
 
     def remove(self, registration: Registration, position: int) -> None:
@@ -121,8 +146,11 @@ class NameClaims:
             if not position:
                 self._end(claim)
                 continue
-            self.left[claim] = position
-            if len(self.left) > self._max_left:
+            self._note_left(claim, position)
+            left_tags = self._left_tags.get(name, {})
+            if len(left_tags) > self._limits.left_tags_of_service:
+                self._end((name, next(iter(left_tags))))
+            if len(self.left) > self._limits.left_claims:
                 self._end(next(iter(self.left)))
 
     def oldest(self) -> int:
@@ -142,11 +170,18 @@ class NameClaims:
         counts = self.counts.get(name) or self._open(name)
         if tag in counts:
             raise ValueError(f"a snapshot holds a claim on the name {name} twice")
-        counts[tag], self.left[claim] = 0, position
+        counts[tag] = 0
+        self._note_left(claim, position)
+
+    def note_later(self, claim: Claim, position: int) -> None:
+        """Add an entry of ``since``."""
+        self.since[claim] = position
+        self._contested.update(_readings(*claim))
 
     def discard(self, count: int) -> None:
         """Free about ``count`` entries; see ``indexes``."""
-        for entries in (self.counts, self.since, self.left, self._capitalized):
+        derived = (self._left_tags, self._contested, self._capitalized)
+        for entries in (self.counts, self.since, self.left, *derived):
             for _ in range(min(count, len(entries))):
                 entries.popitem()
 
@@ -159,10 +194,28 @@ class NameClaims:
         counts = self.counts[name] = {}
         return counts
 
+    def _note_left(self, claim: Claim, position: int) -> None:
+        name, tag = claim
+        self.left[claim] = position
+        if tag not in (SPELLING, WHOLE, WITH_PORT):
+            self._left_tags.setdefault(name, {})[tag] = None
+
+    def _drop_left(self, claim: Claim) -> None:
+        name, tag = claim
+        self.left.pop(claim, None)
+        if tag in (tags := self._left_tags.get(name, {})):
+            del tags[tag]
+            if not tags:
+                del self._left_tags[name]
+
     def _end(self, claim: Claim) -> None:
         name, tag = claim
-        self.since.pop(claim, None)
-        self.left.pop(claim, None)
+        self._drop_left(claim)
+        if self.since.pop(claim, 0):
+            for reading in _readings(name, tag):
+                self._contested[reading] -= 1
+                if not self._contested[reading]:
+                    del self._contested[reading]
         del self.counts[name][tag]
         if not self.counts[name]:
             del self.counts[name]
@@ -206,16 +259,28 @@ def _readings(name: str, tag: str) -> list[tuple[str, str]]:
     return [reading for reading in found if reading[0] != lower]
 
 
+def _wanted_by(described: InstanceDescription) -> tuple[Claim, ...]:
+    """Eureka's clients also find an instance by its application and its VIPs."""
+    words = ""
+    for key, value in described.annotations:
+        if key == EUREKA:
+            with suppress(msgspec.DecodeError):
+                said = _decode_eureka(value)
+                words = f"{said.app},{said.vip_address},{said.secure_vip_address}"
+    return _wanted(described.name, described.tags, words)
+
+
 @lru_cache(_CACHED)
-def _wanted(
-    name: ServiceName, tags: tuple[str, ...], other_names: tuple[ServiceName, ...]
-) -> tuple[Claim, ...]:
+def _wanted(name: ServiceName, tags: tuple[str, ...], words: str) -> tuple[Claim, ...]:
     if not name:  # The record of a machine.
         return ()
     own = [SPELLING, WHOLE] if "." in name else [SPELLING]
     own += [WITH_PORT] if PORT.search(name) else []
     own += [tag.lower() for tag in tags if _PLAIN_TAG.fullmatch(tag)]
-    claims = [(name, tag) for tag in own] + [(one, SPELLING) for one in other_names]
+    # Only ASCII can be a rival, and its lower case is the same in every Python (I1).
+    others = (word.strip().lower() for word in words.split(",") if word.isascii())
+    claims = [(name, tag) for tag in own]
+    claims += [(ServiceName(other), SPELLING) for other in others if other]
     return tuple(dict.fromkeys(claims))
 
 
@@ -226,11 +291,10 @@ def is_claimed(name: str, tag: str) -> bool:
 
 def claims_of(registration: Registration) -> Sequence[Claim]:
     """Return the claims that a registration has got."""
-    r = registration
-    wanted = _wanted(r.name, r.tags, r.other_names)
-    if not r.bars:
+    wanted = _wanted_by(registration)
+    if not registration.bars:
         return wanted
-    barred = {(bar.name, bar.tag) for bar in r.bars}
+    barred = {(bar.name, bar.tag) for bar in registration.bars}
     return [c for c in wanted if c not in barred and (c[0], SPELLING) not in barred]
 
 
@@ -253,19 +317,18 @@ def covers(rights: Iterable[str], name: str) -> bool:
     )
 
 
-@lru_cache(_CACHED)
 def rights_that_matter(
-    rights: tuple[str, ...],
-    name: ServiceName,
-    tags: tuple[str, ...],
-    other_names: tuple[ServiceName, ...],
+    rights: tuple[str, ...], described: InstanceDescription
 ) -> tuple[str, ...]:
     """Return the rights that can cover a rival, so that a command stays small."""
-    rivals = {
-        other
-        for claim in _wanted(name, tags, other_names)
-        for other, _ in _readings(*claim)
-    }
+    return _that_matter(rights, described.name, _wanted_by(described))
+
+
+@lru_cache(_CACHED)
+def _that_matter(
+    rights: tuple[str, ...], name: str, claims: tuple[Claim, ...]
+) -> tuple[str, ...]:
+    rivals = {other for claim in claims for other, _ in _readings(*claim)}
     return tuple(
         right
         for right in rights

@@ -319,7 +319,7 @@ def _schema(state: State) -> int:
 
 
 def _schema_of(registration: Registration) -> int:
-    if registration.bars or registration.other_names:
+    if registration.bars:
         return GUARDED_NAMES
     if registration.copy is not None:
         return SYNCS
@@ -437,7 +437,8 @@ class Reader:
             for claim, position in chunk.items:
                 self._state.claims.load_left(claim, position)
         elif isinstance(chunk, LaterClaims):
-            self._state.claims.since.update(chunk.items)
+            for claim, position in chunk.items:
+                self._state.claims.note_later(claim, position)
         elif isinstance(chunk, Events):
             self._state.events.entries.extend(chunk.items)
         elif isinstance(chunk, Transitions):

@@ -133,7 +133,7 @@ class State:
         self.syncs = Syncs()
         self.outages = Outages(limits.outages)
         self.callers = Callers(limits)
-        self.claims = NameClaims(limits.left_claims)
+        self.claims = NameClaims(limits)
         self.gone = GoneList(max_count=limits.gone, max_bytes=limits.gone_bytes)
         self.ended = GoneList(max_count=limits.ended, max_bytes=limits.ended_bytes)
         self.drains: OrderedDict[Key, Drain] = OrderedDict()

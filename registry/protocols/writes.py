@@ -144,7 +144,8 @@ class BaseWriter:
         may_replace = may_replace and request.port != 0 and rights is None
         before = self._catalog.registration(request.service_id or "")
         if is_change and before and before.bars:
-            rights = ()  # An operator's change does not vouch for the registration.
+            # An operator's change does not vouch for the registration.
+            request = replace(request, keeps_bars=True)
         confined = self._rights.confined(request)
         if (
             before

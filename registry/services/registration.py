@@ -376,6 +376,7 @@ class Registrar:
             initial_status=request.initial_status or status,
             exclusive=settings.exclusive and may_replace and bool(request.name),
             expected=request.expected,
+            keeps_bars=request.keeps_bars,
             rights=rights and self._that_matter(rights, request),
         )
         return with_schema(command)
@@ -387,7 +388,7 @@ class Registrar:
         name = request.name
         if rights == (name,):
             return ()
-        found = rights_that_matter(rights, name, request.tags, request.other_names)
+        found = rights_that_matter(rights, request)
         last = self._catalog.last_holder(request.service_id or "")
         if last is not None and last.name != name and covers(rights, last.name):
             return (*found, last.name)

@@ -101,6 +101,7 @@ BOUNDS = {
     "body with a `note`": _size(MAX_EXPLAINED_BYTES),
     "request line of a write": _size(connection.MAX_EXPLAINED_LINE_BYTES),
     "names and tags that a service": f"{limits.MAX_LEFT_CLAIMS:,}, for a day",
+    "such tags of one service": f"{limits.MAX_LEFT_TAGS_OF_SERVICE}",
     "names of the services that a sync": _size(MAX_UNRENEWED_BYTES),
     "clients that watch": {0.75: "three quarters of the connections"}[
         watchers.WATCHERS_SHARE

@@ -52,7 +52,9 @@ BEFORE = (
     _report(0),
     _copy("kept"),
     _copy("lost"),
-    _register("CART", "early", other_names=("basket",)),
+    _register(
+        "CART", "early", schema=7, annotations=(("eureka", '{"app": "BASKET"}'),)
+    ),
     _register("db", "db-1", tags=("primary",)),
     # The snapshot has a tombstone of another service under each of these ids.
     _register("db", "unused"),
@@ -62,7 +64,8 @@ AFTER = (
     _register("primary.db", "dotted"),
     _register("Db", "barred"),
     _register("DB", "permitted", rights=("d*",)),
-    _register("vip", "eureka", other_names=("app",)),
+    _register("Basket", "later"),
+    _register("Db", "barred", rights=None, keeps_bars=True),
     _register("gone", "gone-1", tags=("blue",)),
     _end("gone-1"),
     _report(commands.SAME_CLIENT, unrenewed=(LOST,)),
@@ -121,12 +124,12 @@ def test_the_stored_snapshot_keeps_its_meaning():
     catalog = machine.catalog
 
     catalog_invariants.check(machine.state)
-    ids = ("early", "dotted", "barred", "permitted", "eureka")
-    early, dotted, barred, permitted, eureka = map(catalog.registration, ids)
-    assert early.bars == early.other_names == permitted.bars == ()
+    ids = ("early", "dotted", "barred", "permitted", "later")
+    early, dotted, barred, permitted, later = map(catalog.registration, ids)
+    assert early.bars == permitted.bars == ()
     assert dotted.bars == (Bar("primary.db", "DNS", "db"),)
     assert barred.bars == (Bar("Db", "", "db"),)
-    assert eureka.other_names == ("app",)
+    assert later.bars == (Bar("Basket", "", "basket"),)
     assert catalog.claims.seniors_of("dB") == ["db", "DB"]
     assert catalog.claims.seniors_of("blue.gone", "DNS") == ["gone"]
     assert catalog.substitutes("unused") == ()

@@ -37,6 +37,7 @@ LIMITS = Limits(
     callers=2,
     unknown_dependencies=1,
     left_claims=3,
+    left_tags_of_service=1,
 )
 NAMES = ("web", "web-admin", "db")
 # These compete with NAMES, and with each other, in other protocols.
@@ -140,7 +141,8 @@ class RandomCommands:
             name=pick(RIVALS),
             service_id=pick((new.service_id, pick(IDS))),
             tags=pick(((), ("Blue",), ("a", "a.blue"))),
-            other_names=pick(((), (), (), ("web",))),
+            annotations=pick(((), (), (), (("eureka", '{"app": "WEB"}'),))),
+            keeps_bars=self._chance(0.2),
             rights=pick((None, (), (), ("web",), ("W*", "blue.*"))),
         )
 

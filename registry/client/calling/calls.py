@@ -160,7 +160,8 @@ class Calls:
     async def _view_of(self, wanted: UrlName) -> View:
         """Ignore a port in the URL, unless a service has it in its name."""
         try:
-            if wanted.is_exact and await self._has_instances(wanted.name):
+            is_plain = wanted.is_exact and not wanted.has_port
+            if is_plain and await self._has_instances(wanted.name):
                 return await self.view(wanted.name)
             return await self.view(await self._registered_name(wanted))
         except Refused as error:

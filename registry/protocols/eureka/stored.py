@@ -12,7 +12,7 @@ from enum import StrEnum
 import msgspec
 
 from registry.addresses import canonical_host, is_loopback, is_wildcard
-from registry.catalog import limits
+from registry.catalog import limits, name_claims
 from registry.fields import NAME, SERVICE_ID
 from registry.http.reading.hosts import is_host
 from registry.model import (
@@ -23,7 +23,8 @@ from registry.model import (
     ServiceName,
 )
 
-ANNOTATION = "eureka"
+# The catalog reads the application and the VIP addresses in it.
+ANNOTATION = name_claims.EUREKA
 # The reason of a maintenance that is an override; the status is appended.
 OVERRIDE_REASON = "Eureka's status override: "
 

@@ -236,6 +236,21 @@ async def test_consuls_and_eurekas_clients_are_barred_and_warned():
         assert (await p.send("ops", "GET", "/eureka/apps/SHOP/e")).status == 404
 
 
+async def test_a_barred_virtual_address_leaves_an_instance_its_other_names():
+    async with platform() as p:
+        await p.add("Cart", FIRST, token="ops")
+        instance = instance_body("SHOP", instanceId="e", vipAddress="shop,cart")
+
+        assert (
+            await p.send("both", "POST", "/eureka/apps/SHOP", instance)
+        ).status == 204
+
+        (shown,) = (await p.get("/eureka/apps/shop"))["application"]["instance"]
+        assert shown["vipAddress"] == "shop"
+        (other,) = (await p.get("/eureka/vips/cart"))["applications"]["application"]
+        assert other["name"] == "CART"
+
+
 async def test_a_barred_instance_does_not_turn_the_reserve_off_for_eureka():
     async with platform() as p:
         await p.add("shop", FIRST, weight=0)
@@ -269,6 +284,9 @@ async def test_the_library_calls_the_first_service_where_the_case_is_lost():
         await p.add("shop", SECOND)
 
         assert (await client.calls.find(url_name("shop"))).name == "Shop"
+        await p.add("shop:80", SECOND)
+        with_port = url_name("shop:80", keeps_case=True)
+        assert (await client.calls.find(with_port)).name == "Shop"
 
 
 async def test_a_policy_cannot_take_a_name_in_xds():

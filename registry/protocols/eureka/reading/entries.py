@@ -55,7 +55,7 @@ class Names(msgspec.Struct, frozen=True, gc=False):
     secure_vips: str
     # A second id that works in paths; usually empty.
     alias: str = ""
-    # A service of another token that had one of these names first; usually empty.
+    # A service of another token that had the application's name first; usually empty.
     senior: str = ""
 
     def is_shown_to(self, may_read: Callable[[str], bool]) -> bool:
@@ -105,7 +105,7 @@ def entry_of(
         said.vip_address,
         said.secure_vip_address,
         said.alias,
-        next((bar.senior for bar in registration.bars if bar.tag == SPELLING), ""),
+        _seniors(registration).get(said.app.lower(), "") if registration.bars else "",
     )
     status = EurekaStatus.OUT_OF_SERVICE if is_spare else _status(sighting, said.status)
     return Mirrored(sighting, names, status, changed_s)
@@ -115,7 +115,7 @@ def described(registration: Registration) -> Original:
     """Return what its client said, or would have said if it were one of Eureka's."""
     original = original_of(registration)
     if original is not None:
-        return original
+        return _without_barred_vips(original, registration)
     app, instance_id = identity_of(registration)
     host, port = registration.host.strip("[]"), registration.port
     # Spring Cloud Consul marks TLS like this.
@@ -132,6 +132,27 @@ def described(registration: Registration) -> Original:
         is_secure_port_enabled=is_secure,
         vip_address=registration.name,
         secure_vip_address=registration.name,
+    )
+
+
+def _seniors(registration: Registration) -> dict[str, str]:
+    """Return the services that had its names first, by these names in lower case."""
+    return {b.name.lower(): b.senior for b in registration.bars if b.tag == SPELLING}
+
+
+def _without_barred_vips(said: Original, registration: Registration) -> Original:
+    """Clients sort instances by their VIP addresses, so a barred one must not show."""
+    if not registration.bars:
+        return said
+    barred = _seniors(registration).keys() - {said.app.lower()}
+
+    def kept(vips: str) -> str:
+        return ",".join(v for v in vips.split(",") if v.strip().lower() not in barred)
+
+    return msgspec.structs.replace(
+        said,
+        vip_address=kept(said.vip_address),
+        secure_vip_address=kept(said.secure_vip_address),
     )
 
 

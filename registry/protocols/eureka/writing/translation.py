@@ -44,14 +44,12 @@ def request_of(sent: SentInstance, warn: Warn = ignore) -> RegistrationRequest:
     fitting, more = _split(metadata, warn)
     original = msgspec.structs.replace(sent.original, more_metadata=more)
     address = Address(_host(original), _port(original))
-    names = stored.names_of(original)
     probes = _probes(original, metadata, address, warn)
     for field, url in original.urls.items():
         if redact_url(url) != url:
             warn(f"{field} has a login or a secret parameter, which callers do not get")
     return RegistrationRequest(
-        name=names[0],
-        other_names=names[1:],
+        name=stored.names_of(original)[0],
         host=address.host,
         port=address.port,
         metadata=dict(fitting),

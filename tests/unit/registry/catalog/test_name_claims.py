@@ -16,6 +16,7 @@ from registry.catalog.commands import (
 from registry.catalog.limits import LIMITS
 from registry.catalog.name_claims import SPELLING, WHOLE, WITH_PORT, rights_that_matter
 from registry.catalog.outcomes import Code
+from registry.model import InstanceDescription
 from tests.support.catalog_driver import CatalogDriver
 from tests.support.oracles import catalog_invariants
 
@@ -76,7 +77,8 @@ def test_the_later_service_is_barred_unless_its_token_covers_the_first(
     assert names.add(*second) == [(claim, first[0])]
     assert names.add(*first) == []
     for rights in ((first[0],), (f"{first[0][0]}*",)):
-        needed = rights_that_matter(("x", *rights), second[0], tuple(second[1:]), ())
+        described = InstanceDescription(second[0], "", 80, tags=tuple(second[1:]))
+        needed = rights_that_matter(("x", *rights), described)
         assert needed == rights
         assert names.add(*second, rights=needed) == []
     assert names.add(*second, rights=None) == []
@@ -131,13 +133,47 @@ def test_a_barred_service_holds_no_tag_against_the_first_one():
 
 
 def test_eurekas_further_names_count_as_spellings():
-    names = Names()
-    names.add("vip", other_names=("shop",))
+    names = Names(GUARDED_NAMES - 1)
+    names.add("vip", annotations=(("eureka", '{"app": "SHOP"}'),))
+    names.driver.machine.agreed(GUARDED_NAMES)
     names.add("Cart")
 
     assert names.add("Shop") == [(SPELLING, "shop")]
     assert names.add("shop") == []
-    assert names.add("vip", other_names=("cart",)) == [(SPELLING, "Cart")]
+    said = ("eureka", '{"vip_address": "vip, CART"}')
+    assert names.add("vip", annotations=(said,)) == [(SPELLING, "Cart")]
+
+
+def test_a_partial_change_neither_lifts_nor_adds_a_bar():
+    names = Names()
+    names.add("shop")
+    names.add("primary.shop")
+    bars = names.add("Shop", "primary", rights=("shop",))
+    assert bars == [("primary", "primary.shop")]
+
+    for rights in (("shop",), None):
+        assert names.add("Shop", "primary", rights=rights, keeps_bars=True) == bars
+
+
+def test_a_name_with_a_port_stays_older_than_a_later_service_without_it():
+    names = Names()
+    names.add("shop")
+    names.add("shop:80", rights=("shop",))
+    names.end("shop")
+    names.a_day_passes()
+    names.add("Shop")
+
+    assert names.add("shop:80") == []
+
+
+def test_a_service_with_ever_new_tags_does_not_free_the_names_of_others():
+    names = Names(limits=replace(LIMITS, left_claims=4, left_tags_of_service=2))
+    names.add("shop")
+    names.end("shop")
+    for build in range(10):
+        names.add("cart", f"build-{build}")
+
+    assert names.add("Shop") == [(SPELLING, "shop")]
 
 
 def test_services_that_shared_a_name_before_the_upgrade_keep_sharing_it():
