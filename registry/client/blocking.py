@@ -79,6 +79,11 @@ class _Blocking(Generic[P, T]):
     ) -> None:
         self._method = method
         self.__doc__ = method.__doc__
+        # For ``inspect`` and for mocks with autospec.
+        self.__wrapped__ = method
+
+    def __call__(self, client: "Registry", /, *args: P.args, **kwargs: P.kwargs) -> T:
+        return client._run(lambda inner: self._method(inner, *args, **kwargs))
 
     @overload
     def __get__(self, client: None, owner: type) -> Self: ...
@@ -90,7 +95,7 @@ class _Blocking(Generic[P, T]):
 
         @functools.wraps(self._method)
         def call(*args: P.args, **kwargs: P.kwargs) -> T:
-            return client._run(lambda inner: self._method(inner, *args, **kwargs))
+            return self(client, *args, **kwargs)
 
         return call
 
