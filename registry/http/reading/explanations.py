@@ -6,6 +6,7 @@ on the list. So whatever it holds is cleaned and cut, with a warning.
 
 import json
 import re
+import sys
 from collections.abc import Callable, Collection, Iterable
 from urllib.parse import parse_qsl
 
@@ -17,6 +18,7 @@ from registry.http.reading.json_body import MAX_FORM_FIELDS, Fields
 from registry.http.warnings import Warn
 
 _FORM = re.compile(r"\w+=")
+_GAP = " ... "
 _NOT_TEXT = re.compile("[\ud800-\udfff]")
 
 
@@ -43,6 +45,15 @@ def kept_text(sent: str, name: str, max_length: int, warn: Warn) -> str:
     elif kept.strip() != sent.strip():
         warn(f"{name} was made one line of printable characters")
     return kept
+
+
+def kept_ends(sent: str, name: str, max_length: int, warn: Warn) -> str:
+    """Like ``kept_text``, but cut the middle: a stack trace may end with its error."""
+    if len(sent) <= max_length:
+        return kept_text(sent, name, max_length, warn)
+    half = (max_length - len(_GAP)) // 2
+    end = remark(sent.rstrip()[-half:], sys.maxsize)[-half:]
+    return kept_text(sent, name, max_length, warn)[:half] + _GAP + end
 
 
 def _as_text(value: object) -> str:

@@ -5,8 +5,9 @@ from urllib.parse import quote
 
 import pytest
 
-from registry.catalog.commands import OUTAGES
+from registry.catalog.commands import OUTAGES, SCHEMA
 from tests.support.api.consul import finalize
+from tests.support.api.harness import running
 from tests.support.api.syncs import pod, registry
 
 TEXTS = pytest.mark.parametrize(
@@ -117,3 +118,26 @@ async def test_other_fields_and_options_keep_their_rules():
             await bed.api.get(f"/services/shop?note={long}"),
         ]
         assert [one.status for one in answers] == [400, 431, 431]
+
+
+async def test_a_long_stack_trace_keeps_its_last_line():
+    trace = "Traceback\n" + '  File "shop.py", line 1\n' * 100 + "KeyError: 'price'\n"
+    async with running() as api:
+        api.cases.machine.agreed(SCHEMA)
+        service_id = (await api.register()).json["service_id"]
+
+        await api.request("DELETE", f"/deregister/{service_id}?crashed={quote(trace)}")
+
+        cause = api.context.catalog.gone(service_id).cause
+        assert cause.startswith("crashed: Traceback")
+        assert cause.endswith("KeyError: 'price'")
+
+
+async def test_a_crash_in_the_body_of_a_deregistration_gets_a_warning():
+    async with running() as api:
+        service_id = (await api.register()).json["service_id"]
+
+        body = {"crashed": "exit code 3"}
+        answer = await api.request("DELETE", f"/deregister/{service_id}", body=body)
+
+        assert "?crashed=" in answer.json["warnings"][0]

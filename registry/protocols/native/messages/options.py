@@ -30,7 +30,7 @@ from registry.fields import (
     text,
     whole,
 )
-from registry.http.reading.explanations import kept_text
+from registry.http.reading.explanations import kept_ends
 from registry.http.warnings import Warn
 from registry.labels import (
     LABEL_NAMES,
@@ -442,4 +442,4 @@ LEADER = Option(
 def crashed(query: Query, warn: Warn) -> str:
     """Return how a program has failed, as it is stored. No text is refused."""
     sent = CRASHED.read(query) or ""
-    return kept_text(sent, CRASHED.name, limits.MAX_REASON_LENGTH, warn)
+    return kept_ends(sent, CRASHED.name, limits.MAX_REASON_LENGTH, warn)
