@@ -24,12 +24,14 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from functools import lru_cache
 from math import inf
+from typing import TypeVar
 
 import msgspec
 
 from registry.catalog.limits import Limits
 from registry.model import Bar, InstanceDescription, Registration, ServiceName
 
+K = TypeVar("K")
 # A service's name, and one of its tags in lower case, or one of these three.
 Claim = tuple[ServiceName, str]
 SPELLING = ""
@@ -82,8 +84,8 @@ class NameClaims:
         self._contested: Counter[tuple[str, str]] = Counter()
         # The names in ``counts`` that have a capital letter, by their lower case.
         self._capitalized: dict[str, set[ServiceName]] = {}
-        # How many registrations have a bar.
-        self.barred = 0
+        # How many registrations of each service have a bar, if any has.
+        self.barred: Counter[str] = Counter()
 
     def is_registered(self, name: str, tag: str) -> bool:
         """True if a present registration has this claim."""
@@ -120,7 +122,7 @@ class NameClaims:
     def add(self, registration: Registration, position: int) -> None:
         """Count the claims of a registration."""
         if registration.bars:
-            self.barred += 1
+            self.barred[registration.name] += 1
         for name, tag in claims_of(registration):
             counts = self.counts.get(name) or self._open(name)
             count = counts.get(tag)
@@ -136,7 +138,7 @@ class NameClaims:
     def remove(self, registration: Registration, position: int) -> None:
         """Take back the claims of a registration that was added."""
         if registration.bars:
-            self.barred -= 1
+            _count_down(self.barred, registration.name)
         for claim in claims_of(registration):
             name, tag = claim
             counts = self.counts[name]
@@ -180,7 +182,7 @@ class NameClaims:
 
     def discard(self, count: int) -> None:
         """Free about ``count`` entries; see ``indexes``."""
-        derived = (self._left_tags, self._contested, self._capitalized)
+        derived = (self._left_tags, self._contested, self._capitalized, self.barred)
         for entries in (self.counts, self.since, self.left, *derived):
             for _ in range(min(count, len(entries))):
                 entries.popitem()
@@ -213,9 +215,7 @@ class NameClaims:
         self._drop_left(claim)
         if self.since.pop(claim, 0):
             for reading in _readings(name, tag):
-                self._contested[reading] -= 1
-                if not self._contested[reading]:
-                    del self._contested[reading]
+                _count_down(self._contested, reading)
         del self.counts[name][tag]
         if not self.counts[name]:
             del self.counts[name]
@@ -235,6 +235,12 @@ class NameClaims:
         """Return the claims of other services on the same name, in no certain order."""
         found = (self._claims(*reading) for reading in _readings(name, tag))
         return [claim for claims in found for claim in claims if claim[0] != name]
+
+
+def _count_down(counter: Counter[K], key: K) -> None:
+    counter[key] -= 1
+    if not counter[key]:
+        del counter[key]
 
 
 def dns_name(name: str, tag: str) -> str:

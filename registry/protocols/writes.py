@@ -18,7 +18,7 @@ from registry.errors import (
 )
 from registry.http.access.grants import EVERY, Right
 from registry.http.access.rules import Rule
-from registry.http.guard import caller_of, judged_grant, may, origin_of, permit
+from registry.http.guard import caller_of, judged_grant, origin_of, permit
 from registry.http.request import Request
 from registry.http.warnings import Warn, ignore
 from registry.labels import LABEL_NAMES
@@ -26,7 +26,7 @@ from registry.model import FROM_ELSEWHERE, NamedCheck, Registration, Registratio
 from registry.protocols.frontend import Context
 from registry.protocols.registrations import registration
 from registry.protocols.scope import Scope
-from registry.services.barred_names import barred_texts
+from registry.services.barred_names import barred_warnings
 from registry.services.discovery import CONSISTENT
 
 # Only one of several concurrent writes wins each round, and a service may add all its
@@ -78,13 +78,6 @@ class Rights:
     def if_narrow(self) -> tuple[str, ...] | None:
         """Return ``services``, or None if the client may register every service."""
         return None if self.covers_all() else self.services()
-
-    def bars_of(self, registration: Registration | None) -> list[str]:
-        """Return a warning for each name that does not reach a new registration."""
-        if registration is None or not registration.bars:
-            return []
-        sees = partial(may, self._request, Right.DISCOVER)
-        return list(barred_texts(registration, sees))
 
     def confined(self, request: RegistrationRequest) -> RegistrationRequest:
         """Return a registration whose probes have no more rights than this client.
@@ -160,7 +153,7 @@ class BaseWriter:
             may_replace=may_replace,
             rights=rights,
         )
-        for text in self._rights.bars_of(self._catalog.registration(service_id)):
+        for text in barred_warnings(self._catalog.registration(service_id)):
             self._warn(text)
 
     async def _end(self, ending: Registration) -> None:

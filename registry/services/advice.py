@@ -318,9 +318,15 @@ ADVICE = {
     "draining": "registry undrain {id}",
     "unrouted": "callers that follow the policy send nothing there. If they should,"
     " compare the instance's version and tags with `registry policy {name}`",
-    "name_barred": "give the service or its tag another name. If both services belong"
-    " together, let its token register both, and register it again"
+    "name_barred": "give the service or its tag another name. Let one token register"
+    " both only if one team owns both: the later one then gets the other's calls"
     " (docs/tokens.md#names-that-reach-several-services)",
+    "name_reserved": "a service keeps its name for a day after its last instance. If it"
+    " has gone for good, let this service's token register it, too, and register again"
+    " (docs/tokens.md#names-that-reach-several-services)",
+    "name_free": "register the instances again, as by a restart: only a registration"
+    " ends a bar",
+    "barred": "`registry why {service}` says which name it is, and what to do",
     "panic": "look at what its instances have in common, such as a new version or a"
     " slow database; `registry breakers` lists them",
     "breaker_open": "see its log. After a while it gets a few trial calls, and it is"
@@ -390,7 +396,7 @@ ADVICE = {
     " `registry sync remove {sync}`",
     "sync_stale": "mend its access to the source; the log of {holder} has the details."
     " Its copies stay as they are until then",
-    "sync_problems": "`registry sync list` names the problems; mend them at the source",
+    "sync_problems": "`registry sync list` names the problems; most are at the source",
     "unhealthy_at_source": "look at it there; it is listed again as soon as its source"
     " finds it healthy",
     "no_copy_left": "a sync has listed it: see that its source has it, and that the"

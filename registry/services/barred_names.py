@@ -1,33 +1,52 @@
 """Explains why a name does not reach a registration; see ``catalog.name_claims``."""
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from itertools import islice
 
-from registry.catalog.name_claims import SPELLING, WITH_PORT, dns_name
+from registry.catalog.name_claims import SPELLING, WHOLE, WITH_PORT, dns_name
+from registry.catalog.views import Catalog
 from registry.model import Bar, Instance, Registration
 from registry.services.advice import Finding, finding
 
 MAX_FINDINGS = 5
+_UNNAMED = "another service"
 
 
-def barred_texts(
-    registration: Registration, sees: Callable[[str], bool]
-) -> Iterator[str]:
-    """Yield a sentence for each bar. ``sees``: the reader may know of a service."""
-    spelled = {bar.name for bar in registration.bars if bar.tag == SPELLING}
-    for bar in registration.bars:
-        if bar.tag == SPELLING or bar.name not in spelled:
-            senior = bar.senior if sees(bar.senior) else "another service"
-            yield _text(bar, registration.name, senior)
+def barred_warnings(registration: Registration | None) -> list[str]:
+    """Return a sentence for each bar. Others may read it, so it names no senior."""
+    if registration is None or not registration.bars:
+        return []
+    advice = f"see `registry why {registration.name}`"
+    return [
+        f"{_text(bar, registration.name, _UNNAMED)}; {advice}"
+        for bar in _deciding(registration)
+    ]
 
 
 def barred_findings(
-    instances: Iterable[Instance], sees: Callable[[str], bool]
+    catalog: Catalog, instances: Iterable[Instance], sees: Callable[[str], bool]
 ) -> tuple[Finding, ...]:
-    """Return the first few different findings about these instances."""
+    """Return the first few findings. ``sees``: the reader may know of a service."""
     barred = (i.registration for i in instances if i.registration.bars)
-    texts = dict.fromkeys(text for r in barred for text in barred_texts(r, sees))
-    return tuple(finding("name_barred", text) for text in islice(texts, MAX_FINDINGS))
+    bars = dict.fromkeys((r.name, bar) for r in barred for bar in _deciding(r))
+    found = []
+    for service, bar in islice(bars, MAX_FINDINGS):
+        is_seen = sees(bar.senior)
+        text = _text(bar, service, bar.senior if is_seen else _UNNAMED)
+        if not catalog.claims.seniors_of(bar.name, bar.tag):
+            found.append(finding("name_free", f"{text}. The name may be free by now"))
+        elif is_seen and not catalog.counts(bar.senior)[0]:
+            found.append(finding("name_reserved", f"{text}. It has no instance now"))
+        else:
+            found.append(finding("name_barred", text))
+    return tuple(found)
+
+
+def _deciding(registration: Registration) -> list[Bar]:
+    """A bar on a spelling makes the other bars of that name needless."""
+    bars = registration.bars
+    spelled = {bar.name for bar in bars if bar.tag == SPELLING}
+    return [bar for bar in bars if bar.tag == SPELLING or bar.name not in spelled]
 
 
 def _text(bar: Bar, service: str, senior: str) -> str:
@@ -37,6 +56,8 @@ def _text(bar: Bar, service: str, senior: str) -> str:
         where = f"in xDS, the name {bar.name}"
     else:
         where = f"in DNS, the name {dns_name(bar.name, bar.tag)}.service"
+        if bar.tag == WHOLE:
+            senior = f"a tag of {senior}"
     return (
         f"{where} keeps meaning {senior}, which had it first: the token that"
         f" registered {service} may not register that service"

@@ -97,6 +97,8 @@ class ServiceCounts:
     healthy: int
     # The service that had this name first, in another case or without a port, if any.
     barred_by: str = ""
+    # How many of its registrations are barred from any name.
+    barred: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -294,8 +296,9 @@ class Discovery:
 
     def _count(self, name: str) -> ServiceCounts:
         instances, healthy = self._catalog.counts(name)
-        senior = self._catalog.senior_of_target(name)
-        return ServiceCounts(name, instances, healthy, senior)
+        barred = self._catalog.claims.barred.get(name, 0)
+        senior = self._catalog.senior_of_target(name) if barred else ""
+        return ServiceCounts(name, instances, healthy, senior, barred)
 
     async def _wait_for(self, index: int, deadline_s: float) -> None:
         if not await self._consensus.wait_applied(index, deadline_s=deadline_s):

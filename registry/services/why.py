@@ -186,7 +186,7 @@ class Why:
             findings=(),
             view=self._view(),
             unrouted=tuple(filter(self._is_unrouted, listed)),
-            barred=barred_findings(found, sees),
+            barred=barred_findings(self.catalog, found, sees),
             panicking=tuple(filter(self._is_panic, names)),
             warnings=tuple(each for each in warnings if may_show(each[0])),
             in_maintenance=frozenset(self._in_maintenance(listed)),

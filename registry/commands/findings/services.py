@@ -97,6 +97,7 @@ def services_of(
     notes = (
         *_without_healthy(urls, [n for n in none_healthy if n in others], total),
         *_all_cut_off(urls, others, breakers),
+        *_barred([str(one.get("service_name")) for one in found if one.get("barred")]),
         *_machines(urls),
     )
     return Services(len(healthy), none_healthy, notes)
@@ -127,6 +128,17 @@ def _without_healthy(
     first = described[0].name if described else names[0]
     advice = ADVICE["none_healthy"].format(service=first)
     yield ServiceNote("none_healthy", text, advice, tuple(lines))
+
+
+def _barred(names: Sequence[str]) -> Iterator[ServiceNote]:
+    """Services that look healthy, although callers may not find them."""
+    if names:
+        shown = listed([plain(name) for name in names], MAX_NAMED)
+        text = f"{shown}: another token's service had the name or a tag's name first"
+        text += ", so DNS or other protocols leave instances out"
+        yield ServiceNote(
+            "name_barred", text, ADVICE["barred"].format(service=names[0])
+        )
 
 
 def _all_cut_off(

@@ -1,12 +1,14 @@
 """A token cannot take the calls for another token's service by a similar name."""
 
 import asyncio
+import subprocess
+import sys
 from contextlib import asynccontextmanager
 
 import orjson
 import pytest
 
-from registry.catalog.commands import SCHEMA
+from registry.catalog.commands import SCHEMA, Forget
 from registry.client import AsyncRegistry
 from registry.client.calling.names import url_name
 from registry.http.access import token_file
@@ -20,6 +22,7 @@ from registry.protocols.xds.resources import ALL_ROUTES, Client, Kind
 from tests.support.api.eureka import instance_body
 from tests.support.api.harness import running
 from tests.support.dns_bed import DnsBed
+from tests.support.processes.replica import environment
 
 NAMES = ("shop", "Shop", "shop:80", "db", "primary.db")
 RIGHTS = {
@@ -128,7 +131,10 @@ async def test_another_spelling_gets_no_calls_even_while_the_first_is_away(
 
         (warning,) = await p.add(second, SECOND)
 
-        assert f"the name {second} keeps meaning {first}, which had it first" in warning
+        assert (
+            f"the name {second} keeps meaning another service, which had it first"
+            in warning
+        )
         assert await p.called(first) == await p.called(second) == [FIRST]
         assert await p.by_xds(second) == await p.by_envoy("shop") == first
         assert p.by_dns("_shop._tcp") == [FIRST]
@@ -162,9 +168,11 @@ async def test_a_client_that_cannot_see_the_first_service_learns_nothing_of_it()
     async with platform() as p:
         await p.add("shop", FIRST)
 
-        (warning,) = await p.add("Shop", SECOND, token="blind")
+        await p.add("Shop", SECOND)
 
-        assert "keeps meaning another service" in warning
+        explained = await p.send("blind", "GET", "/why?q=Shop")
+        assert b"keeps meaning another service" in explained.body
+        assert b"meaning shop" not in explained.body
         assert await p.by_consul("Shop", "blind") == [SECOND]
         assert await p.by_eureka("Shop", "blind") == [SECOND]
 
@@ -176,7 +184,7 @@ async def test_a_dotted_name_does_not_take_a_tag_even_during_a_failover():
         (warning,) = await p.add("primary.db", SECOND)
 
         assert warning.startswith(
-            "in DNS, the name primary.db.service keeps meaning db"
+            "in DNS, the name primary.db.service keeps meaning a tag of"
         )
         assert p.by_dns("primary.db") == [FIRST]
         assert (
@@ -225,7 +233,9 @@ async def test_consuls_and_eurekas_clients_are_barred_and_warned():
         ]
 
         for answer in answers:
-            assert "keeps meaning Shop" in answer.headers["X-Registry-Warning"]
+            assert (
+                "keeps meaning another service" in answer.headers["X-Registry-Warning"]
+            )
         check = {"Name": "more", "ServiceID": "c", "TTL": "10s", "Status": "passing"}
         changes = [
             await p.send("ops", "PUT", "/v1/agent/check/register", check),
@@ -273,6 +283,39 @@ async def test_why_and_the_list_of_services_name_the_bar():
         assert [one.get("barred_by") for one in services] == ["shop", None]
         metrics = (await p.send("ops", "GET", "/metrics")).body
         assert b"\nregistry_registrations_barred 1.0\n" in metrics
+
+
+async def test_why_tells_when_the_first_service_has_left_and_when_its_name_is_free():
+    async with platform() as p:
+
+        async def codes():
+            return {one["code"] for one in (await p.get("/why?q=shop"))["findings"]}
+
+        await p.add("Shop", FIRST)
+        await p.add("shop", SECOND)
+        await p.end("Shop", FIRST)
+        assert "name_reserved" in await codes()
+
+        forget = Forget(before=(p.api.context.catalog.index + 1) << 8, at_ms=0)
+        await p.api.context.propose(forget, 10.0)
+        assert "name_free" in await codes()
+        assert await p.add("shop", SECOND) == []
+        assert await p.called("shop") == [SECOND]
+
+
+@pytest.mark.slow
+async def test_the_doctor_names_a_service_that_is_barred_from_a_dns_name():
+    async with platform() as p:
+        await p.add("db", FIRST, "primary")
+        await p.add("primary.db", SECOND)
+        settings = environment({"SERVICE_REGISTRY_TOKEN": TOKENS["ops"][0]})
+        command = [sys.executable, "-m", "registry", "doctor", "--url", p.api.url]
+
+        done = await asyncio.to_thread(
+            subprocess.run, command, env=settings, capture_output=True, timeout=60
+        )
+
+        assert b"`registry why primary.db` says which name" in done.stdout
 
 
 async def test_the_library_calls_the_first_service_where_the_case_is_lost():

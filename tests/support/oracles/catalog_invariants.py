@@ -199,8 +199,9 @@ def _check_claims(state: State) -> None:
         (n, tag): c for n, tags in claims.counts.items() for tag, c in tags.items()
     }
     _demand(counts == {**expected, **dict.fromkeys(claims.left, 0)}, "other claims")
-    barred = sum(bool(lease.registration.bars) for lease in state.leases.values())
-    _demand(claims.barred == barred, "bars miscounted")
+    present = [lease.registration for lease in state.leases.values()]
+    barred = Counter(r.name for r in present if r.bars)
+    _demand(dict(claims.barred) == dict(barred), "bars miscounted")
     _demand(all(claims.counts.values()), "a service without a claim")
     _demand(claims.since.keys() <= counts.keys(), "the age of no claim")
     positions = list(claims.left.values())

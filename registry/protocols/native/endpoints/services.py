@@ -46,6 +46,7 @@ from registry.protocols.native.messages.render import written
 from registry.protocols.registrations import registration
 from registry.protocols.registrations.registration import Terms
 from registry.protocols.writes import Rights
+from registry.services.barred_names import barred_warnings
 from registry.services.callers.lookups import FOUND, READ, WATCH
 from registry.services.discovery import EVERY as EVERY_INSTANCE
 from registry.services.discovery import HEALTHY, PLAIN, InstanceFilter
@@ -90,9 +91,8 @@ class ServicesApi(Endpoints):
             # Its client could never learn the id, and would register again.
             is_abandoned=partial(connection.has_given_up, context.clock.now_s()),
         )
-        made = None if rights is None else context.catalog.registration(service_id)
-        if made is not None and made.bars:
-            for text in Rights(request).bars_of(made):
+        if rights is not None:
+            for text in barred_warnings(context.catalog.registration(service_id)):
                 warn(request, text)
         return written(service_id, "registered", index)
 
@@ -105,6 +105,8 @@ class ServicesApi(Endpoints):
             name=judged_service(request),
             crashed=options.crashed(query, partial(warn, request)) if query else "",
         )
+        if request.body_exists:
+            warn(request, "the body is ignored; to report a crash, add ?crashed=CAUSE")
         ended = self._context.catalog.last_holder(service_id)
         if ended is not None and (copy := ended.copy) is not None:
             text = f"the sync {copy.sync} will list it again whenever it runs"

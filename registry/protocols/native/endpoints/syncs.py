@@ -27,6 +27,7 @@ from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options, parameters, syncs
 from registry.protocols.registrations.registration import Terms
 from registry.protocols.writes import Rights
+from registry.services.barred_names import barred_warnings
 from registry.services.syncs import SyncWriter, sync_metrics
 
 MAX_WARNINGS = 10
@@ -150,7 +151,7 @@ class SyncsApi(Endpoints):
                     rights=rights.if_narrow(),
                 )
                 made = context.catalog.registration(item.service_id)
-                warnings += rights.bars_of(made)
+                warnings += barred_warnings(made)
             except _OF_ONE as error:
                 return {"code": error.code, "detail": error.detail}
             return {"warnings": warnings[:MAX_WARNINGS]} if warnings else {}

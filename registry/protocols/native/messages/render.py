@@ -162,6 +162,7 @@ def _counts_fields(counts: ServiceCounts) -> dict[str, object]:
         "service_name": counts.name,
         "instances": counts.instances,
         "healthy": counts.healthy,
+        **({"barred": counts.barred} if counts.barred else {}),
         **({"barred_by": counts.barred_by} if counts.barred_by else {}),
     }
 

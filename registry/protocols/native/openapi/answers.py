@@ -168,6 +168,7 @@ class ServiceCounts(Struct):
     service_name: str
     instances: int
     healthy: int
+    barred: int | UnsetType = UNSET
     barred_by: str | UnsetType = UNSET
 
 
