@@ -11,7 +11,9 @@ SEEDS = 60
 DEADLINE_S = 300
 # Mistakes that need a rare seed begin with one that shows them today.
 FIRST = {
+    "bars-nobody": 14,
     "merges-nothing": 3,
+    "pulses-for-the-silent": 1,
     "trusts-late-appends": 35,
     "admits-late-writes": 2,
     "hands-out-late": 23,
@@ -47,6 +49,7 @@ EXPECTED = {
     "announces-no-snapshot": "after a snapshot, the listeners",
     "announces-no-panic": "the listeners of",
     "trusts-late-appends": "OLD ANSWER",
+    "bars-nobody": " takes ",
     "merges-nothing": "there still is",
     "stays-after-its-removal": "was removed, and",
     "changes-too-early": "found",  # two leaders, two lists, or two logs: all is wrong

@@ -30,6 +30,7 @@ from registry.catalog import (
 )
 from registry.catalog.commands import EndSync, Key
 from registry.catalog.history import History as CatalogHistory
+from registry.catalog.name_claims import NameClaims
 from registry.catalog.policy import BreakerSettings
 from registry.catalog.records import Lease
 from registry.catalog.state import State
@@ -225,6 +226,11 @@ def _stays_after_its_removal() -> None:
     _replace(Removal, "is_removed", property(lambda _: False))
 
 
+def _bars_nobody() -> None:
+    """A catalog that lets every token have every name."""
+    _replace(NameClaims, "bars", lambda *_: ())
+
+
 def _merges_nothing() -> None:
     """A leader that takes an upgrade for over when it is finalized."""
 
@@ -375,6 +381,7 @@ MISTAKES: dict[str, tuple[Callable[[], None], str]] = {
     "trusts-late-appends": (_trusts_late_appends, "lists"),
     "changes-too-early": (_changes_too_early, "members"),
     "stays-after-its-removal": (_stays_after_its_removal, "members"),
+    "bars-nobody": (_bars_nobody, "catalog"),
     "merges-nothing": (_merges_nothing, "leases"),
     "dials-names-alone": (_dials_names_alone, "addresses"),
     "believes-no-other": (_believes_no_other, "addresses"),

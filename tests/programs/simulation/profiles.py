@@ -217,6 +217,17 @@ def _perhaps_upgraded(drawn: Conditions, random: Random) -> Conditions:
     return replace(drawn, upgrades=True, faults={**drawn.faults, **UPGRADES})
 
 
+def draw_for_catalog(
+    profile: str, random: Random, *, nodes: int | None, seconds: float
+) -> Conditions:
+    """Let most upgrades be finalized early, so that the new rules meet the faults."""
+    drawn = draw(profile, random, nodes=nodes, seconds=seconds)
+    if not drawn.upgrades or random.random() < 0.3:
+        return drawn
+    faults = {**drawn.faults, "roll_back": 1.0, "finalize": 20.0}
+    return replace(drawn, upgraded_within=0.3, faults=faults)
+
+
 def draw_for_instances(
     profile: str, random: Random, *, nodes: int | None, seconds: float
 ) -> Conditions:

@@ -31,6 +31,7 @@ from tests.programs.simulation.profiles import (
     draw,
     draw_for_addresses,
     draw_for_calls,
+    draw_for_catalog,
     draw_for_images,
     draw_for_instances,
     draw_for_leases,
@@ -116,7 +117,9 @@ def call_stage() -> Stage:
 
 WORKLOADS: dict[str, Callable[[], Stage]] = {
     "lists": lambda: Stage(ListMachine, ListWorkload, _replica),
-    "catalog": lambda: Stage(SimCatalog, CatalogWorkload, _replica),
+    "catalog": lambda: Stage(
+        SimCatalog, CatalogWorkload, _replica, draw=draw_for_catalog
+    ),
     "leases": lease_stage,
     "checks": check_stage,
     "instances": instance_stage,
