@@ -21,7 +21,6 @@ Our own API tells all services apart, but other protocols do not:
 import re
 from collections import Counter, OrderedDict
 from collections.abc import Iterable, Sequence
-from contextlib import suppress
 from functools import lru_cache
 from math import inf
 from typing import TypeVar
@@ -270,9 +269,11 @@ def _wanted_by(described: InstanceDescription) -> tuple[Claim, ...]:
     words = ""
     for key, value in described.annotations:
         if key == EUREKA:
-            with suppress(msgspec.DecodeError):
+            try:
                 said = _decode_eureka(value)
-                words = f"{said.app},{said.vip_address},{said.secure_vip_address}"
+            except msgspec.DecodeError:
+                continue
+            words = f"{said.app},{said.vip_address},{said.secure_vip_address}"
     return _wanted(described.name, described.tags, words)
 
 
