@@ -114,7 +114,7 @@ def _context(protocol: int, tls: Tls, node_id: str) -> ssl.SSLContext:
     context.check_hostname = False
     context.verify_mode = ssl.CERT_REQUIRED
     # No partial chains: a certificate makes its holder a member, so it must lead to a
-    # root. The CA file may hold other certificates, which nobody meant to trust alone.
+    # root. The CA file may hold other certificates, which must not be trusted alone.
     context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST
     if protocol == ssl.PROTOCOL_TLS_SERVER:
         # Tickets are useless, as links last long.

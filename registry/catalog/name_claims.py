@@ -15,7 +15,7 @@ Our own API tells all services apart, but other protocols do not:
    It does not get the claim, and readers of that name leave the registration out. The
    bar is part of the registration, so it lasts until the client registers again.
 4. A claim outlives its last registration until ``Forget``. Otherwise a restart, or a
-   tag that moves to another instance, would hand the name to whoever asks next.
+   tag that moves to another instance, would hand the name to the next service.
 """
 
 import re
@@ -31,7 +31,7 @@ from registry.catalog.limits import Limits
 from registry.model import Bar, InstanceDescription, Registration, ServiceName
 
 K = TypeVar("K")
-# A service's name, and one of its tags in lower case, or one of these three.
+# A service's name, and either a tag in lower case, SPELLING, WHOLE or WITH_PORT.
 Claim = tuple[ServiceName, str]
 SPELLING = ""
 # The DNS name without a tag, and the name that ends like a port. No tag in lower case

@@ -5,7 +5,7 @@
                                    +--the process ends--> open clients are closed
 
 A forked child has none of its parent's threads, so its first client starts a new one.
-Where uWSGI may fork at any time, the thread is paused unless somebody waits for it.
+Where uWSGI may fork at any time, the thread is paused unless a caller waits for it.
 """
 
 import asyncio
@@ -49,7 +49,7 @@ class LoopThread:
         self._clients: set[AsyncRegistry] = set()
         self._running: tuple[asyncio.AbstractEventLoop, threading.Thread] | None = None
         self._lookups = Lookups()
-        # True if the loop may not have run since somebody last waited for it.
+        # True if the loop may not have run since a caller last waited for it.
         self.may_stand_still = uwsgi.stops_threads()
         self._may_pause = may_pause
         self._waiting = 0

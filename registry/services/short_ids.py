@@ -2,7 +2,7 @@
 
 A protocol derives a short id from a registration; several may have the same. The index
 is not part of the catalog. It is built when a client first sends what can be a short
-id, and follows the catalog from then on. So it costs nothing where nobody uses one.
+id, and follows the catalog from then on. So it costs nothing until then.
 
 Invariant: while ``_scan`` is None, the index has each present or ended registration
 with a short id. It may also have outdated entries, so a look-up checks what it finds.

@@ -18,11 +18,11 @@ from dataclasses import dataclass, field
 class _Node:
     """What may follow a star; at the root, what may stand before the first one."""
 
-    # By the piece up to the next star.
+    # The next nodes, by the piece up to the next star.
     children: dict[str, "_Node"] = field(default_factory=dict)
     # By the piece up to the end: the numbers of these patterns.
     ends: dict[str, list[int]] = field(default_factory=dict)
-    # Of the keys of both.
+    # The lengths of the keys of ``children`` and ``ends``.
     lengths: set[int] = field(default_factory=set)
 
     def children_in(self, text: str, start: int) -> Iterable[tuple["_Node", int]]:
