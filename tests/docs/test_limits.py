@@ -28,7 +28,7 @@ from registry.protocols import host_addresses, writes
 from registry.protocols.consul.missing_features import STRANGERS_WAIT_S
 from registry.protocols.consul.reading import live_query, query_cache
 from registry.protocols.consul.reading.callers import MAX_FOLLOWERS
-from registry.protocols.consul.reading.filtering import expressions
+from registry.protocols.consul.reading.filtering import expressions, patterns
 from registry.protocols.consul.writing.checks import MAX_NOTES_LENGTH
 from registry.protocols.consul.writing.services import (
     MAX_ID_LENGTH,
@@ -185,6 +185,9 @@ BOUNDS = {
     "comparisons in a filter": f"{expressions.MAX_COMPARISONS}",
     "depth of a filter": f"{expressions.MAX_DEPTH}",
     "characters of a filter's": f"{expressions.MAX_PATTERN_CHARS}",
+    "instructions of a filter's": f"{patterns.MAX_INSTRUCTIONS:,}",
+    "memory of a compiled pattern": _size(patterns.MAX_BYTES),
+    "compiled patterns in the cache": f"{patterns.MAX_CACHED}",
     # DNS
     "packet with a question": f"{questions.MAX_QUESTION_BYTES:,} bytes",
     "answer over UDP without": _size(questions.LEAST_UDP_BYTES),

@@ -1,13 +1,11 @@
 """The expression language of ``filter``."""
 
 import re
-from random import Random
 
 import pytest
 
 from registry.errors import InvalidField
 from registry.protocols.consul.reading.filtering.expressions import parse_filter
-from registry.protocols.consul.reading.filtering.patterns import compile_pattern
 from registry.protocols.consul.reading.filtering.selectors import SERVICE_HEALTH
 
 ENTRY = {
@@ -44,6 +42,7 @@ ENTRY = {
         ("Node.Node == n1 or Node.Node == n2 and Service.Port == 1", True),
         ("(Node.Node == n1 or Node.Node == n2) and Service.Port == 1", False),
         (r'Service.Meta["a.b"] matches `^1\.\d+$`', True),
+        ('Service.Meta["a.b"] matches "^[0-9]{1,2}[.]"', True),
         ('Service.Service not matches "(?i)^(WEB|db)"', False),
     ],
 )
@@ -62,8 +61,9 @@ def test_a_filter_means_what_it_does_in_consul(text: str, holds: bool) -> None:
         ("Service.ID == 'a'", "double quotes"),
         ("Service.ID == a AND Service.ID == b", 'found "AND"'),
         ("(Service.ID == a", "expected )"),
-        ('Service.ID matches "(a+)+b"', "cannot be repeated"),
-        ('Service.ID matches "a{2}"', "not supported"),
+        ('Service.ID matches "a(?=b)"', 'invalid perl operator: "(?="'),
+        ('Service.ID matches ".{1000}.{1000}"', "1500 instructions"),
+        (" or ".join(['Node.ID matches "a{800}"'] * 2), "1500 instructions"),
         (f'Service.ID matches "{"a" * 129}"', "more than 128"),
         ("(" * 1_000, "nested"),
         (" or ".join(["Node.ID == a"] * 65), "more than 64"),
@@ -74,19 +74,3 @@ def test_a_filter_means_what_it_does_in_consul(text: str, holds: bool) -> None:
 def test_a_wrong_filter_is_refused_with_its_cause(text: str, cause: str) -> None:
     with pytest.raises(InvalidField, match=re.escape(cause)):
         parse_filter(text, SERVICE_HEALTH)
-
-
-def test_patterns_agree_with_pythons_own() -> None:
-    random = Random(1)
-    parts = [a + b for a in ("a", "b", ".", "[^a]", r"\d") for b in ("", "*", "+", "?")]
-    parts += ["^", "$", "|", "(a|b+)", "(?:ab|1)?", "()"]
-    for _ in range(500):
-        pattern = "".join(random.choices(parts, k=random.randint(0, 5)))
-        matches = compile_pattern(pattern)
-        for _ in range(10):
-            text = "".join(random.choices("aab1é", k=random.randint(0, 6)))
-            assert matches(text) == bool(re.search(pattern, text)), (pattern, text)
-
-
-def test_a_pattern_that_would_backtrack_for_years_ends() -> None:
-    assert not compile_pattern(".*" * 60 + "b")("a" * 1_024)

@@ -18,7 +18,7 @@ from typing import Any, NamedTuple
 import orjson
 
 from registry.errors import InvalidField
-from registry.protocols.consul.reading.filtering.patterns import compile_pattern
+from registry.protocols.consul.reading.filtering.patterns import Patterns
 from registry.protocols.consul.reading.filtering.selectors import ANY_KEY, Fields, Shape
 from registry.protocols.plain_errors import shown
 
@@ -103,6 +103,7 @@ class _Parser:
         self._fields = fields
         self._comparisons = 0
         self._pattern_chars = 0
+        self._patterns = Patterns()
         self.used: set[str] = set()
 
     def whole(self) -> Test:
@@ -195,7 +196,7 @@ class _Parser:
         selector = shown(".".join(path))
 
         def compare(shape: Shape) -> Test:
-            test = _compared(shape, operator, value, selector)
+            test = _compared(shape, operator, value, selector, self._patterns)
             return (lambda found: not test(found)) if is_negative else test
 
         return _at(path, self._fields, compare, selector, if_missing=is_negative)
@@ -241,7 +242,9 @@ def _at(
     return lambda found: test(found.get(key, empty))
 
 
-def _compared(shape: Shape, operator: str, value: str, selector: str) -> Test:
+def _compared(
+    shape: Shape, operator: str, value: str, selector: str, patterns: Patterns
+) -> Test:
     """Return a test of one value of this shape."""
     is_map = isinstance(shape, Mapping) and ANY_KEY in shape
     if operator == "==" and isinstance(shape, type):
@@ -253,7 +256,7 @@ def _compared(shape: Shape, operator: str, value: str, selector: str) -> Test:
         return lambda found: not found
     if operator == "matches" and shape is str:
         try:
-            return compile_pattern(value)
+            return patterns.compile(value)
         except ValueError as error:
             raise _invalid(f"in the pattern {shown(value)}, {error}") from None
     raise _invalid(f"{selector} cannot be compared by {operator}")

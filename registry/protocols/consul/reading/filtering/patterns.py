@@ -1,108 +1,75 @@
-"""Regular expressions for ``matches``, without backtracking. Pure.
+"""Regular expressions for ``matches``, by RE2, whose syntax Consul has.
 
 Python's ``re`` can take exponential time, and would block the event loop that Raft
-needs. Here a pattern is a function from the positions where a match may begin to the
-positions where it ends, both as the bits of an integer. Each step takes one pass over
-the text, so the time grows with the pattern's length times the text's length. The
-price: groups can be optional, but not repeated.
+needs. RE2's time grows at most with the size of the compiled pattern times the length
+of the text. A short pattern such as ``.{1000}`` can be large, so that size has a limit.
 
-The formula for ``*`` is MatchStar, from Cameron et al., "Bitwise Data Parallelism in
-Regular Expression Matching" (2014).
+A compiled pattern grows while it is used, and a replica keeps thousands of filters. So
+only a bounded cache holds compiled patterns, and a filter looks its own up each time.
 """
 
-import re
 from collections.abc import Callable
+from functools import lru_cache
+from typing import Any
 
-MAX_DEPTH = 8
+import re2
 
-# Takes a text and the start positions, and returns the end positions.
-_Step = Callable[[str, int], int]
+from registry.protocols.consul.reading.filtering.simple_patterns import for_re2
+from registry.protocols.plain_errors import shown
 
-# One character: a class, an escape, or itself.
-_ATOM = re.compile(
-    r"\[\^?(?:\\[^A-Za-z0-9]|\\[dswDSWnt]|(?!--|&&|\|\||~~)[^][\\])+\]"
-    r"|\\[^A-Za-z0-9]|\\[dswDSWnt]|[^][\\(){}|*+?^$]"
+# The total size of a filter's compiled patterns. Simple patterns always fit.
+MAX_INSTRUCTIONS = 1_500
+# The memory of one compiled pattern. When it is used up, RE2 searches more slowly.
+MAX_BYTES = 128 * 1024
+# The library also keeps the 128 patterns that it compiled last.
+MAX_CACHED = 256
+
+_TOO_LARGE = (
+    "repetitions or Unicode classes are too large: a filter's patterns may compile to"
+    f" {MAX_INSTRUCTIONS} instructions"
 )
-_IGNORE_CASE = "(?i)"
 
 
-def compile_pattern(pattern: str) -> Callable[[str], bool]:
-    """Return a test whether a text contains a match. Raises ValueError."""
-    step = _Parser(pattern).whole()
-    return lambda text: step(text, (2 << len(text)) - 1) != 0
+class Patterns:
+    """Compiles the patterns of one filter, which share ``MAX_INSTRUCTIONS``."""
 
+    def __init__(self) -> None:
+        self._instructions = 0
 
-class _Parser:
-    def __init__(self, pattern: str) -> None:
-        self._flags = re.IGNORECASE if pattern.startswith(_IGNORE_CASE) else re.NOFLAG
-        self._rest = pattern.removeprefix(_IGNORE_CASE)
-
-    def whole(self) -> _Step:
-        step = self._choice(0)
-        if self._rest:
-            raise ValueError("a ) has no (")
-        return step
-
-    def _take(self, *texts: str) -> str:
-        found = next((text for text in texts if self._rest.startswith(text)), "")
-        self._rest = self._rest[len(found) :]
-        return found
-
-    def _choice(self, depth: int) -> _Step:
-        if depth > MAX_DEPTH:
-            raise ValueError(f"more than {MAX_DEPTH} groups are nested")
-        branches: list[list[_Step]] = [[]]
-        while self._rest and not self._rest.startswith(")"):
-            if self._take("|"):
-                branches.append([])
-            else:
-                branches[-1].append(self._part(depth))
-
-        def step(text: str, starts: int) -> int:
-            ends = 0
-            for branch in branches:
-                at = starts
-                for part in branch:
-                    at = at and part(text, at)
-                ends |= at
-            return ends
-
-        return step
-
-    def _part(self, depth: int) -> _Step:
-        if self._take("^"):
-            return lambda _text, at: at & 1
-        if self._take("$"):
-            return lambda text, at: at & (1 << len(text))
-        if not self._take("(?:", "("):
-            return self._characters()
-        group = self._choice(depth + 1)
-        if not self._take(")"):
-            raise ValueError("a ( has no )")
-        if self._take("*", "+"):
-            raise ValueError("a group cannot be repeated here")
-        if self._take("??", "?"):
-            return lambda text, at: at | group(text, at)
-        return group
-
-    def _characters(self) -> _Step:
-        found = _ATOM.match(self._rest)
-        if found is None:
-            raise ValueError(f"{self._rest[:2]!r} is not supported here")
-        self._rest = self._rest[found.end() :]
+    def compile(self, pattern: str) -> Callable[[str], bool]:
+        """Return a test whether a text contains a match. Raises ValueError."""
+        source = _source(pattern)
         try:
-            is_member = re.compile(found[0], self._flags | re.ASCII).match
-        except re.error as error:
-            raise ValueError(error.msg) from None
-        times = self._take("*?", "+?", "??", "*", "+", "?")[:1]
+            self._instructions += _compiled(source).programsize
+        except re2.error as error:
+            raise ValueError(_explained(error.args[0], pattern)) from None
+        if self._instructions > MAX_INSTRUCTIONS:
+            raise ValueError(_TOO_LARGE)
+        return lambda text: _compiled(source).search(_encoded(text)) is not None
 
-        def step(text: str, at: int) -> int:
-            bits = {ord(c): "1" if is_member(c) else "0" for c in set(text)}
-            members = int(text[::-1].translate(bits) or "0", 2)
-            if times != "*":
-                at = (at & members) << 1 | (at if times == "?" else 0)
-            if times in ("*", "+"):
-                at |= ((at & members) + members) ^ members
-            return at
 
-        return step
+@lru_cache(MAX_CACHED)
+def _source(pattern: str) -> bytes:
+    return _encoded(for_re2(pattern))
+
+
+@lru_cache(MAX_CACHED)
+def _compiled(source: bytes) -> Any:
+    options = re2.Options()
+    options.max_mem = MAX_BYTES
+    options.never_capture = True
+    options.log_errors = False  # RE2 would write them to stderr.
+    return re2.compile(source, options)
+
+
+def _explained(message: bytes, pattern: str) -> str:
+    problem, _, part = message.decode(errors="replace").partition(": ")
+    if problem.startswith("pattern too large"):
+        return _TOO_LARGE
+    # RE2 may quote the output of ``for_re2``, which the client has never seen.
+    return f"{problem}: {shown(part)}" if part and part in pattern else problem
+
+
+def _encoded(text: str) -> bytes:
+    """The library's own encoding fails on a lone surrogate, which RE2 can match."""
+    return text.encode(errors="surrogatepass")

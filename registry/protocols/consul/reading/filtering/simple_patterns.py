@@ -1,0 +1,72 @@
+r"""Keeps the results of the patterns that 0.3.0 accepts. Pure.
+
+These *simple* patterns consist of characters, classes, ``* + ? ^ $ |``, a leading
+``(?i)``, and groups that are not repeated. Each character or class in them means what
+it does in Python's ``re`` with ``re.ASCII``. RE2 would differ:
+
+- Its ``\s`` lacks the vertical tab.
+- Its ``(?i)`` also ignores the case of letters outside ASCII.
+- It refuses a backslash before a character outside ASCII.
+
+So we ask ``re`` which characters each class has, and list them for RE2.
+"""
+
+import re
+import sys
+from functools import cache
+
+_IGNORE_CASE = "(?i)"
+# An atom matches one character: it is a class, an escape, or that character.
+_PART = re.compile(
+    r"""(?P<atom>
+        \[\^?(?:\\[^A-Za-z0-9]|\\[dswDSWnt]|(?!--|&&|\|\||~~)[^][\\])+\]
+        |\\[^A-Za-z0-9]|\\[dswDSWnt]|[^][\\(){}|*+?^$]
+    )(?P<times>(?:[*+?]\??)?)
+    |[$^|]|\((?:\?:)?|\)\?{0,2}""",
+    re.VERBOSE,
+)
+_END = sys.maxunicode + 1
+_NO_CHARACTER = r"^\s\S"
+# An empty group keeps RE2 from merging alternatives into one class. It would take [Kk]
+# for (?i:k) then, and also match the Kelvin sign.
+_APART = "(?:)"
+
+
+def for_re2(pattern: str) -> str:
+    """Return a simple pattern in RE2's terms, and any other pattern unchanged."""
+    body = pattern.removeprefix(_IGNORE_CASE)
+    flags = re.ASCII if body == pattern else re.ASCII | re.IGNORECASE
+    parts = list(_PART.finditer(body))
+    if "".join(part[0] for part in parts) != body:
+        return pattern
+    try:
+        return "".join(
+            _listed(part["atom"], flags) + part["times"] + _APART
+            if part["atom"]
+            else part[0]
+            for part in parts
+        )
+    except re.error:
+        return pattern
+
+
+def _listed(atom: str, flags: re.RegexFlag) -> str:
+    """Return a class that lists the ranges of an atom's characters."""
+    # Outside ASCII, a range can only begin or end at a character that the atom names.
+    edges = {*range(129), *(ord(c) + step for c in atom for step in (0, 1)), _END}
+    if re.IGNORECASE in flags and "-" in atom and max(atom) > "\uffff":
+        edges |= _edges_of_small_letters()
+    starts = sorted(edges)
+    samples = "".join(map(chr, starts[:-1]))
+    ranges = "".join(
+        rf"\x{{{starts[run.start()]:x}}}-\x{{{starts[run.end()] - 1:x}}}"
+        for run in re.finditer(f"{atom}+", samples, flags)
+    )
+    return f"[{ranges or _NO_CHARACTER}]"
+
+
+@cache
+def _edges_of_small_letters() -> set[int]:
+    """In a range beyond U+FFFF, some Pythons ignore the case of all letters."""
+    letters = (c for c in map(chr, range(0x1F000)) if c != c.upper())
+    return {ord(c) + step for c in letters for step in (0, 1)}
