@@ -30,12 +30,15 @@ from registry.protocols.consul.reading import live_query, query_cache
 from registry.protocols.consul.reading.callers import MAX_FOLLOWERS
 from registry.protocols.consul.reading.filtering import expressions, patterns
 from registry.protocols.consul.writing.checks import MAX_NOTES_LENGTH
+from registry.protocols.consul.writing.node_writes import (
+    MAX_DESCRIBED_NODES,
+    MAX_OF_A_NODE,
+)
 from registry.protocols.consul.writing.services import (
     MAX_ID_LENGTH,
     MAX_NODE_ADDRESSES,
     MAX_PORTS,
 )
-from registry.protocols.consul.writing.writer import MAX_DESCRIBED_NODES, MAX_OF_A_NODE
 from registry.protocols.dns import listings, questions, responder, tcp, udp
 from registry.protocols.eureka.reading import answers, mirror, paths
 from registry.protocols.eureka.writing import bodies, instances

@@ -1,4 +1,4 @@
-"""The handlers of Consul's writes: each parses, calls the writer and answers."""
+"""The handlers of Consul's writes: each parses, calls a write and answers."""
 
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
@@ -18,7 +18,16 @@ from registry.http.request import Request
 from registry.http.warnings import warn
 from registry.model import CheckState, Finding, NamedCheck, Registration
 from registry.protocols.consul.conventions import PREFIX
-from registry.protocols.consul.writing import changes, checks, services, spelling
+from registry.protocols.consul.writing import (
+    changes,
+    check_writes,
+    checks,
+    entry_writes,
+    node_writes,
+    service_writes,
+    services,
+    spelling,
+)
 from registry.protocols.consul.writing.document import Document
 from registry.protocols.consul.writing.ids import Client
 from registry.protocols.consul.writing.origin import client_of, default_host
@@ -94,15 +103,20 @@ class Writes:
         replaces = option is not None and (not option or scalars.flag(option))
         if replaces is None:
             warn(request, "replace-existing-checks must be true or false: it is false")
-        await self._writer(request).register(service, keeps_checks=not replaces)
+        await service_writes.register(
+            self._writer(request), service, keeps_checks=not replaces
+        )
         return Reply()
 
     async def _deregister(self, request: Request) -> Reply:
-        return await self._by_id(request, self._writer(request).deregister)
+        write = partial(service_writes.deregister, self._writer(request))
+        return await self._by_id(request, write)
 
     async def _set_maintenance(self, request: Request) -> Reply:
         writer, wanted = self._writer(request), _maintenance(request)
-        return await self._by_id(request, lambda i: writer.set_maintenance(i, *wanted))
+        return await self._by_id(
+            request, lambda i: service_writes.set_maintenance(writer, i, *wanted)
+        )
 
     async def _by_id(
         self, request: Request, write: Callable[[str], Awaitable[None]]
@@ -121,7 +135,7 @@ class Writes:
 
     async def _set_node_maintenance(self, request: Request) -> Reply:
         request[parse.SUBJECT] = {"node": self._client(request).machine}
-        await self._writer(request).set_node_maintenance(*_maintenance(request))
+        await node_writes.set_maintenance(self._writer(request), *_maintenance(request))
         return Reply()
 
     async def _add_check(self, request: Request) -> Reply:
@@ -138,7 +152,7 @@ class Writes:
             check = checks.translated(definition, check_id, address)
             return changes.merged(before.checks, [check])
 
-        await self._writer(request).change_checks(consul_id, add)
+        await check_writes.change_checks(self._writer(request), consul_id, add)
         self._warn_of_unread(definition)
         return Reply()
 
@@ -147,7 +161,8 @@ class Writes:
     ) -> Reply:
         node = self._client(request).machine
         request[parse.SUBJECT] = {"node": node, "check_id": check_id}
-        await self._writer(request).add_node_check(
+        await check_writes.add_to_node(
+            self._writer(request),
             default_host(request, self._context.config),
             partial(checks.of_node, definition, check_id),
         )
@@ -155,7 +170,7 @@ class Writes:
         return Reply()
 
     async def _remove_check(self, request: Request) -> Reply:
-        await self._writer(request).remove_check(request.match_info["check_id"])
+        await check_writes.remove(self._writer(request), request.match_info["check_id"])
         return Reply()
 
     async def _set(self, state: CheckState, request: Request) -> Reply:
@@ -174,7 +189,7 @@ class Writes:
 
     async def _report(self, request: Request, finding: Finding) -> Reply:
         try:
-            await self._writer(request).report(finding)
+            await check_writes.report(self._writer(request), finding)
         except UnknownCheck:
             self._context.new_cluster.note_heartbeat(request.remote, finding.check_id)
             raise
@@ -192,7 +207,7 @@ class Writes:
             self._warn_of_unread(body, body.child("Service"))
             return entry
 
-        await self._writer(request, node).register_entry(read)
+        await entry_writes.register(self._writer(request, node), read)
         return _TRUE
 
     async def _deregister_in_catalog(self, request: Request) -> Reply:
@@ -214,11 +229,11 @@ class Writes:
             # As in Consul, it is no error if there is nothing to remove.
             with suppress(UnknownServiceId, UnknownCheck):
                 if consul_id:
-                    await writer.deregister(consul_id)
+                    await service_writes.deregister(writer, consul_id)
                 elif check_id:
-                    await writer.remove_check(check_id)
+                    await check_writes.remove(writer, check_id)
                 else:
-                    await writer.deregister_node()
+                    await node_writes.deregister(writer)
                 break
         return _TRUE
 

@@ -3,7 +3,7 @@
 import pytest
 
 from registry.protocols.consul import annotations
-from registry.protocols.consul.writing.writer import MAX_OF_A_NODE
+from registry.protocols.consul.writing.node_writes import MAX_OF_A_NODE
 from tests.integration.consul.writing.machines import TTL, consul_api
 
 pytestmark = pytest.mark.usefixtures("both_schemas")

@@ -284,7 +284,9 @@ async def test_nodes_wait_for_the_finalize() -> None:
 async def test_a_move_that_was_cut_short_goes_on_when_it_is_sent_again(
     monkeypatch: Any,
 ) -> None:
-    monkeypatch.setattr("registry.protocols.consul.writing.writer.MAX_OF_A_NODE", 1)
+    monkeypatch.setattr(
+        "registry.protocols.consul.writing.node_writes.MAX_OF_A_NODE", 1
+    )
     async with consul_api() as consul:
         for own in "ab":
             service = {"ID": own, "Service": "web"}

@@ -2,7 +2,7 @@
 
 from registry.catalog.commands import SetStatus
 from registry.model import CheckState, Finding, Status
-from registry.protocols.consul.writing import writer
+from registry.protocols.consul.writing import node_writes
 from registry.protocols.host_addresses import HostAddresses
 from tests.integration.consul.writing.machines import B, C, consul_api
 
@@ -69,7 +69,7 @@ async def test_a_check_id_moves_between_the_machine_and_a_service():
 
 
 async def test_services_still_register_when_there_are_too_many_nodes(monkeypatch):
-    monkeypatch.setattr(writer, "MAX_DESCRIBED_NODES", 1)
+    monkeypatch.setattr(node_writes, "MAX_DESCRIBED_NODES", 1)
     async with consul_api() as consul:
         for node in ("pod-1", "pod-2"):
             body = {"Node": node, "Address": "10.0.0.5", "Service": {"Service": "web"}}

@@ -1,0 +1,159 @@
+"""Adds and removes the checks of services and nodes, and stores their results."""
+
+from collections.abc import Callable, Sequence
+
+from msgspec.structs import replace
+
+from registry.catalog.named_checks import place_of
+from registry.errors import UnknownCheck, UnknownServiceId
+from registry.fields import invalid
+from registry.model import CheckState, Finding, NamedCheck, Registration
+from registry.protocols.consul import nodes
+from registry.protocols.consul.writing import changes, ids, look_ups
+from registry.protocols.consul.writing import nodes as records
+from registry.protocols.consul.writing.ids import has_check
+from registry.protocols.consul.writing.writer import Writer
+from registry.protocols.plain_errors import shown
+from registry.protocols.writes import repeated
+from registry.services.machines import record_request
+
+# Returns the checks that a registration is to have.
+ChangeChecks = Callable[[Registration], Sequence[NamedCheck]]
+
+
+async def change_checks(writer: Writer, consul_id: str, change: ChangeChecks) -> None:
+    """Give a registration other checks."""
+
+    async def attempt() -> None:
+        before = await look_ups.service(writer, consul_id)
+        checks = change(before)
+        await _write_checks(writer, before, checks)
+        await take_from_node(writer, checks)
+
+    await repeated(attempt)
+
+
+async def _write_checks(
+    writer: Writer, before: Registration, checks: Sequence[NamedCheck]
+) -> None:
+    if writer.client.node and tuple(checks) == before.checks:
+        return
+    request = changes.with_checks(
+        writer.former(before), checks, separates=writer.catalog.separates
+    )
+    await writer.register(request, may_replace=before.exclusive, is_change=True)
+
+
+async def add_to_node(
+    writer: Writer, host: str, check_at: Callable[[str], NamedCheck]
+) -> None:
+    """Give the machine a check, which ``check_at`` aims at the machine's address.
+
+    ``host`` is that address, if the machine has no record yet.
+    """
+    writer.rights.permit_any()
+    await writer.catch_up()
+    writer.need_machines("checks without ServiceID")
+
+    async def attempt() -> None:
+        before = look_ups.own_record(writer)
+        services = writer.rights.services()
+        request = record_request(writer.client.machine, services, [host])
+        if before is not None:
+            request = replace(changes.repeating(before), host=before.host or host)
+        new = [check_at(request.host)]
+        checks = changes.merged(request.checks, new)
+        request = records.with_checks(request, before, checks)
+        await writer.write_record(request, before)
+        await take_from_services(writer, new)
+
+    await repeated(attempt)
+
+
+async def remove(writer: Writer, check_id: str) -> None:
+    """Take a check from its registration, or from the client's machine."""
+
+    async def attempt() -> None:
+        owner = await look_ups.check_owner(writer, check_id)
+        await _remove_from(writer, owner, check_id)
+
+    try:
+        await repeated(attempt)
+    except UnknownCheck:
+        if check_id != nodes.MAINTENANCE or not await writer.end_node_maintenance():
+            raise
+
+
+async def _remove_from(writer: Writer, before: Registration, check_id: str) -> None:
+    others = [check for check in before.checks if check.id != check_id]
+    if before.name:
+        await _write_checks(writer, before, others)
+    elif others or nodes.is_registered(before):
+        request = records.with_checks(changes.repeating(before), before, others)
+        await writer.write_record(request, before)
+    else:
+        await writer.end_if_there(before)
+
+
+async def take_from_node(writer: Writer, checks: Sequence[NamedCheck]) -> None:
+    """As at Consul, an id names one check on a node: registering it moves it."""
+
+    async def attempt() -> None:
+        for check in checks:
+            if (record := look_ups.record_with(writer, check.id)) is not None:
+                await _remove_from(writer, record, check.id)
+
+    if checks and writer.catalog.machine_count:
+        await repeated(attempt)
+
+
+async def take_from_services(writer: Writer, checks: Sequence[NamedCheck]) -> None:
+    """The other direction of ``take_from_node``."""
+
+    async def attempt() -> None:
+        for check in checks:
+            if ids.own_with_check(writer.scope, check.id, writer.client):
+                for owner in look_ups.guests(writer):
+                    if has_check(owner, check.id):
+                        await _remove_from(writer, owner, check.id)
+
+    if checks:
+        await repeated(attempt)
+
+
+async def report(writer: Writer, finding: Finding) -> None:
+    """Store the result of a TTL check."""
+    check_id = finding.check_id
+    # After a 404 to its heartbeat, a replaced client would take the id back.
+    is_pass = finding.state is CheckState.PASSING
+    owner = await look_ups.check_owner(
+        writer, check_id, allows_replaced=is_pass, revives=True
+    )
+    if _is_probed(owner, check_id):
+        raise invalid("CheckID", f"{shown(check_id)} does not have associated TTL")
+    await _report(writer, owner, finding)
+
+
+async def set_status(writer: Writer, owner: Registration, finding: Finding) -> None:
+    """Store the status from a catalog entry, unless it is known or a probe decides."""
+    results = writer.catalog.results(owner.service_id)
+    is_known = finding in (Finding(r.check_id, r.state, r.output) for r in results)
+    if _is_probed(owner, finding.check_id):
+        check_id = shown(finding.check_id)
+        writer.warn(f"the Status of {check_id} has no effect: its probe decides")
+    elif not is_known:
+        await _report(writer, owner, finding)
+
+
+async def _report(writer: Writer, owner: Registration, finding: Finding) -> None:
+    try:
+        await writer.registrar.report_check(
+            owner.service_id, finding, name=owner.name, deadline_s=writer.deadline_s
+        )
+    except (UnknownServiceId, UnknownCheck) as error:
+        raise look_ups.unknown_check(finding.check_id) from error
+
+
+def _is_probed(owner: Registration, check_id: str) -> bool:
+    place = place_of(owner, check_id)
+    return place is not None and not owner.checks[place].is_reported

@@ -1,0 +1,110 @@
+"""Carries out ``catalog/register``, which can write a node, a service and checks."""
+
+from collections.abc import Callable, Sequence
+
+from msgspec.structs import replace
+
+from registry.errors import RegistrationChanged, ServiceIdTaken
+from registry.model import NamedCheck, Registration
+from registry.protocols.consul.writing import (
+    changes,
+    check_writes,
+    ids,
+    look_ups,
+    node_writes,
+    service_writes,
+)
+from registry.protocols.consul.writing import nodes as records
+from registry.protocols.consul.writing.services import CatalogEntry
+from registry.protocols.consul.writing.writer import FINALIZE, Writer
+
+
+async def register(writer: Writer, read: Callable[[str], CatalogEntry]) -> None:
+    """Register a node, a service and the status of checks, as far as they differ.
+
+    ``read`` returns the entry, given the address that the node has so far.
+    """
+    record = look_ups.own_record(writer)
+    entry = read(record.host) if record and record.host else None
+    if not (record and entry and await _add_to_node(writer, entry, record)):
+        await writer.catch_up()
+        known = look_ups.known_record(writer)
+        if not (entry and record and known and known.host == record.host):
+            entry = read("" if known is None else known.host)
+        await _write_entry(writer, entry)
+    for sent in entry.checks:
+        if sent.consul_id:
+            owner = await look_ups.service(writer, sent.consul_id)
+            await check_writes.set_status(writer, owner, sent.finding)
+
+
+async def _add_to_node(
+    writer: Writer, entry: CatalogEntry, record: Registration
+) -> bool:
+    """Register a new service of an unchanged node; False for any other entry.
+
+    That needs no barrier, which saves one of two round trips. The log checks that
+    the plain id is unused, and then the service can have no derived id either.
+    """
+    node, service = entry.node, entry.service
+    if (
+        service is None
+        or node.skips_update
+        or not node.address
+        or writer.catalog.last_holder(ids.plain_id(service.consul_id))
+        or any(sent.consul_id != service.consul_id for sent in entry.checks)
+    ):
+        return False
+    described = records.described(node, writer.rights.services(), record)
+    if not changes.is_same(replace(described, checks=record.checks), record):
+        return False
+    writer.rights.permit(service.request.name)
+    try:
+        await service_writes.try_to_register(
+            writer, service, keeps_checks=True, must_be_new=True
+        )
+    except (RegistrationChanged, ServiceIdTaken):
+        return False
+    if writer.catalog.registration(record.service_id) is not record:
+        await node_writes.register(writer, entry, ())  # This replica was behind.
+    await service_writes.finish_registering(writer, service)
+    return True
+
+
+async def _write_entry(writer: Writer, entry: CatalogEntry) -> None:
+    by_service: dict[str, list[NamedCheck]] = {}
+    for sent in entry.checks:
+        by_service.setdefault(sent.consul_id, []).append(sent.check)
+    service, of_node = entry.service, by_service.pop("", [])
+    # Refuse before anything is written.
+    if service is not None:
+        writer.rights.permit(service.request.name)
+        by_service.pop(service.consul_id, None)
+    if of_node:
+        writer.need_machines("checks without ServiceID")
+    for consul_id in by_service:
+        await look_ups.service(writer, consul_id)
+    if not writer.catalog.separates:
+        _warn_of_lost_node(writer, entry)
+    elif of_node or service or not (by_service and entry.node.keeps_known):
+        # First, so that a failing node never lists its new service.
+        await node_writes.register(writer, entry, of_node)
+    if service is not None:
+        await service_writes.register(writer, service)
+    for consul_id, named in by_service.items():
+        await check_writes.change_checks(writer, consul_id, _adding(named))
+
+
+def _warn_of_lost_node(writer: Writer, entry: CatalogEntry) -> None:
+    node = entry.node
+    if entry.service is None and not entry.checks:
+        writer.warn(f"a Node without a Service is not stored until {FINALIZE}")
+    elif node.id or node.tagged_addresses or node.skips_update:
+        writer.warn(
+            "a node's ID, TaggedAddresses and SkipNodeUpdate have no effect until"
+            f" {FINALIZE}"
+        )
+
+
+def _adding(checks: Sequence[NamedCheck]) -> check_writes.ChangeChecks:
+    return lambda before: changes.with_statuses(before.checks, checks)

@@ -1,0 +1,214 @@
+"""Finds the registration, the check or the record of a node that a write means.
+
+The catalog of this replica may be behind, so an uncertain look-up of a service or a
+check is repeated behind a barrier. It finds only what the client's token may register.
+"""
+
+from collections.abc import Callable
+from itertools import islice
+
+from registry.catalog.machines import matches, record_id
+from registry.errors import UnknownCheck, UnknownServiceId
+from registry.model import Registration
+from registry.protocols.consul import annotations, nodes
+from registry.protocols.consul.writing import ids
+from registry.protocols.consul.writing.ids import Found, has_check
+from registry.protocols.consul.writing.writer import Writer
+from registry.protocols.plain_errors import shown
+from registry.services.machines import is_within
+
+# How many owners of a check are looked at, only to explain a refusal.
+MAX_EXPLAINED = 100
+
+_AMBIGUOUS = (
+    " Several machines have registered it: send the request from the right machine."
+)
+_REPLACED = " Another client has since registered the service's ID."
+_ELSEWHERE = (
+    " Another machine has a check with this ID: send the request from that machine, or"
+    " name its Node in catalog/deregister."
+)
+_OWN_AGENT = (
+    " Only what {machine} has registered was searched, as each machine has an agent of"
+    " its own. For another machine, use catalog/deregister or the command `registry`."
+)
+_NARROW = " Only services that the token may register were searched."
+
+
+async def service(
+    writer: Writer, consul_id: str, *, must_be_recent: bool = False
+) -> Registration:
+    """Return the registration that an id means. Raises UnknownServiceId.
+
+    ``must_be_recent`` catches up first, as this replica may miss a successor.
+    """
+    found = await _look_up(
+        writer,
+        lambda: ids.find_service(writer.scope, consul_id, writer.client),
+        must_be_recent=must_be_recent,
+    )
+    if found.registration is None:
+        raise unknown_service(consul_id, _why_not(writer, found))
+    if ids.was_replaced(writer.scope, consul_id, writer.client):
+        raise unknown_service(consul_id, _REPLACED)
+    return found.registration
+
+
+async def check_owner(
+    writer: Writer,
+    check_id: str,
+    *,
+    allows_replaced: bool = False,
+    revives: bool = False,
+) -> Registration:
+    """Return the registration, or the record of a machine, that has a check.
+
+    ``revives``: the request proves that the service lives, as a heartbeat does.
+    """
+    found = await _look_up(writer, lambda: _find_check(writer, check_id))
+    if revives and not found.is_certain:
+        found = await _revived(writer, check_id, found)
+    if found.registration is not None and not found.registration.name:
+        return found.registration
+    if found.registration is None:
+        is_elsewhere = not found.is_ambiguous and _is_elsewhere(writer, check_id)
+        why_not = _ELSEWHERE if is_elsewhere else _why_not(writer, found)
+        raise unknown_check(check_id, why_not)
+    if not allows_replaced and ids.was_replaced(
+        writer.scope, annotations.consul_id(found.registration), writer.client
+    ):
+        raise unknown_check(check_id, _REPLACED)
+    return found.registration
+
+
+def _is_elsewhere(writer: Writer, check_id: str) -> bool:
+    """True if the client could change this check, but only from another machine."""
+    some = islice(writer.catalog.check_owners(check_id), MAX_EXPLAINED)
+    owners = map(writer.catalog.registration, some)
+    return any(
+        not owner.name
+        and is_within(owner, writer.rights.services())
+        and not nodes.describing(writer.client.machine, (owner,))
+        for owner in filter(None, owners)
+    )
+
+
+def _find_check(writer: Writer, check_id: str) -> Found:
+    """As on an agent, the id belongs to the check that was registered last."""
+    if (record := record_with(writer, check_id)) is not None:
+        guest = ids.own_with_check(writer.scope, check_id, writer.client)
+        if guest is None or guest.generation < record.generation:
+            return Found(record, is_certain=True)
+    return ids.find_check(writer.scope, check_id, writer.client)
+
+
+async def _revived(writer: Writer, check_id: str, present: Found) -> Found:
+    """Revive the check's registration if another service has taken its address.
+
+    Another client's is revived only if no ``present`` registration can be meant.
+    """
+    found = ids.find_displaced(writer.scope, check_id, writer.client)
+    if found.registration is None or not (found.is_certain or present == Found()):
+        return present
+    try:
+        await writer.registrar.heartbeat(
+            found.registration.service_id, deadline_s=writer.deadline_s
+        )
+    except UnknownServiceId:
+        return Found()
+    return found
+
+
+async def _look_up(
+    writer: Writer, find: Callable[[], Found], *, must_be_recent: bool = False
+) -> Found:
+    """Find a registration that the client may change."""
+    writer.rights.permit_any()
+    found = find()
+    if must_be_recent or not found.is_certain:
+        await writer.catch_up()
+        found = find()
+    return found
+
+
+def _why_not(writer: Writer, found: Found) -> str:
+    if found.is_ambiguous:
+        return _AMBIGUOUS
+    narrow = "" if writer.rights.covers_all() else _NARROW
+    if writer.client.has_own_agent:
+        return _OWN_AGENT.format(machine=writer.client.machine) + narrow
+    return narrow
+
+
+def _records(writer: Writer) -> list[Registration]:
+    """Return the records of the client's machine that apply to its services."""
+    found = writer.catalog.machine_records(writer.client.machine)
+    return [
+        each.registration
+        for each in found
+        if nodes.overlaps(each.registration, writer.rights.services())
+    ]
+
+
+def records_of_others(writer: Writer) -> list[Registration]:
+    """Return the records of the machine that the client may not change."""
+    services = writer.rights.services()
+    return [record for record in _records(writer) if not is_within(record, services)]
+
+
+def own_record(writer: Writer) -> Registration | None:
+    """Return the machine's record for exactly the rights of this client."""
+    own_id = record_id(writer.client.machine, writer.rights.services())
+    return writer.catalog.registration(own_id)
+
+
+def known_record(writer: Writer) -> Registration | None:
+    """Return the record that describes the node: the client's own, or a wider."""
+    if (own := own_record(writer)) is not None:
+        return own
+    services = writer.rights.services()
+    wider = (
+        record
+        for record in _records(writer)
+        if all(matches(record.tags, pattern) for pattern in services)
+    )
+    return nodes.describing(writer.client.machine, wider)
+
+
+def record_with(writer: Writer, check_id: str) -> Registration | None:
+    """Return the record of the client's machine that has this check.
+
+    Prefer the record that this token wrote.
+    """
+    if not writer.catalog.machine_count:
+        return None
+    found = [
+        record
+        for record in _records(writer)
+        if has_check(record, check_id)
+        and nodes.describing(writer.client.machine, (record,))
+        and is_within(record, writer.rights.services())
+    ]
+    if not found:
+        return None
+    own = own_record(writer)
+    return own if own in found else max(found, key=lambda r: r.generation)
+
+
+def guests(writer: Writer) -> list[Registration]:
+    """Return the registrations on the client's node that it may change."""
+    found = writer.client.registrations(writer.catalog)
+    return [guest for guest in found if writer.scope.covers(guest.name)]
+
+
+# Clients match on the first words of these two errors.
+
+
+def unknown_service(consul_id: str, more: str = "") -> UnknownServiceId:
+    advice = more or " Ensure that the service ID is passed, not the service name."
+    return UnknownServiceId(f"Unknown service ID {shown(consul_id)}.{advice}")
+
+
+def unknown_check(check_id: str, more: str = "") -> UnknownCheck:
+    advice = more or " Ensure that the check ID is passed, not the check name."
+    return UnknownCheck(f"Unknown check ID {shown(check_id)}.{advice}")

@@ -1,0 +1,155 @@
+"""Registers and deregisters nodes, and sets their maintenance."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+
+from registry.addresses import canonical_host
+from registry.errors import NotPermitted, Overloaded
+from registry.model import NamedCheck, Registration
+from registry.protocols.consul import annotations, nodes
+from registry.protocols.consul.writing import changes, check_writes, look_ups
+from registry.protocols.consul.writing import nodes as records
+from registry.protocols.consul.writing.ids import Client
+from registry.protocols.consul.writing.services import CatalogEntry
+from registry.protocols.consul.writing.writer import FINALIZE, Writer
+from registry.protocols.writes import repeated
+from registry.services.machines import is_maintenance
+
+# Registrations that one request for a whole node ends or moves.
+MAX_OF_A_NODE = 1_000
+# Beyond so many records, a service's node gets none. Some registrators name a new node
+# for each pod and never deregister it, which must not fill the catalog.
+MAX_DESCRIBED_NODES = 100_000
+
+
+async def register(
+    writer: Writer, entry: CatalogEntry, checks: Sequence[NamedCheck]
+) -> None:
+    """Write the record of an entry's node, with the node's own ``checks``."""
+    writer.rights.permit_any()
+    is_optional = entry.service is not None and not checks
+    is_full = writer.catalog.machine_count >= MAX_DESCRIBED_NODES
+    if is_optional and is_full and look_ups.own_record(writer) is None:
+        writer.warn(
+            f"the Node is stored with its service only, as {MAX_DESCRIBED_NODES:,}"
+            " machines are known: deregister nodes that are gone"
+        )
+        return
+    await repeated(lambda: _try_to_register(writer, entry, checks))
+    await check_writes.take_from_services(writer, checks)
+    for sent in entry.checks:
+        if not sent.consul_id and (record := look_ups.own_record(writer)) is not None:
+            await check_writes.set_status(writer, record, sent.finding)
+
+
+async def _try_to_register(
+    writer: Writer, entry: CatalogEntry, checks: Sequence[NamedCheck]
+) -> None:
+    node, before = entry.node, look_ups.own_record(writer)
+    known = before or look_ups.known_record(writer)
+    if known is not None and node.keeps_known and not checks:
+        return
+    request = records.described(node, writer.rights.services(), known)
+    checks = changes.with_statuses(() if before is None else before.checks, checks)
+    request = records.with_checks(request, before, checks)
+    if node.address and not node.skips_update:
+        # The record comes last, so that a retry still finds the address new.
+        await _move_services(writer, entry, "" if known is None else known.host)
+    await writer.write_record(request, before)
+
+
+async def _move_services(writer: Writer, entry: CatalogEntry, former_host: str) -> None:
+    """Give the node's address to its services that have none of their own.
+
+    Only a request about the node alone does so. Clients of version 0.2.0 may send
+    one ``Node`` with another ``Address`` for each service.
+    """
+    host = canonical_host(entry.node.address)
+    if entry.checks and former_host in ("", host):
+        return  # It only reports checks.
+    if entry.service is None and not any(sent.consul_id for sent in entry.checks):
+        behind = [one for one in look_ups.guests(writer) if _is_left_behind(one, host)]
+        await _for_each(behind, lambda one: _move(writer, one, host), "moved")
+        staying = (
+            one.host != host for one in look_ups.guests(writer) if _was_at_node(one)
+        )
+        if former_host != host and any(staying):
+            writer.warn(
+                "services stay at the node's former address if they sent it as"
+                f" their own, or are older than {FINALIZE}: register them again"
+            )
+    elif former_host not in ("", host):
+        writer.warn(
+            "the node has a new Address, but only a Service in this request gets"
+            " it: to move the others, register the node by itself"
+        )
+
+
+async def _move(writer: Writer, guest: Registration, host: str) -> None:
+    async def attempt() -> None:
+        before = writer.scope.exact(guest.service_id)
+        if before and writer.client.owns(before) and _is_left_behind(before, host):
+            request = changes.moved(writer.former(before), host)
+            await writer.register(request, may_replace=False, is_change=True)
+
+    await repeated(attempt)
+
+
+async def deregister(writer: Writer) -> None:
+    """End the client's node and its registrations, as far as the client may."""
+    writer.rights.permit_any()
+    await writer.catch_up()
+    found = {guest.service_id: guest for guest in look_ups.guests(writer)}
+    if writer.context.config.consul.agent_per_machine:
+        # What the machine has registered without that setting is on other nodes.
+        older = Client(writer.client.node).registrations(writer.catalog)
+        found |= {r.service_id: r for r in older if writer.scope.covers(r.name)}
+    await _for_each(list(found.values()), writer.end_if_there, "deregistered")
+    await writer.machines().remove(writer.client.node, deadline_s=writer.deadline_s)
+    if nodes.describing(writer.client.node, look_ups.records_of_others(writer)):
+        writer.warn("the Node stays, as a token with more rights has registered it")
+
+
+async def set_maintenance(writer: Writer, is_on: bool, reason: str) -> None:
+    """Begin or end the maintenance of the machine, for the client's services."""
+    writer.rights.permit_any()
+    await writer.catch_up()
+    writer.need_machines("the maintenance of a node")
+    if is_on:
+        await writer.machines().begin_maintenance(
+            writer.client.machine, reason, deadline_s=writer.deadline_s
+        )
+        return
+    await writer.end_node_maintenance()
+    if any(map(is_maintenance, look_ups.records_of_others(writer))):
+        raise NotPermitted(
+            "the maintenance goes on: it was begun for services that this token may"
+            " not register"
+        )
+
+
+async def _for_each(
+    found: Sequence[Registration],
+    write: Callable[[Registration], Awaitable[None]],
+    done: str,
+) -> None:
+    """Write to the services of a node together. ``done`` is for the message."""
+    writes = map(write, found[:MAX_OF_A_NODE])
+    for result in await asyncio.gather(*writes, return_exceptions=True):
+        if result is not None:
+            raise result
+    if len(found) > MAX_OF_A_NODE:
+        raise Overloaded(
+            f"{MAX_OF_A_NODE} services of the node were {done}: send the request again"
+            " for the others"
+        )
+
+
+def _is_left_behind(guest: Registration, node_host: str) -> bool:
+    follows = annotations.text(guest, annotations.FOLLOWS_NODE)
+    return bool(follows) and guest.host != node_host
+
+
+def _was_at_node(guest: Registration) -> bool:
+    """True if a service had the address of its node when it was registered."""
+    return not annotations.text(guest, annotations.NODE_ADDRESS)

@@ -1,0 +1,175 @@
+"""Registers and deregisters services, and sets their maintenance."""
+
+from msgspec.structs import replace
+
+from registry.addresses import canonical_host
+from registry.catalog.cause_texts import REPLACED
+from registry.catalog.commands import UNUSED_ID
+from registry.errors import RegistrationChanged, UnknownServiceId
+from registry.model import COPY_MARK, Registration, RegistrationRequest, Status
+from registry.protocols.consul import annotations
+from registry.protocols.consul.writing import changes, check_writes, ids, look_ups
+from registry.protocols.consul.writing.services import EXCLUSIVE_KEY, Service
+from registry.protocols.consul.writing.writer import FINALIZE, Writer
+from registry.protocols.writes import repeated
+from registry.services.client_troubles import ENDED_BY_OTHER, ClientTrouble
+from registry.texts.enumerations import listed
+
+_OR_AGENTS = ", or a check, or set SERVICE_REGISTRY_CONSUL_AGENT_PER_MACHINE=true"
+
+
+async def register(
+    writer: Writer, service: Service, *, keeps_checks: bool = True
+) -> None:
+    """Make or replace a registration."""
+    writer.rights.permit(service.request.name)
+    await repeated(lambda: try_to_register(writer, service, keeps_checks))
+    await finish_registering(writer, service)
+
+
+async def finish_registering(writer: Writer, service: Service) -> None:
+    """End older registrations with this id, and take its checks' ids from the node."""
+    # This replica has caught up by now, and may see an older registration.
+    own = ids.own_registrations(writer.scope, service.consul_id, writer.client)
+    for older in own[1:]:
+        await writer.end_if_there(older)
+    await check_writes.take_from_node(writer, service.request.checks)
+    if service.request.shares_address and not writer.catalog.separates:
+        writer.warn(f"Meta {EXCLUSIVE_KEY} has no effect until {FINALIZE}")
+
+
+async def try_to_register(
+    writer: Writer, service: Service, keeps_checks: bool, *, must_be_new: bool = False
+) -> None:
+    """Try once. A lost race raises RegistrationChanged or ServiceIdTaken."""
+    chosen = ids.id_to_register(writer.scope, service, writer.client)
+    if must_be_new and chosen.service_id != ids.plain_id(service.consul_id):
+        raise RegistrationChanged("the service has a derived id")
+    before = writer.catalog.registration(chosen.service_id)
+    is_renamed = before is not None and before.name != service.request.name
+    former = None if before is None or is_renamed else writer.former(before)
+    request = changes.registered(
+        service,
+        chosen,
+        writer.client,
+        former,
+        keeps_checks=keeps_checks,
+        separates=writer.catalog.separates,
+        last_holder=writer.scope.last_holder(chosen.wanted),
+    )
+    if must_be_new:
+        request = replace(request, expected=UNUSED_ID)
+    holder = writer.catalog.holder(chosen.service_id)
+    if holder is not None and holder.name != request.name:
+        await writer.end_if_there(holder)  # An id cannot change its service.
+    elif before and writer.client.node and _is_repeated(request, before):
+        return  # Registrators repeat everything at intervals.
+    neighbours = _neighbours(writer, request)
+    ending = None
+    # A service that moves replaces its former registration, too, but only once.
+    if (
+        before is not None
+        and before.host != canonical_host(request.host)
+        and ids.was_replaced(writer.scope, service.consul_id, writer.client)
+    ):
+        ending = _ending(writer, before)
+    await writer.register(request)
+    _note(writer, ending)
+    if neighbours:
+        _warn_of_ended(writer, neighbours - _neighbours(writer, request))
+    if before is not None and not writer.client.owns(before):
+        _warn_if_elsewhere(writer, before, request)
+
+
+def _neighbours(writer: Writer, request: RegistrationRequest) -> set[str]:
+    """Return the other services at an address, if the client may end them."""
+    if not (writer.registrar.settings.exclusive and writer.rights.covers_all()):
+        return set()
+    names = writer.catalog.services_at(request.host, request.port)
+    return {name for name in names if name != request.name}
+
+
+def _warn_of_ended(writer: Writer, left: set[str]) -> None:
+    """``left``: the services that have left the address during this request."""
+    ended = [
+        name
+        for name in sorted(left)
+        for line in writer.catalog.history(name)[-1:]
+        if line.cause.startswith(REPLACED)
+    ]
+    if ended:
+        writer.warn(
+            f"this ended the registration of {listed(ended, 3)} at its address:"
+            f' to share it, send "Meta": {{"{EXCLUSIVE_KEY}": "false"}}'
+        )
+
+
+def _warn_if_elsewhere(
+    writer: Writer, replaced: Registration, new: RegistrationRequest
+) -> None:
+    """The service has moved, or two machines take the id from each other."""
+    if canonical_host(replaced.host) != canonical_host(new.host):
+        # A registration of our own API gives way even if it has a check.
+        is_consuls = annotations.text(replaced, annotations.ORIGIN)
+        remedy = "an ID of its own" + (_OR_AGENTS if is_consuls else "")
+        writer.warn(
+            "this replaced another client's registration with the same ID, at"
+            f" {replaced.host}: if both still run, give each {remedy}"
+        )
+
+
+async def deregister(writer: Writer, consul_id: str) -> None:
+    """End a registration."""
+    try:
+        found = await look_ups.service(writer, consul_id, must_be_recent=True)
+    except UnknownServiceId:
+        # A late report must not revive it.
+        displaced = ids.own_displaced(writer.scope, consul_id, writer.client)
+        if not displaced:
+            raise
+        found = displaced[0]
+    ending = _ending(writer, found)
+    try:
+        await writer.end(found)
+    except UnknownServiceId as error:
+        raise look_ups.unknown_service(consul_id) from error
+    _note(writer, ending)
+
+
+def _ending(writer: Writer, ended: Registration) -> ClientTrouble | None:
+    """Describe the end of a registration, if it lives and is another machine's."""
+    client, instance = writer.client, writer.catalog.instance(ended.service_id)
+    owner = annotations.machine_at(annotations.text(ended, annotations.ORIGIN))
+    if client.node or owner in ("", client.machine) or COPY_MARK in ended.metadata:
+        return None
+    if instance is None or instance.status in (Status.UNHEALTHY, Status.DRAINING):
+        return None
+    consul_id = annotations.consul_id(ended)
+    return ClientTrouble(ENDED_BY_OTHER, client.machine, ended.name, consul_id, owner)
+
+
+def _note(writer: Writer, trouble: ClientTrouble | None) -> None:
+    if trouble is not None:
+        writer.context.refusals.troubles.note(trouble, writer.context.clock.now_s())
+
+
+async def set_maintenance(
+    writer: Writer, consul_id: str, is_on: bool, reason: str
+) -> None:
+    """Begin or end the maintenance of a registration."""
+    found = await look_ups.service(writer, consul_id, must_be_recent=True)
+    try:
+        await writer.registrar.set_maintenance(
+            found.service_id,
+            is_on=is_on,
+            reason=reason,
+            name=found.name,
+            deadline_s=writer.deadline_s,
+        )
+    except UnknownServiceId as error:
+        raise look_ups.unknown_service(consul_id) from error
+
+
+def _is_repeated(request: RegistrationRequest, before: Registration) -> bool:
+    """A barred registration is written again, as its name may be free by now."""
+    return not before.bars and changes.is_same(request, before)
