@@ -19,7 +19,7 @@ SOURCES := registry cluster typings tests bench deploy/install.py
 LOCKS := deploy/locks
 
 .DEFAULT_GOAL := help
-.PHONY: help install run demo hana-demo test test-all test-rest test-tools test-lowest test-hana test-clients install-clients install-hana install-lowest test-browser test-docker test-kubernetes check simulate chaos fuzz soak bench bench-gate wheel image chart-files metrics lock audit pictures page-libraries clean
+.PHONY: help install run demo hana-demo test test-all test-rest test-tools test-lowest test-hana test-clients install-clients install-hana install-lowest test-browser test-docker test-kubernetes check check-js format-js simulate chaos fuzz soak bench bench-gate wheel image chart-files metrics lock audit pictures page-libraries clean
 
 help:
 	@echo "make run              run a local cluster of three durable replicas, in a terminal view"
@@ -39,7 +39,9 @@ help:
 	@echo "make install-clients  only install these clients (needs micromamba, npm, Go and Maven)"
 	@echo "make test-docker      run the tests of the image and of clusters of containers (needs docker)"
 	@echo "make test-kubernetes  test the Helm chart and the kustomize files on a real Kubernetes (needs Linux, root, docker and micromamba)"
-	@echo "make check            run ruff, mypy and the rules of the architecture"
+	@echo "make check            run ruff, mypy, Biome and the rules of the architecture (needs npm)"
+	@echo "make check-js         run only Biome, the linter and formatter of JavaScript"
+	@echo "make format-js        format the JavaScript files that Biome checks"
 	@echo "make simulate SEEDS=n simulate whole clusters under faults, once for each of n seeds"
 	@echo "make chaos MINUTES=n  test real replicas under real faults, and write a page about it (SEED=s repeats a run)"
 	@echo "make fuzz MINUTES=n   test requests, frames and files that are changed at random (SEED=s repeats a run)"
@@ -79,9 +81,10 @@ test-all: $(VENV)/.installed-dev
 test-tools: $(VENV)/.installed-dev
 	$(PYTEST) -m tools $(ARGS)
 
-# All kinds of tests in one run, so that one kind computes while another waits. `make check` has the architecture.
+# All kinds of tests in one run, so that one kind computes while another waits. `make check` runs the two ignored files.
 test-rest: $(VENV)/.installed-dev install-clients install-hana
-	$(PYTEST) -m "not (quick or tools or kubernetes or soak or before_release)" --ignore tests/test_architecture.py $(ARGS)
+	$(PYTEST) -m "not (quick or tools or kubernetes or soak or before_release)" \
+	  --ignore tests/test_architecture.py --ignore tests/test_javascript.py $(ARGS)
 
 # The client needs less than a replica, so each has an environment of its own.
 install-lowest: $(VENV)/lowest-client/.installed $(VENV)/lowest-server/.installed
@@ -179,11 +182,26 @@ $(VENV)/kubernetes-%/.installed: | $(VENV)/.created
 	  kubernetes-server=$* kubernetes-node=$* kubernetes-client kubernetes-helm=4 etcd cni-plugins coredns
 	@touch $@
 
-check: $(VENV)/.installed-dev
+check: $(VENV)/.installed-dev check-js
 	$(PY) -m ruff check $(SOURCES)
 	$(PY) -m ruff format --check $(SOURCES)
 	$(PY) -m mypy registry cluster deploy/install.py
-	$(PY) -m pytest -q tests/test_architecture.py
+	$(PY) -m pytest -q tests/test_architecture.py tests/test_javascript.py
+
+# biome.jsonc lists the files that stay out.
+BIOME_VERSION := 2.6.12
+BIOME := $(VENV)/biome-$(BIOME_VERSION)
+BIOME_CHECK := $(BIOME)/node_modules/.bin/biome check --error-on-warnings --no-errors-on-unmatched
+check-js: $(BIOME)/.installed
+	$(BIOME_CHECK)
+
+format-js: $(BIOME)/.installed
+	$(BIOME_CHECK) --write
+
+$(BIOME)/.installed: | $(VENV)/.created
+	@command -v npm >/dev/null || { echo "make: npm is missing (Node.js 20 or newer); it installs Biome, which checks JavaScript" >&2; exit 1; }
+	npm install --prefix $(@D) --ignore-scripts --no-package-lock --no-audit --no-fund --loglevel=error @biomejs/biome@$(BIOME_VERSION)
+	@touch $@
 
 simulate: $(VENV)/.installed-dev
 	$(PY) -m tests.programs.simulation.run --seeds $(SEEDS) --jobs $(JOBS) $(ARGS)
