@@ -75,6 +75,13 @@ CAUSES = (
         " export PIP_INDEX_URL=https://HOST/simple",
     ),
     (
+        r"Failed building wheel for google.re2",
+        "google-re2 has no wheel for Python {version} on this platform, and cannot be"
+        " built here",
+        "it needs a C++ compiler, RE2 and pybind11:"
+        " see docs/deployment.md#platforms-without-a-wheel-of-re2",
+    ),
+    (
         r"(?:command|execute) '?\S*(?:gcc|g\+\+|cc|clang)\S*'? failed"
         r"|unable to execute|No such file or directory: '\S*(?:cc|clang)'"
         r"|can't find Rust compiler|Python\.h",

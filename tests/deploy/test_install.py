@@ -158,6 +158,8 @@ def test_package_without_a_wheel_leads_to_another_python(project: Path) -> None:
         ("error: command '/usr/bin/cc' failed with exit code 1", "no compiler"),
         ("Downloading two-1.0.tar.gz\nerror: subprocess-exited-with-error"
          "\n  ERROR: Failed building wheel for one", "one has no wheel for Python 3."),
+        ("error: command 'g++' failed\nERROR: Failed building wheel for google-re2",
+         "RE2 and pybind11"),
         ("ERROR: THESE PACKAGES DO NOT MATCH THE HASHES FROM THE REQUIREMENTS FILE.",
          "another file than the one in deploy/locks"),
         ("WARNING: Retrying (Retry(total=0)) after connection broken by 'SSLError(SSL"
