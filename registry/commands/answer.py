@@ -3,12 +3,12 @@
 import json
 from dataclasses import dataclass
 
+from registry.client.asking.reasons import NOT_A_REGISTRY
 from registry.client.credentials import FILE_SETTING
 from registry.commands.failures import Unavailable
 from registry.commands.output import plain
 from registry.errors import TokenRequired, UnknownToken
 
-NOT_A_REGISTRY = "the answer does not come from a service registry"
 # The codes of refusals that another token would avoid.
 TOKEN_CODES = (TokenRequired.code, UnknownToken.code)
 # In ``degraded`` of a replica that hears no leader.

@@ -3,6 +3,7 @@
 import click
 from click.core import ParameterSource
 
+from registry.client.asking.addresses import path_of
 from registry.commands.known_names import instance_names, service_names
 from registry.commands.options import for_option, reason_option
 from registry.commands.outages import callers_of
@@ -15,13 +16,7 @@ from registry.commands.output import (
     print_result,
     say,
 )
-from registry.commands.replicas import (
-    ask,
-    ask_pages,
-    parse_urls,
-    path_of,
-    target_options,
-)
+from registry.commands.replicas import ask, ask_pages, parse_urls, target_options
 from registry.commands.services import NOTHING_REGISTERED, is_known
 
 COLUMNS = (

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 import click
 
+from registry.client.asking.addresses import path_of
 from registry.client.asking.plain_http import ANSWER_TIMEOUT_S
 from registry.commands.failures import CommandFailed, Unavailable, WrongSetting
 from registry.commands.known_names import called_names, down_names
@@ -28,7 +29,7 @@ from registry.commands.output import (
     say,
     wide_option,
 )
-from registry.commands.replicas import parse_urls, path_of, target_options
+from registry.commands.replicas import parse_urls, target_options
 from registry.texts.wording import ago
 
 STATES = {

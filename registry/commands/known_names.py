@@ -14,10 +14,10 @@ from urllib.parse import urlencode
 import click
 import msgspec
 
-from registry.client.asking.addresses import DEFAULT_URL, URL_SETTING
+from registry.client.asking.addresses import DEFAULT_URL, URL_SETTING, path_of
 from registry.client.asking.plain_http import FAILURES
 from registry.commands.outages import MAX_OUTAGES, Outages
-from registry.commands.replicas import authorization_for, parse_urls, path_of, request
+from registry.commands.replicas import authorization_for, parse_urls, request
 
 # More than anybody reads.
 MAX_SHOWN = 100

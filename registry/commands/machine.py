@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 import click
 
+from registry.client.asking.addresses import path_of
 from registry.commands.answer import JsonAnswer, objects_in
 from registry.commands.failures import WrongSetting
 from registry.commands.known_names import machine_names
@@ -17,13 +18,7 @@ from registry.commands.output import (
     say,
 )
 from registry.commands.registrations import say_warnings, to_copy
-from registry.commands.replicas import (
-    ask,
-    ask_pages,
-    parse_urls,
-    path_of,
-    target_options,
-)
+from registry.commands.replicas import ask, ask_pages, parse_urls, target_options
 from registry.commands.why import machine_line, probe_lines
 
 COLUMNS = ("name", "addresses", "status", "instances", "taken off", "cause")

@@ -4,6 +4,7 @@ import time
 
 import click
 
+from registry.client.asking.addresses import path_of
 from registry.commands.all_replicas import connection_to
 from registry.commands.answer import JsonAnswer
 from registry.commands.failures import CommandFailed, Unavailable
@@ -17,7 +18,7 @@ from registry.commands.output import (
     print_result,
     say,
 )
-from registry.commands.replicas import ask, parse_urls, path_of, target_options
+from registry.commands.replicas import ask, parse_urls, target_options
 from registry.services.advice import OTHER_CLUSTER
 
 COLUMNS = ("member", "votes", "connected", "lag", "raft", "http")

@@ -10,10 +10,10 @@ from registry.labels import (
     LABELS,
 )
 from registry.texts import scalars
+from registry.texts.check_settings import CHECK_KINDS, check_of
 
 F = TypeVar("F", bound=Callable[..., object])
 
-CHECK_KINDS = ("http", "tcp", "grpc")
 # The bounds of the API. Its parser takes too long to import; a test compares them.
 INTERVAL_S = (0.1, 86_400.0)
 TIMEOUT_S = (0.05, 300.0)
@@ -109,32 +109,6 @@ def instance_fields(given: dict[str, Any]) -> dict[str, Any]:
     except ValueError as error:
         raise WrongSetting(str(error)) from None
     return fields | {"check": check}
-
-
-def check_of(
-    prefix: str,
-    kind: str | None,
-    endpoint: str | None,
-    interval_s: float | None,
-    timeout_s: float | None,
-) -> dict[str, object] | None:
-    """Return the field ``check``, to be sent beside ``health_endpoint``.
-
-    Raises ValueError, whose text has the ``prefix`` before the name of each setting.
-    """
-    if endpoint and kind not in (None, "http"):
-        raise ValueError(
-            f"{prefix}health-endpoint is checked by http, but {prefix}check is {kind};"
-            " leave out one of them"
-        )
-    given = {"kind": kind, "interval_seconds": interval_s, "timeout_seconds": timeout_s}
-    check: dict[str, object] = {k: v for k, v in given.items() if v is not None}
-    if check and not (kind or endpoint):
-        raise ValueError(
-            f"{prefix}{'timeout' if interval_s is None else 'interval'} needs a check:"
-            f" add {prefix}check=tcp or {prefix}health-endpoint=PATH"
-        )
-    return check or None
 
 
 def key_and_value(option: str, pair: str) -> tuple[str, str]:

@@ -11,10 +11,12 @@ from typing import TypeVar
 import msgspec
 from msgspec import Struct
 
-from registry.commands.answer import NOT_A_REGISTRY, JsonAnswer
+from registry.client.asking.addresses import path_of
+from registry.client.asking.reasons import NOT_A_REGISTRY
+from registry.commands.answer import JsonAnswer
 from registry.commands.failures import CommandFailed, Unavailable
 from registry.commands.output import plain, say
-from registry.commands.replicas import ask, path_of
+from registry.commands.replicas import ask
 from registry.texts.wording import ago, cause_text
 
 # These reads only add to what a command says, so they must not hold it up for long.

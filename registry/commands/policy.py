@@ -8,11 +8,12 @@ from typing import IO, TYPE_CHECKING
 import click
 
 from registry.catalog.policy import DEFAULT
+from registry.client.asking.addresses import path_of
 from registry.commands.answer import JsonAnswer
 from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.known_names import service_names
 from registry.commands.output import plain, print_json, print_result, print_table, say
-from registry.commands.replicas import ask, parse_urls, path_of, target_options
+from registry.commands.replicas import ask, parse_urls, target_options
 from registry.commands.services import NOTHING_REGISTERED, is_known
 from registry.routing.policies.document import Document, difference, full
 from registry.texts.text_files import decode, parse_json

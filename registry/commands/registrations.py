@@ -8,17 +8,13 @@ import click
 from click.core import ParameterSource
 
 from registry.addresses import split_host_port
+from registry.client.asking.addresses import path_of
 from registry.commands import options, targets
 from registry.commands.answer import JsonAnswer
 from registry.commands.failures import WrongSetting
 from registry.commands.known_names import drained_names, instance_names, service_names
 from registry.commands.output import print_result, say
-from registry.commands.replicas import (
-    ask,
-    parse_urls,
-    path_of,
-    target_options,
-)
+from registry.commands.replicas import ask, parse_urls, target_options
 from registry.commands.service_state import Left, left_of, left_on_host
 from registry.commands.targets import Target, act, every_option
 

@@ -11,22 +11,26 @@ from functools import wraps
 from http import HTTPStatus
 from http.client import HTTPResponse
 from typing import cast
-from urllib.parse import quote, urlencode
 
 import click
 
 from registry.client.asking import plain_http
-from registry.client.asking.addresses import DEFAULT_URL, MAX_REPLICAS, URL_SETTING
+from registry.client.asking.addresses import (
+    DEFAULT_URL,
+    MAX_REPLICAS,
+    URL_SETTING,
+    path_of,
+)
 from registry.client.asking.plain_http import (
     ANSWER_TIMEOUT_S,
     CONNECT_TIMEOUT_S,
     FAILURES,
     Reading,
 )
-from registry.client.asking.reasons import reason
+from registry.client.asking.reasons import NOT_A_REGISTRY, reason
 from registry.client.credentials import Authorization
 from registry.commands import own_replica
-from registry.commands.answer import NOT_A_REGISTRY, JsonAnswer
+from registry.commands.answer import JsonAnswer
 from registry.commands.failures import (
     CommandFailed,
     Unavailable,
@@ -125,17 +129,6 @@ def authorization_for(urls: Iterable[str]) -> Authorization:
 
 
 # -- one request
-
-
-def path_of(*segments: str, **query: object) -> str:
-    """Make the path of a request, with every segment and option quoted.
-
-    Options that are None are left out. A tuple repeats its option.
-    """
-    path = "".join(f"/{quote(segment, safe='')}" for segment in segments)
-    given = {name: v for name, v in query.items() if v is not None}
-    options = urlencode(given, doseq=True)
-    return f"{path}?{options}" if options else path
 
 
 def ask(

@@ -2,6 +2,7 @@
 
 import click
 
+from registry.client.asking.addresses import path_of
 from registry.commands.answer import objects_in
 from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.known_names import service_names
@@ -18,7 +19,7 @@ from registry.commands.output import (
     say,
     wide_option,
 )
-from registry.commands.replicas import ask, parse_urls, path_of, target_options
+from registry.commands.replicas import ask, parse_urls, target_options
 from registry.labels import (
     PLAIN_NAMES,
 )

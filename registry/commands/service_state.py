@@ -8,6 +8,7 @@ succeeded, so the user is only told that the state is unknown.
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
+from registry.client.asking.addresses import path_of
 from registry.commands.answer import JsonAnswer
 from registry.commands.failures import CommandFailed
 from registry.commands.outages import (
@@ -17,7 +18,7 @@ from registry.commands.outages import (
     callers_of,
 )
 from registry.commands.output import plain, say
-from registry.commands.replicas import ask, path_of
+from registry.commands.replicas import ask
 from registry.commands.targets import Target, look_up_id
 from registry.model import CUT_OFF, BreakerState
 from registry.texts.enumerations import in_words

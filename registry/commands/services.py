@@ -12,6 +12,7 @@ from functools import partial
 import click
 import msgspec
 
+from registry.client.asking.addresses import path_of
 from registry.commands.failures import CommandFailed
 from registry.commands.known_names import service_names
 from registry.commands.outages import (
@@ -35,13 +36,7 @@ from registry.commands.output import (
     say,
     wide_option,
 )
-from registry.commands.replicas import (
-    ask,
-    ask_pages,
-    parse_urls,
-    path_of,
-    target_options,
-)
+from registry.commands.replicas import ask, ask_pages, parse_urls, target_options
 from registry.labels import LABEL_NAMES, PLAIN_NAMES
 from registry.model import CUT_OFF, Status
 from registry.texts.wording import ago, cause_text, state_text

@@ -9,13 +9,14 @@ import click
 from rich.console import Group, RenderableType
 from rich.text import Text
 
+from registry.client.asking.reasons import NOT_A_REGISTRY
 from registry.commands.all_replicas import (
     ClusterState,
     cluster_state,
     connection_to,
     metrics_of,
 )
-from registry.commands.answer import LEADER_SILENT, NOT_A_REGISTRY, objects_in
+from registry.commands.answer import LEADER_SILENT, objects_in
 from registry.commands.doctor import NOTES, findings_of
 from registry.commands.failures import CommandFailed, Unavailable
 from registry.commands.findings.services import current_urls

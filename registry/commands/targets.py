@@ -14,10 +14,11 @@ from http import HTTPStatus
 import click
 
 from registry.addresses import host_port, split_host_port
+from registry.client.asking.addresses import path_of
 from registry.commands.answer import JsonAnswer
 from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.output import address_of, plain
-from registry.commands.replicas import ask, ask_pages, path_of
+from registry.commands.replicas import ask, ask_pages
 from registry.errors import NotDrained
 from registry.model import Status
 

@@ -4,13 +4,14 @@ from collections.abc import Iterator
 
 import click
 
+from registry.client.asking.addresses import path_of
 from registry.commands.all_replicas import ask_each, member_places
 from registry.commands.answer import objects_in
 from registry.commands.failures import Silence, WrongSetting, all_silent, silence_of
 from registry.commands.findings.clients import findings_in
 from registry.commands.known_names import anything_known
 from registry.commands.output import address_of, is_terminal, plain, print_result
-from registry.commands.replicas import parse_urls, path_of, target_options
+from registry.commands.replicas import parse_urls, target_options
 from registry.model import CUT_OFF, REPORTED_KIND
 from registry.services.client_troubles import CLUSTER_REPLACED, CODES
 from registry.texts.wording import cause_text

@@ -1,8 +1,8 @@
-"""Parses the addresses of the replicas. Pure."""
+"""Parses the addresses of the replicas, and builds the paths of requests. Pure."""
 
 import re
 from collections.abc import Sequence
-from urllib.parse import urlsplit
+from urllib.parse import quote, urlencode, urlsplit
 
 from registry.texts.redaction import redact_address
 
@@ -46,3 +46,14 @@ def _url(text: str) -> str:
             " http://host:8100"
         )
     return url
+
+
+def path_of(*segments: str, **query: object) -> str:
+    """Make the path of a request, with every segment and option quoted.
+
+    Options that are None are left out. A tuple repeats its option.
+    """
+    path = "".join(f"/{quote(segment, safe='')}" for segment in segments)
+    given = {name: v for name, v in query.items() if v is not None}
+    options = urlencode(given, doseq=True)
+    return f"{path}?{options}" if options else path

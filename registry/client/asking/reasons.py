@@ -11,6 +11,7 @@ from registry.client.asking.addresses import DEFAULT_URL
 from registry.client.authorities import CA_SETTING, ca_file
 from registry.texts.pem_files import CERTIFICATE, require_pem
 
+NOT_A_REGISTRY = "the answer does not come from a service registry"
 NOT_LISTENING = "nothing listens there"
 UNKNOWN_HOST = "the host name cannot be resolved"
 # OpenSSL's own variable: the file of the authorities that the whole process trusts.

@@ -2,6 +2,7 @@
 
 import click
 
+from registry.client.asking.addresses import path_of
 from registry.commands.answer import objects_in
 from registry.commands.output import (
     note,
@@ -11,13 +12,7 @@ from registry.commands.output import (
     print_result,
     say,
 )
-from registry.commands.replicas import (
-    ask,
-    ask_pages,
-    parse_urls,
-    path_of,
-    target_options,
-)
+from registry.commands.replicas import ask, ask_pages, parse_urls, target_options
 from registry.commands.syncing.docker.command import docker
 from registry.commands.syncing.files.command import files
 from registry.commands.syncing.kubernetes.command import kubernetes

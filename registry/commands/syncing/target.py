@@ -9,12 +9,12 @@ import msgspec
 from registry.catalog import limits
 from registry.catalog.syncs import TAKE_OVER_S
 from registry.client import Refused, Unavailable
+from registry.client.asking.addresses import path_of
 from registry.client.asking.asker import Asker
 from registry.client.asking.caller import CALLER_HEADER, NO_CALLER
+from registry.client.asking.reasons import NOT_A_REGISTRY
 from registry.client.asking.transport import HttpTransport
 from registry.client.credentials import FILE_SETTING, Authorization
-from registry.commands.answer import NOT_A_REGISTRY
-from registry.commands.replicas import path_of
 from registry.commands.syncing.listing import Wanted
 from registry.errors import NotFound, SyncHeld, TokenRequired
 from registry.texts import scalars

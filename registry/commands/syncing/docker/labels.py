@@ -14,10 +14,10 @@ import msgspec
 
 from registry.addresses import is_wildcard
 from registry.catalog import limits
-from registry.commands.options import CHECK_KINDS, check_of
 from registry.http.reading.hosts import is_host
 from registry.labels import LABEL_NAMES
 from registry.texts import scalars
+from registry.texts.check_settings import CHECK_KINDS, check_of
 from registry.texts.spelling import MAX_COMPARED_CHARS, Names
 
 PREFIX = "service-registry."

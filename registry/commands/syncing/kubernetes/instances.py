@@ -12,6 +12,7 @@ from http import HTTPStatus
 import msgspec
 
 from registry.client import RegistryError
+from registry.client.asking.addresses import path_of
 from registry.client.asking.asker import now_s
 from registry.client.asking.reasons import reason
 from registry.client.asking.replicas import Replicas
@@ -19,7 +20,6 @@ from registry.client.asking.transport import FAILURES
 from registry.client.errors import problem_of
 from registry.client.watching.event_stream import Event, EventParser, Garbage
 from registry.client.watching.feed import SILENCE_S
-from registry.commands.replicas import path_of
 from registry.commands.syncing.target import Target
 
 MIN_PAUSE_S, MAX_PAUSE_S = 0.1, 5.0

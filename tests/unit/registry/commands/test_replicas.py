@@ -7,11 +7,11 @@ from ssl import SSLCertVerificationError
 import pytest
 from click.testing import CliRunner
 
-from registry.client.asking.addresses import DEFAULT_URL
+from registry.client.asking.addresses import DEFAULT_URL, path_of
 from registry.client.asking.reasons import OPENSSL_SETTING, UNKNOWN_AUTHORITY, reason
 from registry.client.credentials import FILE_SETTING
 from registry.commands.failures import WrongSetting
-from registry.commands.replicas import no_answer, parse_urls, path_of
+from registry.commands.replicas import no_answer, parse_urls
 from registry.commands.root import root
 
 HINT = "name others with --url or SERVICE_REGISTRY_URL"

@@ -1,0 +1,29 @@
+"""Reads a health check from the options of a command or the labels of a container."""
+
+CHECK_KINDS = ("http", "tcp", "grpc")
+
+
+def check_of(
+    prefix: str,
+    kind: str | None,
+    endpoint: str | None,
+    interval_s: float | None,
+    timeout_s: float | None,
+) -> dict[str, object] | None:
+    """Return the field ``check``, to be sent beside ``health_endpoint``.
+
+    Raises ValueError, whose text has the ``prefix`` before the name of each setting.
+    """
+    if endpoint and kind not in (None, "http"):
+        raise ValueError(
+            f"{prefix}health-endpoint is checked by http, but {prefix}check is {kind};"
+            " leave out one of them"
+        )
+    given = {"kind": kind, "interval_seconds": interval_s, "timeout_seconds": timeout_s}
+    check: dict[str, object] = {k: v for k, v in given.items() if v is not None}
+    if check and not (kind or endpoint):
+        raise ValueError(
+            f"{prefix}{'timeout' if interval_s is None else 'interval'} needs a check:"
+            f" add {prefix}check=tcp or {prefix}health-endpoint=PATH"
+        )
+    return check or None
