@@ -53,6 +53,7 @@ def test_a_circle_is_found_also_through_a_third_module() -> None:
 
 PLANTED: dict[str, list[tuple[str, str]]] = {
     "rooms_import_downwards": [
+        ("registry/copying/x.py", "from registry.commands import failures"),
         ("registry/catalog/x.py", "import registry.replication.proposals"),
         ("registry/health/x.py", "from registry.http import server"),
         ("registry/services/x.py", "from registry import node"),
@@ -98,6 +99,7 @@ PLANTED: dict[str, list[tuple[str, str]]] = {
         ("registry/http/x.py", "from registry.client import Registry"),
     ],
     "libraries_have_one_owner": [
+        ("registry/copying/x.py", "import click"),
         ("cluster/raft/core.py", "import pysyncobj"),
         ("cluster/batcher.py", "importlib.import_module('pysyncobj')"),
         ("registry/config/x.py", "from hdbcli import dbapi"),

@@ -23,7 +23,7 @@ COMMANDS = {
     "drain": "registrations:drain",
     "hana": "hana:hana",
     "history": "services:history",
-    "import": "importing.command:import_",
+    "import": "importing:import_",
     "keygen": "keygen:keygen",
     "machine": "machine:machine",
     "member": "member:member",

@@ -12,7 +12,7 @@ from contextlib import closing, suppress
 
 import pytest
 
-from registry.commands.syncing.docker.engine import Address
+from registry.copying.sync.docker.engine import Address
 from tests.programs.chaos.beds import container_engine as engine
 from tests.support.processes.cluster import process_cluster
 from tests.support.processes.http import ask, instances, try_ask

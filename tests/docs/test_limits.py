@@ -10,7 +10,7 @@ from cluster.raft import compaction, disk_room, node
 from registry import errors, pacer
 from registry.catalog import limits
 from registry.client.asking import transport
-from registry.commands.importing import eureka, kind
+from registry.copying.importing import eureka, kind
 from registry.errors import CatalogFull, RegistryError, TooManyRequests, TooManyWatchers
 from registry.health import scheduler
 from registry.health.leases import heartbeats

@@ -19,8 +19,8 @@ from registry import client_tls
 from registry.client import Registry, RegistryError
 from registry.client.authorities import CA_SETTING
 from registry.commands.root import root
-from registry.commands.syncing.docker.engine import Address
-from registry.commands.syncing.kubernetes.api import Api, ApiError
+from registry.copying.sync.docker.engine import Address
+from registry.copying.sync.kubernetes.api import Api, ApiError
 from registry.health.probes import prober
 from registry.http.access.accounts import Issuer
 from registry.http.access.certificates import Certificates, TlsFiles

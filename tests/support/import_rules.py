@@ -19,6 +19,7 @@ ROOMS = (
     ("__main__",),
     ("cli",),
     ("commands",),
+    ("copying",),
     ("node",),
     ("protocols",),
     ("console",),
@@ -94,6 +95,7 @@ CLUSTER_USERS = (
     "registry/commands/keygen.py",  # Only the cluster knows what a key is.
 )
 CLIENT = "registry/client/"
+CLIENT_USERS = ("registry/commands/", "registry/copying/")
 CLIENT_LIBRARIES = (
     "registry.addresses",
     "registry.balancing",
@@ -125,7 +127,7 @@ OWNERS = {
     "prometheus_client": "registry/telemetry/",
     "pysyncobj": "cluster/raft/library.py",
     "rich": "registry/commands/",
-    "yaml": "registry/commands/syncing/",
+    "yaml": "registry/copying/sync/",
 }
 
 TLS_MAKERS = (
@@ -306,7 +308,7 @@ def client_stands_alone(module: Module) -> list[str]:
     """The client library works without the server, and the server without it."""
     names = imports(module)
     if not module.within((CLIENT,)):
-        if not module.within(("registry/",)) or module.within(("registry/commands/",)):
+        if not module.within(("registry/",)) or module.within(CLIENT_USERS):
             return []
         return [
             f"{module.path} is no client and must not import {name}"

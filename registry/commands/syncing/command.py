@@ -13,9 +13,9 @@ from registry.commands.output import (
     say,
 )
 from registry.commands.replicas import ask, ask_pages, parse_urls, target_options
-from registry.commands.syncing.docker.command import docker
-from registry.commands.syncing.files.command import files
-from registry.commands.syncing.kubernetes.command import kubernetes
+from registry.commands.syncing.docker import docker
+from registry.commands.syncing.files import files
+from registry.commands.syncing.kubernetes import kubernetes
 from registry.commands.syncing.starting import checked_name
 
 

@@ -10,9 +10,9 @@ from registry.addresses import host_port
 from registry.client import RegistryError, Unavailable
 from registry.commands import failures
 from registry.commands.output import plain, print_json, say
-from registry.commands.syncing.reconciler import Change, Reconciler
-from registry.commands.syncing.source import Source
-from registry.commands.syncing.target import Target
+from registry.copying.sync.reconciler import Change, Reconciler
+from registry.copying.sync.source import Source
+from registry.copying.sync.target import Target
 
 FIRST_LIST_S = 120.0
 _SIGNS = {"added": "+", "changed": "~", "removed": "-", "self_registered": "="}

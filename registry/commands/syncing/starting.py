@@ -13,9 +13,10 @@ from registry.commands.failures import WrongSetting
 from registry.commands.options import F, Seconds
 from registry.commands.own_replica import named_authorities
 from registry.commands.replicas import authorization_for, parse_urls, target_options
+from registry.copying.errors import UnusableSetting
 
 if TYPE_CHECKING:
-    from registry.commands.syncing.source import Source
+    from registry.copying.sync.source import Source
 
 # Four reports fit into the shortest lease, and a standby has time to take over.
 MIN_TTL_S = 20.0
@@ -72,9 +73,9 @@ def start(
     # Imported here, as they bring aiohttp, which other commands do not need.
     import uvloop
 
-    from registry.commands.syncing.following import follow
     from registry.commands.syncing.once import apply_once
-    from registry.commands.syncing.target import Target
+    from registry.copying.sync.following import follow
+    from registry.copying.sync.target import Target
     from registry.telemetry import logs
 
     given = click.get_current_context().get_parameter_source("ttl_s")
@@ -91,6 +92,8 @@ def start(
     logs.configure(log_format="json" if output == "json" else "auto", stream=sys.stdout)
     try:
         uvloop.run(follow(source, target, ttl_s, address))
+    except UnusableSetting as error:
+        raise WrongSetting(str(error)) from None
     finally:
         logs.flush(timeout_s=2.0)
 

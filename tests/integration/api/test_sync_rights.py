@@ -5,7 +5,7 @@ import pytest
 from registry.catalog.commands import OUTAGES, SYNC_RIGHTS, EndSync
 from registry.catalog.outcomes import Code
 from registry.client import Refused
-from registry.commands.syncing.listing import Listing
+from registry.copying.sync.listing import Listing
 from registry.http.access import token_file
 from registry.http.access.grants import Right
 from tests.support.api.consul import finalize

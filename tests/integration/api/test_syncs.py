@@ -7,9 +7,9 @@ import pytest
 
 from registry.catalog.commands import OUTAGES, SYNCS, SetStatus
 from registry.client import Refused
-from registry.commands.syncing.kubernetes.objects import Slice
-from registry.commands.syncing.kubernetes.pods import START_S
-from registry.commands.syncing.listing import Listing, Wanted
+from registry.copying.sync.kubernetes.objects import Slice
+from registry.copying.sync.kubernetes.pods import START_S
+from registry.copying.sync.listing import Listing, Wanted
 from registry.model import Status
 from registry.services.registration import Settings
 from tests.integration.syncing.kubernetes import fake

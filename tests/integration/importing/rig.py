@@ -9,11 +9,11 @@ import orjson
 from click.testing import CliRunner, Result
 
 from registry.client.credentials import Authorization
-from registry.commands.importing.connecting import Options, connected
-from registry.commands.importing.following import Run
-from registry.commands.importing.kind import News
-from registry.commands.importing.source import CONSUL, Source
 from registry.commands.root import root
+from registry.copying.importing.connecting import Options, connected
+from registry.copying.importing.following import Run
+from registry.copying.importing.kind import News
+from registry.copying.importing.source import CONSUL, Source
 from registry.services.registration import Settings
 from tests.support.api.consul import running_consul
 from tests.support.api.eureka import running_eureka

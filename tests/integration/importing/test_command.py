@@ -13,7 +13,7 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 
-from registry.commands.importing.source import parse_source
+from registry.commands.importing import parse_source
 from tests.integration.importing.consul_source import real_consul, register
 from tests.integration.importing.eureka_source import netflix
 from tests.integration.importing.rig import registrations, rig_of, run

@@ -8,9 +8,9 @@ import pytest
 
 from registry.catalog.commands import Expire, Expiry
 from registry.client.asking.transport import HttpTransport, ReplicaResponse
-from registry.commands.importing.earlier import Earlier
-from registry.commands.importing.kind import Listing, News
-from registry.commands.importing.moving import EarlierMirror
+from registry.copying.importing.earlier import Earlier
+from registry.copying.importing.kind import Listing, News
+from registry.copying.importing.moving import EarlierMirror
 from registry.model import ServiceId
 from registry.services.registration import Settings
 from tests.integration.importing.rig import AFTER, BEFORE, agree, registrations, run

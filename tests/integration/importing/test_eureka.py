@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from registry.client import Unavailable
-from registry.commands.importing.exports import RENEW_EVERY_S
+from registry.copying.importing.exports import RENEW_EVERY_S
 from registry.model import COPY_MARK
 from tests.integration.importing.eureka_source import netflix, send, since
 from tests.integration.importing.rig import (

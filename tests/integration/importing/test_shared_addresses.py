@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from click.testing import Result
 
-from registry.commands.importing.mirror import RETRY_REFUSED_S
+from registry.copying.importing.mirror import RETRY_REFUSED_S
 from registry.services.registration import Settings
 from tests.integration.importing.consul_source import A, put, real_consul, register
 from tests.integration.importing.eureka_source import netflix, send, since

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from registry.commands.syncing.files.definitions import File, combine
+from registry.copying.sync.files.definitions import File, combine
 from registry.protocols.registrations import registration
 
 SAMPLES = (

@@ -14,10 +14,10 @@ from typing import Any
 import msgspec
 
 from registry.client import Unavailable
-from registry.commands.syncing import following, reconciler, source
-from registry.commands.syncing.listing import Listing, Wanted
-from registry.commands.syncing.source import Source
-from registry.commands.syncing.target import Known, Remark, Target
+from registry.copying.sync import following, reconciler, source
+from registry.copying.sync.listing import Listing, Wanted
+from registry.copying.sync.source import Source
+from registry.copying.sync.target import Known, Remark, Target
 from registry.errors import NotPermitted, SelfRegistered, ServiceIdTaken
 from registry.http.warnings import ignore
 from registry.protocols.native.messages import syncs as messages

@@ -4,10 +4,10 @@ from contextlib import asynccontextmanager
 
 from registry.catalog.commands import SYNCS
 from registry.client.credentials import Authorization
-from registry.commands.syncing.listing import Listing, Wanted
-from registry.commands.syncing.reconciler import Reconciler
-from registry.commands.syncing.source import Source
-from registry.commands.syncing.target import Target
+from registry.copying.sync.listing import Listing, Wanted
+from registry.copying.sync.reconciler import Reconciler
+from registry.copying.sync.source import Source
+from registry.copying.sync.target import Target
 from registry.protocols.consul.frontend import ConsulFrontend
 from tests.support.api.consul import finalize
 from tests.support.api.harness import running

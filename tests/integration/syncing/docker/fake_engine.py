@@ -7,8 +7,8 @@ from datetime import UTC, datetime
 
 from aiohttp import web
 
-from registry.commands.syncing.docker.engine import Address
-from registry.commands.syncing.docker.source import DockerSource
+from registry.copying.sync.docker.engine import Address
+from registry.copying.sync.docker.source import DockerSource
 from tests.support.processes.ports import LOOPBACK
 
 STARTED_S = 1_800_000_000

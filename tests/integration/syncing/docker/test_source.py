@@ -7,9 +7,9 @@ from datetime import UTC, datetime
 import msgspec
 import pytest
 
-from registry.commands.failures import WrongSetting
-from registry.commands.syncing.docker.engine import Address, Info, Summary
-from registry.commands.syncing.docker.places import machine_of
+from registry.copying.errors import UnusableSetting
+from registry.copying.sync.docker.engine import Address, Info, Summary
+from registry.copying.sync.docker.places import machine_of
 from tests.integration.links.certificates import Authority
 from tests.integration.syncing.docker.fake_engine import STARTED_S, FakeEngine
 from tests.support.until import until
@@ -278,5 +278,5 @@ async def test_tls_follows_dockers_variables(engine, tmp_path):
     ],
 )
 def test_unusable_variables_are_refused(settings, told, tmp_path):
-    with pytest.raises(WrongSetting, match=told):
+    with pytest.raises(UnusableSetting, match=told):
         Address.of(settings | {"DOCKER_CERT_PATH": str(tmp_path)})

@@ -9,10 +9,10 @@ from contextlib import closing, suppress
 
 import pytest
 
-from registry.commands.syncing.files import folder as rules
-from registry.commands.syncing.files.folder import PATIENCE_S, Folder, Unusable
-from registry.commands.syncing.files.source import FileSource
-from registry.commands.syncing.files.writers import Writers
+from registry.copying.sync.files import folder as rules
+from registry.copying.sync.files.folder import PATIENCE_S, Folder, Unusable
+from registry.copying.sync.files.source import FileSource
+from registry.copying.sync.files.writers import Writers
 
 needs_linux = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
 

@@ -8,10 +8,10 @@ from contextlib import asynccontextmanager
 import msgspec
 from aiohttp import web
 
-from registry.commands.syncing.kubernetes.api import Api, path_of
-from registry.commands.syncing.kubernetes.objects import PREFIX, SERVICE_NAME, Service
-from registry.commands.syncing.kubernetes.pods import Joined
-from registry.commands.syncing.kubernetes.source import KubernetesSource
+from registry.copying.sync.kubernetes.api import Api, path_of
+from registry.copying.sync.kubernetes.objects import PREFIX, SERVICE_NAME, Service
+from registry.copying.sync.kubernetes.pods import Joined
+from registry.copying.sync.kubernetes.source import KubernetesSource
 from tests.support.processes.ports import LOOPBACK, reserved_port
 
 A, B, C = (f"192.0.2.{n}" for n in (1, 2, 3))

@@ -5,8 +5,8 @@ from itertools import permutations, product
 import msgspec
 import pytest
 
-from registry.commands.syncing.kubernetes.objects import Slice
-from registry.commands.syncing.kubernetes.pods import START_S
+from registry.copying.sync.kubernetes.objects import Slice
+from registry.copying.sync.kubernetes.pods import START_S
 from tests.integration.syncing.kubernetes.fake import (
     A,
     B,

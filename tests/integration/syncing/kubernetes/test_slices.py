@@ -9,10 +9,10 @@ from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
 from registry.client.watching.mirror import HELD_S
-from registry.commands.syncing.kubernetes.exporter import Resolver, needed_writes
-from registry.commands.syncing.kubernetes.instances import Instances
-from registry.commands.syncing.kubernetes.objects import Slice
-from registry.commands.syncing.target import Target
+from registry.copying.sync.kubernetes.exporter import Resolver, needed_writes
+from registry.copying.sync.kubernetes.instances import Instances
+from registry.copying.sync.kubernetes.objects import Slice
+from registry.copying.sync.target import Target
 from tests.integration.syncing.kubernetes.fake import A, B, joined_with
 from tests.support.until import until
 

@@ -6,8 +6,8 @@ import ssl
 import orjson
 import pytest
 
-from registry.commands.syncing.kubernetes.api import Api
-from registry.commands.syncing.source import NOT_READ
+from registry.copying.sync.kubernetes.api import Api
+from registry.copying.sync.source import NOT_READ
 from registry.protocols.registrations import registration
 from tests.integration.links.certificates import Authority
 from tests.integration.syncing.kubernetes.fake import (

@@ -1,0 +1,5 @@
+"""The error that both engines raise, besides those of the client library."""
+
+
+class UnusableSetting(Exception):
+    """The user must correct an option or a variable. The message says which one."""

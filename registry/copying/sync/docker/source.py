@@ -1,0 +1,280 @@
+"""Follows the containers of one engine.
+
+A round subscribes to the events, lists the containers, and then inspects each container
+that an event names. It ends after ROUND_S or at an error, and the next one begins with
+new connections. So a lost event or a silently dead connection lasts one round at most.
+
+Docker calls a container "running" while it is being stopped; only the event "kill"
+shows the stop. All times that are compared come from the engine's clock.
+"""
+
+import asyncio
+from collections.abc import Sequence
+
+import aiohttp
+
+from registry.catalog.outages import CONTAINER_ENDS, CONTAINER_STARTS
+from registry.client.presence.hosts import Network, own_addresses
+from registry.copying.sync.docker.engine import (
+    Address,
+    Container,
+    Engine,
+    EngineFailed,
+    Event,
+    Info,
+    Summary,
+)
+from registry.copying.sync.docker.labels import asks_for_sync, services_of
+from registry.copying.sync.docker.places import (
+    Machine,
+    MachineUnknown,
+    machine_of,
+    place_of,
+)
+from registry.copying.sync.docker.runs import KILL, TERM, Run
+from registry.copying.sync.listing import Listing, Wanted, unique_name
+from registry.copying.sync.source import Source
+
+ROUND_S = 30.0
+RETRY_S = 1.0
+MAX_INSPECTIONS_AT_ONCE = 8
+# How often a failed inspection is repeated. After that, the next round tries again.
+MAX_RETRIES = 2
+# A container that outlives its stop time-out by so long has ignored a `docker kill`.
+SURVIVED_S = 120.0
+_DEFAULT_STOP_TIMEOUT_S = 10
+# So many ends are remembered, as the registry may be away when they happen.
+MAX_ENDED_RUNS = 1_000
+_TROUBLES = {
+    "paused": "the container is paused",
+    "starting": CONTAINER_STARTS,
+    "unhealthy": "docker's health check fails",
+}
+
+
+class DockerSource(Source):
+    """The containers with our labels. ``urls`` are those of the registry."""
+
+    kind = "docker"
+
+    def __init__(
+        self,
+        address: Address,
+        urls: Sequence[str],
+        *,
+        name: str = "",
+        host: str = "",
+        network: str = "",
+        round_s: float = ROUND_S,
+        retry_s: float = RETRY_S,
+    ) -> None:
+        # The name waits for the identity, so that the first report has both.
+        super().__init__("")
+        self._given_name, self._given_host, self._network = name, host, network
+        self._address, self._urls = address, urls
+        self._round_s, self._retry_s = round_s, retry_s
+        self._machine = Machine(host)
+        self._engine_name = ""
+        self._round_began_s = 0.0
+        self._runs: dict[str, Run] = {}
+        # The following are by the ids of containers; each round drops the ended ones.
+        self._containers: dict[str, Container] = {}
+        # Why the last inspection failed.
+        self._unread: dict[str, str] = {}
+        # The services that this process has found an address for, by their prefixes.
+        self._placed: dict[str, set[str]] = {}
+        self._outdated: set[str] = set()
+        self._inspecting: set[str] = set()
+        self._slots = asyncio.Semaphore(MAX_INSPECTIONS_AT_ONCE)
+
+    async def follow(self) -> None:
+        while True:
+            try:
+                async with Engine.at(self._address) as engine:
+                    await self._round(engine)
+            except* EngineFailed as errors:
+                self.name = self.name or self._given_name
+                self.failed(f"docker at {self._address}: {errors.exceptions[0]}")
+            if self.error:
+                await asyncio.sleep(self._retry_s)
+
+    async def _round(self, engine: Engine) -> None:
+        info = await engine.info()
+        await self._identify(engine, info)
+        self._round_began_s = now_s = info.system_time.timestamp()
+        for event in await engine.past_events(now_s):
+            if asks_for_sync(event.actor.attributes or {}):
+                self._note(event)
+        async with engine.events(now_s) as stream, asyncio.TaskGroup() as group:
+            running = await engine.running()
+            await self._find_machine(info, running)
+            ours = {one.id for one in running if asks_for_sync(one.labels or {})}
+            # Inspect ended containers once more, to learn how they ended.
+            killed = {one for one, run in self._runs.items() if run.is_undecided}
+            ours |= (killed | self._containers.keys()) - self._unread.keys()
+            for old in [i for i in self._runs if i not in ours][:-MAX_ENDED_RUNS]:
+                del self._runs[old]
+            for by_id in (self._containers, self._unread, self._placed):
+                for ended in by_id.keys() - ours:
+                    del by_id[ended]
+            self._outdated, self._inspecting = set(ours), set(ours)
+            first = [group.create_task(self._inspect(engine, one)) for one in ours]
+            reading = group.create_task(self._read_events(engine, stream, group))
+            await asyncio.gather(*first)
+            self.changed()
+            await asyncio.sleep(self._round_s)
+            reading.cancel()
+
+    async def _identify(self, engine: Engine, info: Info) -> None:
+        # Cloned machines share the engine's id, and unrelated ones may share a name.
+        readable = f"docker-{info.name}"
+        identity = unique_name(readable, info.name, info.id)
+        if identity != self.identity and (await engine.info()).id != info.id:
+            # An id that changes with each answer identifies nothing.
+            identity = unique_name(readable, info.name)
+        self.identity, self._engine_name = identity, info.name
+        self.name = self.name or self._given_name or identity
+
+    async def _find_machine(self, info: Info, running: Sequence[Summary]) -> None:
+        """An address stays while the machine has it, even if a name lookup fails."""
+        host = self._machine.host
+        if not self._given_host and not (host and Network().has(host)):
+            own = await own_addresses(self._urls)
+            self._machine = machine_of(info, running, own, Network().has)
+
+    async def _read_events(
+        self, engine: Engine, stream: aiohttp.StreamReader, group: asyncio.TaskGroup
+    ) -> None:
+        while True:
+            event = await engine.next_event(stream)
+            container_id, attributes = event.actor.id, event.actor.attributes or {}
+            if event.type == "network":
+                container_id = attributes.get("container", "")
+                if container_id not in self._containers.keys() | self._inspecting:
+                    continue
+            elif asks_for_sync(attributes):
+                self._note(event)
+            else:
+                continue
+            # An end counts at once, as the inspection waits for docker's clean-up.
+            known = self._containers.get(container_id)
+            has_restarted = known is not None and _started_s(known) > _time_s(event)
+            has_ended = event.action == "die" and not has_restarted
+            if has_ended and not self._runs[container_id].is_undecided:
+                self._containers.pop(container_id, None)
+                self._unread.pop(container_id, None)
+            self._tell()
+            self._outdated.add(container_id)
+            if container_id not in self._inspecting:
+                self._inspecting.add(container_id)
+                group.create_task(self._inspect(engine, container_id))
+
+    def _note(self, event: Event) -> None:
+        self._runs[event.actor.id] = self._runs.pop(event.actor.id, Run()).after(event)
+
+    async def _inspect(self, engine: Engine, container_id: str) -> None:
+        """Each container has its own task, so one that hangs delays no other."""
+        retries = MAX_RETRIES
+        while container_id in self._outdated:
+            try:
+                async with self._slots:
+                    self._outdated.discard(container_id)
+                    found = await engine.inspect(container_id)
+            except EngineFailed as error:
+                self._unread[container_id] = str(error)
+                # The first list does not wait for retries.
+                if retries and not self.error:
+                    retries -= 1
+                    self._outdated.add(container_id)
+                    await asyncio.sleep(self._retry_s)
+                continue
+            if container_id in self._outdated:
+                continue  # The answer may be older than the event.
+            self._unread.pop(container_id, None)
+            self._runs.setdefault(container_id, Run()).inspected(found)
+            if found and found.state.status in ("running", "paused"):
+                self._containers[container_id] = found
+            else:
+                self._containers.pop(container_id, None)
+        self._inspecting.discard(container_id)
+        self._tell()
+
+    def _tell(self) -> None:
+        if not self.error:
+            self.changed()
+
+    def listing(self) -> Listing:
+        wanted: list[Wanted] = []
+        warnings: list[str] = []
+        problems = [
+            f"container {one[:12]} cannot be inspected; its copies stay: {cause}"
+            for one, cause in self._unread.items()
+        ]
+        kept = self._unread.keys() - self._containers.keys()
+        for container in sorted(self._containers.values(), key=lambda one: one.name):
+            name, trouble = container.name.lstrip("/"), _trouble(container)
+            if self._is_stopping(container):
+                if not self._runs[container.id].is_undecided:
+                    continue
+                trouble = CONTAINER_ENDS
+            origin = f"container {name} {_mark(container.id)} on {self._engine_name}"
+            try:
+                services = services_of(container.config.labels or {})
+            except ValueError as error:
+                problems.append(f"{origin}: {error}")
+                continue
+            placed = self._placed.setdefault(container.id, set())
+            for one in services:
+                if not one.name:
+                    warnings.append(f"{origin}: {one.prefix}name is empty; not listed")
+                    continue
+                try:
+                    host, port = place_of(one, container, self._machine, self._network)
+                except ValueError as error:
+                    problems.append(f"{origin}, service {one.name}: {error}")
+                    # If it never had an address, an option of the sync may be wrong.
+                    is_unknown = isinstance(error, MachineUnknown) or not placed
+                    if is_unknown and not trouble:
+                        kept.add(container.id)
+                    continue
+                placed.add(one.prefix)
+                body = {"name": one.name, "host": host, "port": port, **one.fields}
+                key = (name, one.prefix, one.name)
+                wanted.append(Wanted.of(self.name, key, origin, body, trouble))
+        marks = set(map(_mark, kept))
+        crashes = {_mark(one): run.crash for one, run in self._runs.items()}
+        return Listing(
+            wanted,
+            problems,
+            lambda origin: bool(marks & {*origin.split()}),
+            warnings,
+            crash_of=lambda origin: "".join(crashes.get(w, "") for w in origin.split()),
+        )
+
+    def _is_stopping(self, container: Container) -> bool:
+        config, since_s = container.config, _started_s(container)
+        timeout_s = config.stop_timeout or _DEFAULT_STOP_TIMEOUT_S
+        if timeout_s > 0:  # With -1, docker waits for ever.
+            since_s = max(since_s, self._round_began_s - timeout_s - SURVIVED_S)
+        run = self._runs[container.id]
+        stopping = (run.stop_signal, TERM, KILL)
+        return any(run.signals.get(number, 0.0) > since_s for number in stopping)
+
+
+def _mark(container_id: str) -> str:
+    """A new container with an old name is another origin, and keeps no old copy."""
+    return f"({container_id[:12]})"
+
+
+def _trouble(container: Container) -> str:
+    state = container.state
+    health = state.health.status if state.health else ""
+    return _TROUBLES.get(state.status) or _TROUBLES.get(health, "")
+
+
+def _started_s(container: Container) -> float:
+    return container.state.started_at.timestamp()
+
+
+def _time_s(event: Event) -> float:
+    return event.time_ns / 1e9

@@ -1,0 +1,264 @@
+"""Finds the definitions in files, and makes one list of them. Pure.
+
+A file counts as a whole or not at all. Files are independent, with one exception: a
+top-level check of Consul counts for services in other files of its folder. Those files
+are unknown while that check is, as their services would look healthy without it.
+"""
+
+import re
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from posixpath import dirname
+from typing import Self
+
+from registry.addresses import canonical_host
+from registry.copying.sync.files import bodies, consul
+from registry.copying.sync.files.bodies import Body
+from registry.copying.sync.files.formats import Mistake, Place, Text, letters
+from registry.copying.sync.listing import Wanted, stored
+from registry.errors import InvalidField, InvalidJson
+from registry.fields import kind_of
+from registry.http.warnings import Warn, bounded
+from registry.texts.text_files import decode
+from registry.texts.visible import visible
+
+_CONSULS_ENDINGS = (".json", ".hcl")
+ENDINGS = (*_CONSULS_ENDINGS, ".yaml", ".yml", ".toml")
+_STEP = re.compile(r"\[([0-9]{1,9})\]|([^.\[]+)")
+
+
+def origin_of(name: str) -> str:
+    """Return the origin of the copies of a file, given its relative path."""
+    return stored(f"file {name}")
+
+
+class _Broken(Exception):
+    """The text names the file, the line and the cause."""
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class _Definition:
+    file_name: str
+    text: Text
+    place: Place
+    fields: Body
+
+    def problem(self, cause: str, path: str) -> str:
+        """``path`` names a field as errors do: `checks[0].port`."""
+        steps = (key or int(index) for index, key in _STEP.findall(path))
+        line = self.text.line((*self.place, *steps))
+        return f"{origin_of(self.file_name)}: line {line}: {cause}"
+
+    @contextmanager
+    def reading(self, warnings: list[str]) -> Iterator[Warn]:
+        """Add the file to warnings, and turn a parser's refusal into _Broken."""
+        try:
+            yield lambda text: warnings.append(f"{origin_of(self.file_name)}: {text}")
+        except (InvalidField, InvalidJson) as error:
+            path = error.field if isinstance(error, InvalidField) else ""
+            raise _Broken(self.problem(error.detail, path)) from None
+
+
+@dataclass(slots=True)
+class Found:
+    """What some files define."""
+
+    wanted: list[Wanted] = field(default_factory=list)
+    problems: list[str] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+    # The files whose copies must stay as they are.
+    unknown: set[str] = field(default_factory=set)
+
+
+class File:
+    """The definitions in one version of a file."""
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+        self.bodies: list[_Definition] = []
+        self.consul_services: list[_Definition] = []
+        self.consul_checks: list[_Definition] = []
+        # Why its definitions are not known.
+        self.problem = ""
+        self.may_hide_checks = False
+        self._has_settings = False
+        self._cached: tuple[object, Found] = (None, Found())
+
+    @classmethod
+    def unread(cls, name: str, cause: str) -> Self:
+        """Return a file whose content is not known."""
+        file = cls(name)
+        file.problem = f"{origin_of(name)}: {cause}"
+        file.may_hide_checks = name.lower().endswith(_CONSULS_ENDINGS)
+        return file
+
+    @classmethod
+    def of(cls, name: str, content: bytes) -> Self:
+        """Parse a file. A mistake becomes its ``problem``."""
+        try:
+            if name.lower().endswith(".hcl"):
+                return cls._of_hcl(name, decode(content))
+            text = Text(name, content)
+        except ValueError as error:
+            return cls.unread(name, str(error))
+        if all(document is None for document in text.documents):
+            none = "services = []" if name.lower().endswith(".toml") else "[]"
+            return cls.unread(name, f"is empty; to define no service, write {none}")
+        file = cls(name)
+        try:
+            for index, document in enumerate(text.documents):
+                if document is not None:
+                    file._add(text, index, document)
+        except Mistake as mistake:
+            return cls.unread(name, f"line {text.line(mistake.place)}: {mistake}")
+        return file
+
+    @classmethod
+    def _of_hcl(cls, name: str, text: str) -> Self:
+        if lines := consul.blocks_in_hcl(text):
+            cause = "HCL is not supported: write this definition as Consul's JSON"
+            file = cls.unread(name, f"line {min(lines.values())}: {cause}")
+            file.may_hide_checks = "check" in lines
+        else:
+            file = cls(name)
+            file._has_settings = True
+        return file
+
+    def _add(self, text: Text, index: int, document: object) -> None:
+        if not isinstance(document, dict) or _has(document, "name", "host", "port"):
+            self.bodies += self._each(text, (index,), document)
+            return
+        is_json = self.name.lower().endswith(".json")
+        own = {k: v for k, v in document.items() if not k.startswith(("x-", "$schema"))}
+        if not own:
+            raise Mistake('"services" is missing; for none, write []', index)
+        for key, value in own.items():
+            if letters(key) in ("service", "services"):
+                for one in self._each(text, (index, key), value):
+                    is_ours = not is_json or _has(one.fields, "host")
+                    (self.bodies if is_ours else self.consul_services).append(one)
+            elif is_json and letters(key) in ("check", "checks"):
+                self.consul_checks += self._each(text, (index, key), value)
+            elif is_json and consul.is_setting(key, value):
+                self._has_settings = True
+            else:
+                rule = 'expected name, host and port, or a list "services"'
+                raise Mistake(f"{key[:64]!r} is unknown here: {rule}", index, key)
+        if self.bodies and self.consul_checks:
+            rule = 'this check must stand inside its service, as that has a "host"'
+            raise Mistake(rule, *self.consul_checks[0].place)
+
+    def _each(self, text: Text, place: Place, value: object) -> Iterator[_Definition]:
+        items = [(place, value)]
+        if isinstance(value, list):
+            items = [((*place, index), item) for index, item in enumerate(value)]
+        for number, (at, item) in enumerate(items, 1):
+            if not isinstance(item, dict):
+                what = "a definition" if at == place else f"item {number}"
+                rule = "must be an object with fields such as name and port"
+                raise Mistake(f"{what} {rule}, not {kind_of(item)}", *at)
+            yield _Definition(self.name, text, at, item)
+
+    def found(self, sync: str, machine: str, checks: "_Checks") -> Found:
+        """Return what it defines, given the top-level checks of its folder."""
+        if (basis := (sync, machine, checks)) != self._cached[0]:
+            try:
+                found = self._translate(sync, machine, checks)
+            except _Broken as broken:
+                found = Found(problems=[str(broken)], unknown={self.name})
+            self._cached = (basis, found)
+        return self._cached[1]
+
+    def _translate(self, sync: str, machine: str, checks: "_Checks") -> Found:
+        if self.problem:
+            raise _Broken(self.problem)
+        origin, warnings = origin_of(self.name), list[str]()
+        wanted: dict[str, Wanted] = {}
+
+        def add(definition: _Definition, body: Body, *key: str) -> None:
+            new = Wanted.of(sync, (*key, canonical_host(body["host"])), origin, body)
+            if wanted.setdefault(new.service_id, new) != new:
+                cause = (
+                    f"{key[0]} is defined twice: remove one, or give each its own id"
+                )
+                raise _Broken(definition.problem(cause, ""))
+
+        for one in self.bodies:
+            with one.reading(warnings) as warn:
+                body = bodies.checked(one.fields, machine, warn)
+            add(one, body, body["name"], str(body["port"]))
+        for one in self.consul_services:
+            consul_id = consul.id_of(one.fields)
+            own = [*checks.get(consul_id, ()), *checks.get("", ())]
+            add(one, _of_consul(one, own, machine, warnings), consul_id)
+        if self._has_settings:
+            warnings.append(f"{origin}: the settings of Consul's agent have no effect")
+        return Found(list(wanted.values()), warnings=list(bounded(warnings)))
+
+
+# By the id of their service. Those of the machine have the empty id.
+_Checks = dict[str, list[_Definition]]
+
+
+def _has(fields: Body, *keys: str) -> bool:
+    return any(letters(key) in keys for key in fields)
+
+
+def _of_consul(
+    service: _Definition, checks: list[_Definition], machine: str, warnings: list[str]
+) -> Body:
+    with service.reading(warnings) as warn:
+        request, more = consul.service(service.fields, machine, warn), []
+        host = machine or request.host
+        try:
+            for check in checks:
+                with check.reading(warnings) as note:
+                    more.append(consul.top_level_check(check.fields, host, note))
+        except _Broken as broken:
+            origin = origin_of(service.file_name)
+            raise _Broken(
+                f"{broken} (it is a check of {request.name} in {origin})"
+            ) from None
+        return bodies.checked(consul.body_of(request, more), machine, warn)
+
+
+def combine(files: Sequence[File], sync: str, machine: str) -> Found:
+    """Return what all files define. ``machine`` is the value of --host."""
+    folders: dict[str, list[File]] = defaultdict(list)
+    for file in files:
+        folders[dirname(file.name)].append(file)
+    total = Found()
+    for neighbours in folders.values():
+        for found in _of_folder(neighbours, sync, machine):
+            total.wanted += found.wanted
+            total.problems += map(visible, found.problems)
+            total.warnings += found.warnings
+            total.unknown |= found.unknown
+    return total
+
+
+def _of_folder(files: list[File], sync: str, machine: str) -> Iterator[Found]:
+    ids = {consul.id_of(one.fields) for file in files for one in file.consul_services}
+    doubtful = [file.name for file in files if file.may_hide_checks]
+    checks: _Checks = {}
+    for check in (one for file in files for one in file.consul_checks):
+        owner = consul.owner_of(check.fields)
+        checks.setdefault(owner, []).append(check)
+        if not doubtful and not (owner in ids if owner else ids):
+            cause = "this check belongs to none of Consul's services in its folder"
+            doubtful.append(check.file_name)
+            yield Found(
+                problems=[check.problem(cause, "service_id")], unknown={*doubtful}
+            )
+    waiting = set()
+    for file in files:
+        found = file.found(sync, machine, checks if file.consul_services else {})
+        if doubtful and file.consul_services and not found.unknown:
+            waiting.add(file.name)
+        else:
+            yield found
+    if waiting:
+        cause = "may hold checks, so Consul's definitions in its folder wait for it"
+        yield Found(problems=[f"{origin_of(doubtful[0])}: {cause}"], unknown=waiting)

@@ -1,0 +1,297 @@
+"""Reads the files of a folder once they are complete. Everything here may block.
+
+It polls, as that also works for swapped links, new mounts and network file systems.
+The copies of an unknown file stay as they are.
+
+1. Changes count together, when the folder has been still for SETTLE_S. If it is not
+   still within PATIENCE_S, only the files that keep changing are unknown.
+2. A file that is empty, broken, unreadable or open for writing is unknown. For the
+   first PATIENCE_S with an open file no copy ends, as services may be moving into it.
+3. A folder that is missing or has no definition file is an error.
+4. When no file is left as it was, the folder is probably being copied again. Missing
+   files are then unknown until no file has arrived for PATIENCE_S, at most MAX_COPY_S.
+"""
+
+import math
+import os
+import re
+import stat
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from registry.copying.sync.files.definitions import (
+    ENDINGS,
+    File,
+    combine,
+    origin_of,
+)
+from registry.copying.sync.files.writers import Writers
+from registry.copying.sync.listing import Listing
+from registry.texts.visible import visible
+
+SETTLE_S = 0.4
+PATIENCE_S = 10.0
+MAX_COPY_S = 120.0
+MAX_ENTRIES = 10_000
+MAX_FILE_BYTES = 2 << 20
+MAX_TOTAL_BYTES = 16 << 20
+# How many files with other endings a warning names.
+MAX_NAMED = 8
+
+_HIDDEN_OR_BACKUP = re.compile(
+    r"^[.#~]|~$|^lost\+found$|\.(dpkg-|ucf-|rpm)\w+$"
+    r"|\.(bak|backup|old|orig|swp|tmp|disabled)$",
+    re.IGNORECASE,
+)
+_OPEN = "is open for writing; it is read when the program has closed it"
+_CHANGING = "keeps changing; it is read when that ends"
+
+
+class Unusable(Exception):
+    """The folder gives no list. The text says why, and what to do."""
+
+
+class _Stamp(NamedTuple):
+    """Differs after each change of a file."""
+
+    inode: int = 0
+    size_bytes: int = 0
+    modified_ns: int = 0
+    changed_ns: int = 0
+    # Why this file or folder cannot be read.
+    error: str = ""
+
+    @property
+    def version(self) -> tuple[int, int]:
+        """Stays the same when the file is renamed."""
+        return self.inode, self.modified_ns
+
+    @classmethod
+    def of(cls, found: os.stat_result) -> "_Stamp":
+        error = ""
+        if not stat.S_ISREG(found.st_mode):
+            error = "is a pipe, socket or device; only regular files are read"
+        elif found.st_size > MAX_FILE_BYTES:
+            error = f"is larger than {MAX_FILE_BYTES >> 20} MiB: split it"
+        if error:
+            return cls(error=error)
+        return cls(found.st_ino, found.st_size, found.st_mtime_ns, found.st_ctime_ns)
+
+
+@dataclass(slots=True)
+class _Entry:
+    stamp: _Stamp
+    since_s: float
+    # The name that its copies may still have, if it was renamed while it was broken.
+    former_name: str
+    file: File | None = None
+
+
+@dataclass(slots=True)
+class _Scan:
+    # By relative path.
+    stamps: dict[str, _Stamp] = field(default_factory=dict)
+    ignored: list[str] = field(default_factory=list)
+    entries: int = 0
+
+
+class Folder:
+    """Belongs to one thread."""
+
+    def __init__(
+        self, path: str, sync: str, host: str, now: Callable[[], float] = time.monotonic
+    ) -> None:
+        self._path, self._sync, self._host, self._now = path, sync, host, now
+        self._writers = Writers()
+        self._entries: dict[str, _Entry] = {}
+        # Rule 1. While the folder is still, the second time is infinite.
+        self._changed_s = self._unrest_began_s = now()
+        # Rule 2.
+        self._open_since_s: dict[str, float] = {}
+        # Rule 4.
+        self._awaited: set[str] = set()
+        self._listed: set[str] = set()
+        self._emptied_s = self._awaits_until_s = -math.inf
+        # The last listing, and what it was made of.
+        self._listing = Listing(())
+        self._basis: object = None
+
+    def close(self) -> None:
+        self._writers.close()
+
+    def look(self) -> Listing | None:
+        """Return None until the folder has settled. Raises Unusable.
+
+        It returns the same object as long as nothing changes.
+        """
+        try:
+            scan = self._scan()
+        except Unusable:
+            self._note({})
+            self._await_copy()
+            if self._is_settling():
+                return None
+            raise
+        self._note(scan.stamps)
+        if self._is_settling():
+            return None
+        read = {name: self._read(name, entry) for name, entry in self._entries.items()}
+        now_s = self._now()
+        self._open_since_s = {
+            name: self._open_since_s.get(name, now_s)
+            for name, result in read.items()
+            if result in (_OPEN, _CHANGING)
+        }
+        keeps_all = any(now_s < s + PATIENCE_S for s in self._open_since_s.values())
+        if not (keeps_missing := now_s < self._awaits_until_s):
+            self._awaited.clear()
+        if (basis := (read, scan.ignored, keeps_all, keeps_missing)) != self._basis:
+            self._basis, self._listing = basis, self._list(*basis)
+            self._listed = set(read)
+        return self._listing
+
+    def _is_settling(self) -> bool:
+        until_s = min(self._changed_s + SETTLE_S, self._unrest_began_s + PATIENCE_S)
+        return self._now() < until_s
+
+    def _note(self, stamps: dict[str, _Stamp]) -> None:
+        now_s, before = self._now(), self._entries
+        same = {n: one for n, one in before.items() if stamps.get(n) == one.stamp}
+        if len(same) == len(before) == len(stamps):
+            if now_s >= self._changed_s + SETTLE_S:
+                self._unrest_began_s = math.inf
+            return
+        self._unrest_began_s = min(self._unrest_began_s, now_s)
+        self._changed_s = now_s
+        left = {one.stamp.version: one for n, one in before.items() if n not in stamps}
+        self._entries = {}
+        for name, stamp in sorted(stamps.items()):
+            old = before.get(name) or left.pop(stamp.version, None)
+            new = _Entry(stamp, now_s, old.former_name if old else name)
+            self._entries[name] = same.get(name, new)
+        if left and not same:
+            self._awaited |= self._listed
+            if now_s >= self._awaits_until_s:
+                self._await_copy()
+        if stamps.keys() - before.keys() and now_s < self._awaits_until_s:
+            self._awaits_until_s = min(now_s + PATIENCE_S, self._emptied_s + MAX_COPY_S)
+        if self._awaited and self._awaited <= stamps.keys():
+            self._awaits_until_s = -math.inf
+
+    def _await_copy(self) -> None:
+        self._emptied_s = self._now()
+        self._awaits_until_s = self._emptied_s + PATIENCE_S
+
+    def _list(
+        self,
+        read: dict[str, File | str],
+        ignored: list[str],
+        keeps_all: bool,
+        keeps_missing: bool,
+    ) -> Listing:
+        files = [
+            one if isinstance(one, File) else File.unread(name, one)
+            for name, one in read.items()
+        ]
+        absent = "is missing since the folder was replaced; waiting for it"
+        files += [File.unread(n, absent) for n in sorted(self._awaited - read.keys())]
+        found = combine(files, self._sync, self._host)
+        for name in read.keys() - found.unknown:
+            self._entries[name].former_name = name
+        renamed = {one.former_name for one in self._entries.values()} - read.keys()
+        unknown = set(map(origin_of, found.unknown | renamed))
+        # What cannot be read may be a folder.
+        below = tuple(f"{origin}/" for origin in unknown)
+        present = set(map(origin_of, read))
+
+        def keeps(origin: str) -> bool:
+            if keeps_all or origin in unknown:
+                return True
+            return origin not in present and (keeps_missing or origin.startswith(below))
+
+        if ignored:
+            named = ", ".join(ignored[:MAX_NAMED]) + ", …" * (len(ignored) > MAX_NAMED)
+            found.warnings.append(
+                f"ignored, as not named .json, .yaml or .toml: {visible(named)}"
+            )
+        return Listing(found.wanted, found.problems, keeps, found.warnings)
+
+    def _read(self, name: str, entry: _Entry) -> File | str:
+        """Return the file, or why it cannot be read now."""
+        if known := entry.file or entry.stamp.error:
+            return known
+        if self._now() < entry.since_s + SETTLE_S:
+            return _CHANGING
+        path = os.path.join(self._path, name)
+        try:
+            # It may have become a pipe since the scan.
+            with open(path, "rb", opener=_without_waiting) as opened:
+                if self._writers.has_writer(path, opened.fileno()):
+                    return _OPEN
+                content = opened.read(entry.stamp.size_bytes)
+                if _Stamp.of(os.fstat(opened.fileno())) != entry.stamp:
+                    return _CHANGING
+        except OSError as error:
+            return _cannot_be_read(error)
+        entry.file = File.of(name, content)
+        return entry.file
+
+    def _scan(self) -> _Scan:
+        scan = _Scan()
+        try:
+            self._walk(scan, "", (os.stat(self._path),))
+        except NotADirectoryError:
+            raise Unusable(f"{self._path} is a file: name its folder") from None
+        except OSError as error:
+            raise Unusable(
+                f"the folder {self._path} {_cannot_be_read(error)}"
+            ) from None
+        except RecursionError:
+            raise self._too_large("levels of folders") from None
+        if not any(name.lower().endswith(ENDINGS) for name in scan.stamps):
+            raise Unusable(
+                f"{self._path} has no readable .json, .yaml or .toml file. To list no"
+                " service, put a file none.json with [] there"
+            )
+        if sum(one.size_bytes for one in scan.stamps.values()) > MAX_TOTAL_BYTES:
+            raise self._too_large(f"definitions (over {MAX_TOTAL_BYTES >> 20} MiB)")
+        scan.ignored.sort()
+        return scan
+
+    def _walk(
+        self, scan: _Scan, prefix: str, above: tuple[os.stat_result, ...]
+    ) -> None:
+        folder = os.path.join(self._path, prefix)
+        self._writers.watch(folder)
+        with os.scandir(folder) as entries:
+            for entry in entries:
+                scan.entries += 1
+                if scan.entries > MAX_ENTRIES:
+                    raise self._too_large(f"files (over {MAX_ENTRIES:,})")
+                if _HIDDEN_OR_BACKUP.search(entry.name):
+                    continue
+                name = prefix + entry.name
+                try:
+                    found = entry.stat()
+                    if stat.S_ISDIR(found.st_mode):
+                        if not any(os.path.samestat(found, one) for one in above):
+                            self._walk(scan, f"{name}/", (*above, found))
+                    elif name.lower().endswith(ENDINGS):
+                        scan.stamps[name] = _Stamp.of(found)
+                    else:
+                        scan.ignored.append(name)
+                except OSError as error:
+                    scan.stamps[name] = _Stamp(error=_cannot_be_read(error))
+
+    def _too_large(self, what: str) -> Unusable:
+        return Unusable(f"{self._path} has too many {what}: name a smaller folder")
+
+
+def _without_waiting(path: str, flags: int) -> int:
+    return os.open(path, flags | os.O_NONBLOCK)
+
+
+def _cannot_be_read(error: OSError) -> str:
+    return f"cannot be read: {error.strerror}"

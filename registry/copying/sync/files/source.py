@@ -1,0 +1,116 @@
+"""Follows a folder from a thread, so that a hanging file system stops no renewal."""
+
+import asyncio
+import os
+import socket
+import threading
+import time
+from collections.abc import Callable
+from contextlib import closing, suppress
+from dataclasses import replace
+
+from registry.copying.sync.files.folder import Folder, Unusable
+from registry.copying.sync.listing import Listing, unique_name
+from registry.copying.sync.source import Source
+
+LOOK_EACH_S = 0.1
+LOOK_DEADLINE_S = 30.0
+# A large folder is looked at less often, so that it takes this share of a core at rest.
+IDLE_CPU_SHARE = 0.05
+MAX_PAUSE_S = 2.0
+
+# None: the folder has not settled.
+_Result = Listing | Exception | None
+
+
+class FileSource(Source):
+    """The definitions in one folder. An empty ``name`` stands for the default."""
+
+    kind = "files"
+
+    def __init__(
+        self,
+        folder: str,
+        name: str = "",
+        host: str = "",
+        *,
+        once: bool = False,
+        deadline_s: float = LOOK_DEADLINE_S,
+    ) -> None:
+        # Links are not resolved: a deployment may point `current` at another release.
+        self._path = path = os.path.abspath(folder)
+        machine, in_container = socket.gethostname(), _is_in_container()
+        readable = f"files-{machine.partition('.')[0]}-{os.path.basename(path)}"
+        super().__init__(name or unique_name(readable, machine, path))
+        # The identity has only what the rightful successor of this process shares: a
+        # new container has the same arguments, and the next run of a pipeline nothing.
+        if not once:
+            place = f"container-{host}" if in_container else machine
+            self.identity = unique_name(f"{place}{path}", place, path)
+        self._advice = []
+        if not name and (once or in_container):
+            self._advice.append(
+                "without --name, only a run with the same host name and path can change"
+                " or remove these copies: set --name in a pipeline or a container"
+            )
+        self._host = host
+        self._deadline_s = deadline_s
+        self._listing = Listing(())
+
+    def listing(self) -> Listing:
+        return self._listing
+
+    async def follow(self) -> None:
+        loop, stop = asyncio.get_running_loop(), threading.Event()
+        results = asyncio.Queue[_Result]()
+
+        def tell(result: _Result) -> None:
+            with suppress(RuntimeError):  # The loop has ended.
+                loop.call_soon_threadsafe(results.put_nowait, result)
+
+        # Not in an executor: the process would wait for a hanging thread at its end.
+        threading.Thread(target=self._watch, args=(tell, stop), daemon=True).start()
+        last: _Result = None
+        try:
+            while True:
+                try:
+                    async with asyncio.timeout(self._deadline_s):
+                        result = await results.get()
+                except TimeoutError:
+                    result = Unusable(
+                        f"{self._path} could not be read within {self._deadline_s:g} s:"
+                        " check its file system"
+                    )
+                if result is not None and result is not last:
+                    self._take(last := result)
+        finally:
+            stop.set()
+
+    def _take(self, result: Listing | Exception) -> None:
+        if isinstance(result, Listing):
+            self._listing = replace(result, warnings=[*self._advice, *result.warnings])
+            self.changed()
+        elif not isinstance(result, Unusable):
+            raise result
+        elif str(result) != self.error:
+            self.failed(str(result))
+
+    def _watch(self, tell: Callable[[_Result], None], stop: threading.Event) -> None:
+        with closing(Folder(self._path, self.name, self._host)) as folder:
+            pause_s = former_cost_s = 0.0
+            while not stop.wait(pause_s):
+                began_s = time.thread_time()
+                try:
+                    tell(folder.look())
+                except Exception as error:
+                    tell(error)
+                cost_s = time.thread_time() - began_s
+                # The cheaper of the last two looks has usually parsed nothing.
+                pause_s = min(cost_s, former_cost_s) / IDLE_CPU_SHARE
+                pause_s = min(max(pause_s, LOOK_EACH_S), MAX_PAUSE_S)
+                former_cost_s = cost_s
+
+
+def _is_in_container() -> bool:
+    marks = ("/.dockerenv", "/run/.containerenv")
+    return "KUBERNETES_SERVICE_HOST" in os.environ or any(map(os.path.exists, marks))

@@ -1,0 +1,173 @@
+"""Runs a sync until it is stopped: as the process that writes, or as a standby."""
+
+import asyncio
+import signal
+import time
+from collections import Counter
+from contextlib import AsyncExitStack, suppress
+
+import structlog
+
+from registry.client import Refused, RegistryError
+from registry.copying.sync.reconciler import Change, Reconciler
+from registry.copying.sync.source import NOT_READ, Source
+from registry.copying.sync.status_server import Condition, serving
+from registry.copying.sync.target import Target
+from registry.errors import SyncHeld
+
+# How often a standby asks for the lease, and how soon a failed request is repeated.
+RETRY_S = 1.0
+# The shortest time between two rounds, so that a burst of events is written together.
+GATHER_S = 0.02
+LAST_REPORT_S = 3.0
+_MESSAGES = {
+    "added": "Copy added",
+    "changed": "Copy changed",
+    "removed": "Copy removed",
+    "self_registered": "No copy is needed: the instance has registered itself",
+}
+
+log = structlog.get_logger()
+
+
+class Follower:
+    """Follows one source."""
+
+    def __init__(self, source: Source, target: Target, ttl_s: float) -> None:
+        self._source = source
+        self._target = target
+        self._reconciler = Reconciler(source, target, self._tell, ttl_s=ttl_s)
+        # ``Source.while_writing``; None unless this process has the lease.
+        self._writing: asyncio.Task[None] | None = None
+        self._registry_error = "the registry was not asked yet"
+        self._changes: Counter[str] = Counter(dict.fromkeys(_MESSAGES, 0))
+        # What the log has said last.
+        self._told_role = ""
+        self._told_error = NOT_READ
+        self._told_remarks: set[str] = set()
+        self._reported: object = None
+
+    def condition(self) -> Condition:
+        """Return the state of this process."""
+        source, is_writer = self._source, self._writing is not None
+        return Condition(
+            is_writer=is_writer,
+            source_error=source.error,
+            registry_error=self._registry_error,
+            problem_count=len(self._reconciler.problems()) if is_writer else 0,
+            changes=self._changes,
+        )
+
+    async def run(self) -> None:
+        """Run until cancelled; then let a standby take over at once."""
+        source = self._source
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(source.follow())
+                while True:
+                    source.news.clear()
+                    self._log_source()
+                    if source.name and not await self._round(group):
+                        await asyncio.sleep(RETRY_S)
+                        continue
+                    await asyncio.sleep(GATHER_S)
+                    wait_s = self._reconciler.report_due_s - time.monotonic()
+                    with suppress(TimeoutError):
+                        async with asyncio.timeout(wait_s if source.name else None):
+                            await source.news.wait()
+        finally:
+            if self._writing is not None:
+                with suppress(RegistryError, TimeoutError):
+                    async with asyncio.timeout(LAST_REPORT_S):
+                        await self._reconciler.report(is_stopping=True)
+                log.info(
+                    "Stopped; the copies stay until their lease ends", sync=source.name
+                )
+
+    async def _round(self, group: asyncio.TaskGroup) -> bool:
+        """Return False if this process cannot write now."""
+        source, reconciler = self._source, self._reconciler
+        try:
+            if self._writing is None or time.monotonic() >= reconciler.report_due_s:
+                await reconciler.report()
+                await reconciler.retry_refused()
+            if self._writing is None:
+                self._writing = group.create_task(source.while_writing(self._target))
+            self._registry_error = ""
+            self._log_role("This process writes the copies")
+            await reconciler.reconcile()
+            self._log_remarks()
+            state = (bool(source.error), bool(reconciler.problems()))
+            if state != self._reported:
+                await reconciler.report()
+                self._reported = state
+        except RegistryError as error:
+            if self._writing is not None:
+                self._writing.cancel()
+                self._writing = None
+            if isinstance(error, Refused) and error.code == SyncHeld.code:
+                self._registry_error = ""
+                self._log_role("This process stands by", error.detail)
+            else:
+                self._registry_error = str(error)
+                self._log_role("Cannot write to the registry; will retry", str(error))
+            return False
+        return True
+
+    def _tell(self, change: Change) -> None:
+        self._changes[change.result] += 1
+        copy = change.copy
+        log.info(
+            _MESSAGES[change.result],
+            service_name=copy.service_name,
+            host=copy.host,
+            port=copy.port,
+            origin=copy.origin,
+            **({"unhealthy": change.trouble} if change.trouble else {}),
+        )
+        for warning in change.warnings:
+            log.warning("The registry warns", origin=copy.origin, warning=warning)
+
+    def _log_role(self, message: str, cause: str = "") -> None:
+        if message + cause != self._told_role:
+            self._told_role = message + cause
+            write = log.error if self._registry_error else log.info
+            write(
+                message, sync=self._source.name, **({"cause": cause} if cause else {})
+            )
+
+    def _log_source(self) -> None:
+        error = self._source.error
+        if error != self._told_error:
+            self._told_error = error
+            if error:
+                log.error("Cannot read the source; its copies stay", cause=error)
+            else:
+                log.info("The list of the source is complete")
+
+    def _log_remarks(self) -> None:
+        problems, told = self._reconciler.problems(), self._told_remarks
+        warnings = self._reconciler.listing.warnings
+        for problem in problems:
+            if problem not in told:
+                log.error("A part of the source cannot be synced", problem=problem)
+        for warning in warnings:
+            if warning not in told:
+                log.warning("The source has something unusual", warning=warning)
+        self._told_remarks = {*problems, *warnings}
+
+
+async def follow(
+    source: Source, target: Target, ttl_s: float, listen: tuple[str, int] | None
+) -> None:
+    """Run until SIGTERM or SIGINT."""
+    follower = Follower(source, target, ttl_s)
+    async with AsyncExitStack() as stack:
+        stack.push_async_callback(target.transport.close)
+        if listen is not None:
+            await stack.enter_async_context(serving(listen, follower.condition))
+        running = asyncio.create_task(follower.run())
+        for number in (signal.SIGTERM, signal.SIGINT):
+            asyncio.get_running_loop().add_signal_handler(number, running.cancel)
+        with suppress(asyncio.CancelledError):
+            await running

@@ -1,0 +1,262 @@
+"""Makes the copies in the registry equal to the list of a source.
+
+1. It writes only while the source has a complete, current list.
+2. New copies are written before old ones end, so that a move leaves no gap.
+3. If the registry refuses a copy, those that it may have replaced stay, unless the
+   source finds it unhealthy.
+4. It keeps no file. Each report is answered with a checksum of the copies, and it reads
+   them again if that is not the expected one. So it notices a restore, a copy that was
+   deregistered, and a write with an unknown outcome.
+"""
+
+import os
+import secrets
+import socket
+import time
+from collections.abc import Callable, Sequence
+from itertools import islice
+from typing import Literal
+
+import msgspec
+
+from registry.catalog import limits
+from registry.catalog.syncs import REPORT_EACH_S, checksum_of
+from registry.copying.sync.listing import Listing, Wanted, stored
+from registry.copying.sync.source import Source
+from registry.copying.sync.target import (
+    Known,
+    Remark,
+    Target,
+    batches,
+    is_too_large,
+)
+from registry.errors import BodyTooLarge, CatalogFull, SelfRegistered
+
+# How many refused copies are tried again with each report.
+MAX_RETRIED = 500
+_FULL = frozenset(kind.code for kind in CatalogFull.__subclasses__())
+
+Result = Literal["added", "changed", "removed", "self_registered"]
+
+
+class Change(msgspec.Struct, frozen=True):
+    """What was done with one copy, or would be."""
+
+    result: Result
+    copy: Known
+    trouble: str = ""
+    warnings: Sequence[str] = ()
+
+
+class Reconciler:
+    """Belongs to one task. The methods raise RegistryError, and may be repeated."""
+
+    def __init__(
+        self,
+        source: Source,
+        target: Target,
+        tell: Callable[[Change], None],
+        *,
+        ttl_s: float,
+        is_dry_run: bool = False,
+    ) -> None:
+        self._source = source
+        self._target = target
+        self._tell = tell
+        self._ttl_s = ttl_s
+        self._is_dry_run = is_dry_run
+        process = f"{socket.gethostname()[:64]} pid {os.getpid()}"
+        self._holder = f"{process} #{secrets.token_hex(4)}"
+        self._term = 0
+        # True until the registry has accepted a report with the source's identity.
+        self._must_report = not is_dry_run
+        self._refused: dict[str, tuple[Wanted, Remark]] = {}
+        self._duplicates: list[str] = []
+        self._registry_problems: Sequence[str] = ()
+        self.listing = Listing(())
+        self.known: dict[str, Known] = {}
+        self.report_due_s = 0.0
+
+    def problems(self) -> list[str]:
+        """Return what keeps something of the source off the list, or outdated."""
+        return [*self._registry_problems, *self._own_problems()]
+
+    def _own_problems(self) -> list[str]:
+        refusals = (
+            f"{wanted.origin}: {remark.detail}"
+            for wanted, remark in self._refused.values()
+            if remark.code != SelfRegistered.code
+        )
+        return [*self.listing.problems, *self._duplicates, *refusals]
+
+    async def report(self, *, is_stopping: bool = False) -> None:
+        """Renew the lease, or take it. Refused while another process has it."""
+        source, problems, now_s = self._source, self._own_problems(), time.monotonic()
+        report = {
+            "kind": source.kind,
+            "holder": stored(self._holder),
+            "identity": source.identity,
+            "ttl_seconds": self._ttl_s,
+            "source_error": stored(source.error),
+            "source_age_seconds": now_s - source.failed_at_s if source.error else 0,
+            "problems": [stored(one) for one in problems[: limits.MAX_SYNC_PROBLEMS]],
+            "problem_count": len(problems),
+            "stopping": is_stopping,
+        }
+        held = await self._target.report(source.name, report)
+        self._term, self._must_report = held.term, bool(report["source_error"])
+        self._registry_problems = held.problems
+        expected = sum(checksum_of(i, one.digest) for i, one in self.known.items())
+        if held.checksum != expected and not is_stopping:
+            await self.read_copies()
+        self.report_due_s = now_s + REPORT_EACH_S
+
+    async def read_copies(self) -> None:
+        """Learn which copies the registry has."""
+        self.known = await self._target.copies(self._source.name)
+
+    async def retry_refused(self) -> None:
+        """Ask whether some refused copies would be taken now. This writes nothing."""
+        sendable = (w for w, r in self._refused.values() if r.code != BodyTooLarge.code)
+        for batch in batches(list(islice(sendable, MAX_RETRIED))):
+            remarks = await self._target.preview(self._source.name, batch)
+            refusals = {one.service_id: one for one in remarks if one.code}
+            for wanted in batch:
+                del self._refused[wanted.service_id]
+                if remark := refusals.get(wanted.service_id):
+                    self._refused[wanted.service_id] = (wanted, remark)
+
+    async def reconcile(self) -> None:
+        """Write the difference between the source's list and the copies."""
+        if self._must_report and not self._source.error:
+            await self.report()
+        if self._source.error:
+            return
+        self.listing = listing = self._source.listing()
+        wanted = self._without_rivals(self._by_id(listing.wanted), listing)
+        self._refused = {
+            service_id: refusal
+            for service_id, refusal in self._refused.items()
+            if service_id in wanted and wanted[service_id].digest == refusal[0].digest
+        }
+        put = []
+        for service_id, one in wanted.items():
+            known = self.known.get(service_id)
+            if (known and known.digest == one.digest) or service_id in self._refused:
+                continue
+            if is_too_large(one):
+                remark = Remark(service_id, BodyTooLarge.code, "it is far too large")
+                self._refused[service_id] = (one, remark)
+            else:
+                put.append(one)
+        for batch in batches(put):
+            await self._put(batch)
+        by_crash: dict[str, list[Known]] = {}
+        for known in self._ended(wanted, listing):
+            by_crash.setdefault(stored(listing.crash_of(known.origin)), []).append(
+                known
+            )
+        # Crashes go last, since the last instance decides whether a service is down.
+        for crashed, ended in sorted(by_crash.items()):
+            for at in range(0, len(ended), limits.MAX_COPIES_AT_ONCE):
+                await self._remove(ended[at : at + limits.MAX_COPIES_AT_ONCE], crashed)
+
+    def _by_id(self, wanted: Sequence[Wanted]) -> dict[str, Wanted]:
+        """If two copies have one id, the one that is listed already stays."""
+        found: dict[str, Wanted] = {}
+        self._duplicates = []
+        for one in wanted:
+            first = found.setdefault(one.service_id, one)
+            if first.digest == one.digest:
+                continue
+            known = self.known.get(one.service_id)
+            if known and known.origin == one.origin != first.origin:
+                found[one.service_id] = one
+            self._duplicates.append(
+                f"{first.origin} and {one.origin} both have the id {one.service_id};"
+                " only one of them is listed"
+            )
+        return found
+
+    def _without_rivals(
+        self, wanted: dict[str, Wanted], listing: Listing
+    ) -> dict[str, Wanted]:
+        """Leave out what would take the id or the service of a kept copy."""
+        kept = {
+            service_id: known
+            for service_id, known in self.known.items()
+            if (one := wanted.get(service_id)) is None or one.origin != known.origin
+            if listing.keeps(known.origin)
+        }
+        if not kept:
+            return wanted
+        owners = {k.service_name: listing.owner_of(k.origin) for k in kept.values()}
+        return {
+            service_id: one
+            for service_id, one in wanted.items()
+            if service_id not in kept
+            if service_id in self.known
+            or owners.get(str(one.body["name"])) in (None, listing.owner_of(one.origin))
+        }
+
+    def _ended(self, wanted: dict[str, Wanted], listing: Listing) -> list[Known]:
+        undecided: set[object] = set()
+        for one, remark in self._refused.values():
+            if remark.code != SelfRegistered.code and not one.trouble:
+                # In a full catalog, the former copies must make room.
+                is_full = remark.code in _FULL
+                undecided |= {one.service_id} if is_full else _traits(Known.of(one))
+        return [
+            known
+            for service_id, known in self.known.items()
+            if service_id not in wanted or service_id in self._refused
+            if undecided.isdisjoint(_traits(known)) and not listing.keeps(known.origin)
+        ]
+
+    async def _put(self, batch: list[Wanted]) -> None:
+        if self._is_dry_run:
+            answered = await self._target.preview(self._source.name, batch)
+        else:
+            answered = await self._write(batch, ())
+        remarks = {one.service_id: one for one in answered}
+        for wanted in batch:
+            service_id, copy = wanted.service_id, Known.of(wanted)
+            remark = remarks.get(service_id) or Remark(service_id)
+            if remark.code:
+                self._refused[service_id] = (wanted, remark)
+                if remark.code == SelfRegistered.code:
+                    self._tell(Change("self_registered", copy))
+                continue
+            result: Result = "changed" if service_id in self.known else "added"
+            self.known[service_id] = copy
+            self._tell(Change(result, copy, wanted.trouble, remark.warnings))
+
+    async def _remove(self, batch: list[Known], crashed: str) -> None:
+        refused: set[str] = set()
+        if not self._is_dry_run:
+            remarks = await self._write((), [one.service_id for one in batch], crashed)
+            refused = {one.service_id for one in remarks}
+        for known in batch:
+            # The registry hides a copy that this token may not end, and reports it.
+            self.known.pop(known.service_id, None)
+            if known.service_id not in refused:
+                self._tell(Change("removed", known))
+
+    async def _write(
+        self, put: Sequence[Wanted], ids: Sequence[str], crashed: str = ""
+    ) -> list[Remark]:
+        # Never with a newer term: another process may have written a newer list since.
+        term = self._term
+        if time.monotonic() >= self.report_due_s:
+            await self.report()
+        return await self._target.write(self._source.name, term, put, ids, crashed)
+
+
+def _traits(copy: Known) -> set[object]:
+    """An edited definition shares at least one of these with its former copy."""
+    origin = copy.origin
+    return {
+        copy.service_id,
+        (origin, copy.service_name),
+        (origin, copy.host, copy.port),
+    }

@@ -1,0 +1,57 @@
+"""What the reconciler needs from a source."""
+
+import asyncio
+import time
+from abc import ABC, abstractmethod
+
+from registry.copying.sync.listing import Listing
+from registry.copying.sync.target import Target
+
+NOT_READ = "the first list is not complete yet"
+
+
+class Source(ABC):
+    """Follows pods, containers or files.
+
+    1. ``follow`` calls ``changed`` once it has a complete list, and after each change.
+    2. It calls ``failed`` when its list may be outdated, and ``changed`` when it is
+       current again. In between, the reconciler changes no copy.
+    """
+
+    # "kubernetes", "docker" or "files".
+    kind: str
+
+    def __init__(self, name: str) -> None:
+        # The name of the sync. If it is empty, ``follow`` sets it once, before its
+        # first call of ``changed``.
+        self.name = name
+        # Differs between sources that got one name by mistake; empty: not known.
+        self.identity = ""
+        # Why there is no current list; empty if there is one.
+        self.error = NOT_READ
+        self.failed_at_s = time.monotonic()
+        self.news = asyncio.Event()
+
+    @abstractmethod
+    async def follow(self) -> None:
+        """Read the source until cancelled; retry for ever when it fails."""
+
+    @abstractmethod
+    def listing(self) -> Listing:
+        """Return the present list, without I/O. One call may follow many changes."""
+
+    async def while_writing(self, target: Target) -> None:
+        """Do further work of the one process that writes, until cancelled."""
+        return
+
+    def changed(self) -> None:
+        """Say that ``listing`` is complete and current."""
+        self.error = ""
+        self.news.set()
+
+    def failed(self, cause: str) -> None:
+        """Say why the source cannot be read, and what to do."""
+        if not self.error:
+            self.failed_at_s = time.monotonic()
+        self.error = cause
+        self.news.set()

@@ -1,0 +1,181 @@
+"""The requests of a sync to the registry. Each may be repeated."""
+
+import ssl
+from collections.abc import Iterator, Sequence
+from typing import TypeVar
+
+import msgspec
+
+from registry.catalog import limits
+from registry.catalog.syncs import TAKE_OVER_S
+from registry.client import Refused, Unavailable
+from registry.client.asking.addresses import path_of
+from registry.client.asking.asker import Asker
+from registry.client.asking.caller import CALLER_HEADER, NO_CALLER
+from registry.client.asking.reasons import NOT_A_REGISTRY
+from registry.client.asking.transport import HttpTransport
+from registry.client.credentials import FILE_SETTING, Authorization
+from registry.copying.sync.listing import Wanted
+from registry.errors import NotFound, SyncHeld, TokenRequired
+from registry.texts import scalars
+
+TIMEOUT_S = 8.0
+_HINTS = {
+    NotFound.code: "a sync needs replicas of version 0.3.0 or newer",
+    TokenRequired.code: f"set {FILE_SETTING} to a token file",
+}
+
+T = TypeVar("T")
+
+
+class Known(msgspec.Struct, frozen=True, gc=False):
+    """A copy that the registry has."""
+
+    service_id: str
+    origin: str
+    digest: str
+    service_name: str
+    host: str
+    port: int
+
+    @classmethod
+    def of(cls, wanted: Wanted) -> "Known":
+        """Return what the registry has once it has taken this."""
+        name, host, port = map(wanted.body.get, ("name", "host", "port"))
+        where = (str(name), str(host), scalars.whole_number(port) or 0)
+        return cls(wanted.service_id, wanted.origin, wanted.digest, *where)
+
+
+class Held(msgspec.Struct, frozen=True):
+    """The answer to the report of the process that writes."""
+
+    term: int
+    holder: str
+    checksum: int
+    # What only the registry knows, such as copies that the token has lost.
+    problems: tuple[str, ...] = ()
+
+
+class Remark(msgspec.Struct, frozen=True):
+    """What the registry says about one copy. With a ``code`` it was refused."""
+
+    service_id: str
+    code: str = ""
+    detail: str = ""
+    warnings: tuple[str, ...] = ()
+
+
+class _Page(msgspec.Struct):
+    copies: list[Known]
+    next: str = ""
+
+
+class _Remarks(msgspec.Struct):
+    remarks: list[Remark]
+
+
+class Target:
+    """The registry. The methods raise RegistryError."""
+
+    def __init__(
+        self, urls: list[str], token: Authorization, tls: ssl.SSLContext | None
+    ) -> None:
+        self.transport = HttpTransport(
+            {"User-Agent": "registry-sync", CALLER_HEADER: NO_CALLER},
+            authorization=token,
+            tls=tls,
+        )
+        self.asker = Asker(urls, self.transport, timeout_s=TIMEOUT_S)
+        self._step = 0
+
+    async def report(self, sync: str, report: dict[str, object]) -> Held:
+        """Begin or renew the lease of a sync."""
+        held = await self._ask(Held, "PUT", path_of("syncs", sync), report)
+        if not held.term:
+            detail = (
+                f"{held.holder} holds the sync {sync}, until it is stopped or has been"
+                f" silent for {TAKE_OVER_S:g} s"
+            )
+            raise Refused(detail, code=SyncHeld.code)
+        return held
+
+    async def copies(self, sync: str) -> dict[str, Known]:
+        """Return all copies of a sync by their ids."""
+        found: dict[str, Known] = {}
+        after = None
+        while True:
+            path = path_of("syncs", sync, "copies", after=after, consistent="true")
+            page = await self._ask(_Page, "GET", path)
+            found |= {one.service_id: one for one in page.copies}
+            if page.next <= (after or ""):
+                return found
+            after = page.next
+
+    async def write(
+        self,
+        sync: str,
+        term: int,
+        put: Sequence[Wanted],
+        remove: Sequence[str] = (),
+        crashed: str = "",
+    ) -> list[Remark]:
+        """Make or replace some copies, or end some."""
+        self._step += 1
+        body = {"term": term, "step": self._step, "remove": remove, "crashed": crashed}
+        path, items = path_of("syncs", sync, "copies"), list(map(_item, put))
+        return (await self._ask(_Remarks, "POST", path, body | {"put": items})).remarks
+
+    async def preview(self, sync: str, put: Sequence[Wanted]) -> list[Remark]:
+        """Return what ``write`` would answer."""
+        path, items = path_of("syncs", sync, "preview"), list(map(_item, put))
+        return (await self._ask(_Remarks, "POST", path, {"put": items})).remarks
+
+    async def _ask(
+        self, kind: type[T], method: str, path: str, body: object = None
+    ) -> T:
+        try:
+            if method == "GET":
+                answer = await self.asker.look(path, timeout_s=TIMEOUT_S)
+            else:
+                answer = await self.asker.write(method, path, body)
+            return msgspec.json.decode(answer.body, type=kind)
+        except msgspec.DecodeError:
+            raise Unavailable(NOT_A_REGISTRY) from None
+        except Refused as error:
+            if hint := _HINTS.get(error.code):
+                raise Refused(f"{error.detail}; {hint}", code=error.code) from None
+            raise
+
+
+def is_too_large(wanted: Wanted) -> bool:
+    """True if no request can hold this copy."""
+    return _size_bytes(wanted) > limits.MAX_COPIES_BYTES // 4
+
+
+def batches(put: Sequence[Wanted]) -> Iterator[list[Wanted]]:
+    """Split copies into requests."""
+    batch: list[Wanted] = []
+    size_bytes = 0
+    for wanted in put:
+        batch.append(wanted)
+        size_bytes += _size_bytes(wanted)
+        is_full = len(batch) == limits.MAX_COPIES_AT_ONCE
+        if is_full or size_bytes > limits.MAX_COPIES_BYTES // 2:
+            yield batch
+            batch, size_bytes = [], 0
+    if batch:
+        yield batch
+
+
+def _size_bytes(wanted: Wanted) -> int:
+    return len(msgspec.json.encode(_item(wanted)))
+
+
+def _item(wanted: Wanted) -> dict[str, object]:
+    return {
+        "service_id": wanted.service_id,
+        "registration": wanted.body,
+        "origin": wanted.origin,
+        "digest": wanted.digest,
+        "trouble": wanted.trouble,
+    }
