@@ -10,6 +10,7 @@ import aiohttp
 import msgspec
 
 from registry import client_tls
+from registry.bounded_body import read_bounded
 from registry.http.access.accounts import Issuer, is_https
 from registry.kubernetes.pod import Pod
 
@@ -110,22 +111,18 @@ def _read(file: str) -> bytes:
 async def _get(url: str, kind: type[T], token: str, tls: ssl.SSLContext) -> T:
     headers = {"Authorization": f"Bearer {token}"} if token else {}
     connector = aiohttp.TCPConnector(ssl=tls, resolver=aiohttp.ThreadedResolver())
-    content = bytearray()
     async with (
         aiohttp.ClientSession(connector=connector) as session,
         session.get(url, headers=headers, allow_redirects=False) as response,
     ):
         if response.status != 200:
             raise ValueError(f"{url} answered {response.status}")
-        async for chunk in response.content.iter_any():
-            content += chunk
-            if len(content) > MAX_DOCUMENT_BYTES:
-                break
-    return _decode(bytes(content), kind, url)
+        content = await read_bounded(response.content.iter_any(), MAX_DOCUMENT_BYTES)
+    return _decode(content, kind, url)
 
 
-def _decode(content: bytes, kind: type[T], where: str) -> T:
-    if len(content) > MAX_DOCUMENT_BYTES:
+def _decode(content: bytes | None, kind: type[T], where: str) -> T:
+    if content is None or len(content) > MAX_DOCUMENT_BYTES:
         raise ValueError(f"{where} is larger than {MAX_DOCUMENT_BYTES} bytes")
     try:
         return msgspec.json.decode(content, type=kind)

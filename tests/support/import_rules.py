@@ -33,6 +33,7 @@ ROOMS = (
     (
         "addresses",
         "balancing",
+        "bounded_body",
         "certificates",
         "client_tls",
         "errors",
@@ -99,6 +100,7 @@ CLIENT_USERS = ("registry/commands/", "registry/copying/")
 CLIENT_LIBRARIES = (
     "registry.addresses",
     "registry.balancing",
+    "registry.bounded_body",
     "registry.catalog.policy",
     "registry.catalog.records",
     "registry.client",

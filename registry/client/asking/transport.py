@@ -11,6 +11,7 @@ from typing import Protocol
 import aiohttp
 import msgspec
 
+from registry.bounded_body import read_bounded
 from registry.client.asking.caller import CALLER_HEADER, Caller, policies_header
 from registry.client.credentials import Authorization
 from registry.client.decoding import UNREADABLE, decode
@@ -114,7 +115,7 @@ class HttpTransport:
             allow_redirects=False,
             timeout=aiohttp.ClientTimeout(total=within_s, sock_connect=CONNECT_S),
         ) as response:
-            content = await _read(response)
+            content = await read_body(response)
             self._warnings.note(method, path, response.headers, content)
             return ReplicaResponse(
                 url,
@@ -185,16 +186,14 @@ class HttpTransport:
         return session
 
 
-async def _read(response: aiohttp.ClientResponse) -> bytes:
-    parts, size = [], 0
-    async for part in response.content.iter_any():
-        size += len(part)
-        if size > MAX_ANSWER_BYTES:
-            raise aiohttp.ClientPayloadError(
-                f"the answer is larger than {MAX_ANSWER_BYTES} bytes"
-            )
-        parts.append(part)
-    return b"".join(parts)
+async def read_body(response: aiohttp.ClientResponse) -> bytes:
+    """Read an answer of ordinary size. Raises ClientPayloadError beyond it."""
+    body = await read_bounded(response.content.iter_any(), MAX_ANSWER_BYTES)
+    if body is None:
+        raise aiohttp.ClientPayloadError(
+            f"the answer is larger than {MAX_ANSWER_BYTES} bytes"
+        )
+    return body
 
 
 def _number(response: aiohttp.ClientResponse, header: str) -> int:

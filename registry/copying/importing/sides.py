@@ -18,9 +18,9 @@ from registry.client.asking.asker import STALE_MS, TRY_ANOTHER, now_s
 from registry.client.asking.reasons import reason
 from registry.client.asking.transport import (
     FAILURES,
-    MAX_ANSWER_BYTES,
     HttpTransport,
     WarningLog,
+    read_body,
 )
 from registry.copying.importing.kind import (
     ANSWER_S,
@@ -139,17 +139,11 @@ class ApiTransport(HttpTransport):
             allow_redirects=False,
             timeout=aiohttp.ClientTimeout(total=within_s, sock_connect=CONNECT_S),
         ) as response:
-            content = bytearray()
-            async for part in response.content.iter_any():
-                content += part
-                if len(content) > MAX_ANSWER_BYTES:
-                    raise aiohttp.ClientPayloadError(
-                        f"the answer is larger than {MAX_ANSWER_BYTES} bytes"
-                    )
+            content = await read_body(response)
             if self._notes_all:
                 self._warnings.note(method, path, response.headers)
             where = url + path.partition("?")[0]
-            return Reply(url, where, response.status, response.headers, bytes(content))
+            return Reply(url, where, response.status, response.headers, content)
 
 
 @dataclass(slots=True)

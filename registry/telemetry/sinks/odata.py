@@ -25,6 +25,7 @@ import aiohttp
 import orjson
 
 from registry import client_tls
+from registry.bounded_body import read_bounded
 from registry.telemetry.sinks import odata_batch
 from registry.telemetry.sinks.entry import LogEntry
 from registry.telemetry.sinks.odata_batch import JSON
@@ -219,15 +220,12 @@ class ODataSink:
         async with self._session.request(
             method, url, data=body, headers=headers, allow_redirects=False
         ) as response:
-            size, chunks = 0, []
-            async for chunk in response.content.iter_any():
-                size += len(chunk)
-                if size > MAX_ANSWER_BYTES:
-                    raise Unavailable(f"the answer exceeds {MAX_ANSWER_BYTES} bytes")
-                chunks.append(chunk)
+            content = await read_bounded(response.content.iter_any(), MAX_ANSWER_BYTES)
+            if content is None:
+                raise Unavailable(f"the answer exceeds {MAX_ANSWER_BYTES} bytes")
             token = response.headers.get(_TOKEN, "")
             kind = response.headers.get("content-type", "")
-            return _Response(response.status, token, kind, b"".join(chunks))
+            return _Response(response.status, token, kind, content)
 
     def _open(self) -> aiohttp.ClientSession:
         has_tls = self._root.startswith("https:")

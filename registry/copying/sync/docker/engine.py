@@ -23,6 +23,7 @@ from aiohttp.http import HttpProcessingError
 
 from registry import client_tls
 from registry.addresses import host_port
+from registry.bounded_body import read_bounded
 from registry.copying.errors import UnusableSetting
 
 DEFAULT_HOST = "unix:///var/run/docker.sock"
@@ -322,11 +323,9 @@ class Engine:
             raise EngineFailed(f"its answer cannot be read: {error}") from None
 
 
-async def _body(answer: aiohttp.ClientResponse) -> bytearray:
-    body = bytearray()
+async def _body(answer: aiohttp.ClientResponse) -> bytes:
     async with asyncio.timeout(TIMEOUT_S):
-        async for chunk in answer.content.iter_any():
-            body += chunk
-            if len(body) > MAX_BODY_BYTES:
-                raise EngineFailed(f"an answer has more than {MAX_BODY_BYTES} bytes")
+        body = await read_bounded(answer.content.iter_any(), MAX_BODY_BYTES)
+    if body is None:
+        raise EngineFailed(f"an answer has more than {MAX_BODY_BYTES} bytes")
     return body

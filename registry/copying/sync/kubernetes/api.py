@@ -15,6 +15,7 @@ import msgspec
 
 from registry import client_tls
 from registry.addresses import is_loopback
+from registry.bounded_body import read_bounded
 from registry.client.asking.reasons import reason
 from registry.client.asking.transport import FAILURES
 from registry.client.authorities import trusting
@@ -25,6 +26,7 @@ CONNECT_S = 5.0
 ANSWER_S = 40.0
 # The largest page of a list, and the largest event.
 MAX_BYTES = 64 * 1024 * 1024
+_TOO_LONG = f"the API server sent more than {MAX_BYTES} bytes at once"
 MAX_RETRY_AFTER_S = 60
 _MAX_REFUSAL_BYTES = 16 * 1024
 _GROUPS = {"services": "/api/v1", "endpointslices": "/apis/discovery.k8s.io/v1"}
@@ -180,16 +182,16 @@ class Api:
             await self._session.close()
 
 
-async def whole(content: aiohttp.StreamReader) -> bytearray:
-    """Read a body to its end."""
-    body = bytearray()
-    async for data in content.iter_any():
-        extend(body, data)
+async def whole(content: aiohttp.StreamReader) -> bytes:
+    """Read a body to its end. Raises ApiError if it is too long."""
+    body = await read_bounded(content.iter_any(), MAX_BYTES)
+    if body is None:
+        raise ApiError(_TOO_LONG)
     return body
 
 
 def extend(buffer: bytearray, data: bytes) -> None:
-    """Append to a body or a line. Raises ApiError if that gets too long."""
+    """Append to a line of a watch. Raises ApiError if that gets too long."""
     buffer += data
     if len(buffer) > MAX_BYTES:
-        raise ApiError(f"the API server sent more than {MAX_BYTES} bytes at once")
+        raise ApiError(_TOO_LONG)
