@@ -32,7 +32,7 @@ from registry.copying.importing.source import (
 )
 
 if TYPE_CHECKING:
-    from registry.copying.importing.kind import News
+    from registry.copying.importing.adapter import News
 
 ARGUMENT = "EARLIER_URL"
 _LOGIN = re.compile(r"(?P<scheme>https?://)?(?P<login>[^/]*)@(?P<rest>[^@]*)")

@@ -10,7 +10,7 @@ from cluster.raft import compaction, disk_room, node
 from registry import errors, pacer
 from registry.catalog import limits
 from registry.client.asking import transport
-from registry.copying.importing import eureka, kind
+from registry.copying.importing import adapter, eureka
 from registry.errors import CatalogFull, RegistryError, TooManyRequests, TooManyWatchers
 from registry.health import scheduler
 from registry.health.leases import heartbeats
@@ -276,12 +276,12 @@ BOUNDS = {
     "copies in one request": f"{limits.MAX_COPIES_AT_ONCE}",
     "body of a request": f"{limits.MAX_COPIES_BYTES >> 10} KiB",
     # Import from Eureka or Consul
-    "instances of either": f"{kind.MAX_INSTANCES:,}",
+    "instances of either": f"{adapter.MAX_INSTANCES:,}",
     "size of one answer": _size(transport.MAX_ANSWER_BYTES),
-    "time for an answer": f"{kind.ANSWER_S:g} s",
+    "time for an answer": f"{adapter.ANSWER_S:g} s",
     "time for Eureka's": f"{eureka.LIST_S:g} s",
-    "requests at once": f"{kind.CONCURRENT_REQUESTS}",
-    "reads, and": f"{kind.CONCURRENT_QUESTIONS}",
+    "requests at once": f"{adapter.CONCURRENT_REQUESTS}",
+    "reads, and": f"{adapter.CONCURRENT_QUESTIONS}",
     # Caches and time slices
     "[fast requests": _size(MAX_KNOWN_BYTES),
     "fast requests: permitted": _size(MAX_READS_BYTES),

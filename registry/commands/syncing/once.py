@@ -12,14 +12,14 @@ from registry.commands import failures
 from registry.commands.output import plain, print_json, say
 from registry.copying.sync.reconciler import Change, Reconciler
 from registry.copying.sync.source import Source
-from registry.copying.sync.target import Target
+from registry.copying.sync.target_registry import TargetRegistry
 
 FIRST_LIST_S = 120.0
 _SIGNS = {"added": "+", "changed": "~", "removed": "-", "self_registered": "="}
 
 
 async def apply_once(
-    source: Source, target: Target, *, is_dry_run: bool, output: str
+    source: Source, target: TargetRegistry, *, is_dry_run: bool, output: str
 ) -> None:
     """Make copies that never expire, or only show them. Raises CommandFailed."""
     changes: list[Change] = []

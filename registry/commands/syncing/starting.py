@@ -75,7 +75,7 @@ def start(
 
     from registry.commands.syncing.once import apply_once
     from registry.copying.sync.following import follow
-    from registry.copying.sync.target import Target
+    from registry.copying.sync.target_registry import TargetRegistry
     from registry.telemetry import logs
 
     given = click.get_current_context().get_parameter_source("ttl_s")
@@ -85,7 +85,7 @@ def start(
             " --listen"
         )
     urls, address = parse_urls(url), _address(listen) if listen else None
-    target = Target(urls, authorization_for(urls), named_authorities(urls))
+    target = TargetRegistry(urls, authorization_for(urls), named_authorities(urls))
     if once or dry_run:
         uvloop.run(apply_once(source, target, is_dry_run=dry_run, output=output))
         return

@@ -3,7 +3,7 @@
 source            the source's address and credentials
 connecting        finds out what the source is, and builds the run for it
 following         the loop: read the source, compare, renew
-kind              what the loop needs from a source; `earlier`, `eureka` and
+adapter           what the loop needs from a source; `earlier`, `eureka` and
                   `consul` implement it, the last two through `sides`
 mirror, moving    the rules for copies: marked ones, and the earlier registry's
 losses            why an accepted copy is missing here

@@ -12,20 +12,26 @@ from registry.client.asking.asker import now_s
 from registry.client.asking.caller import CALLER_HEADER, NO_CALLER
 from registry.client.credentials import Authorization
 from registry.copying.errors import UnusableSetting
-from registry.copying.importing.earlier import Earlier
-from registry.copying.importing.eureka import Eureka, api_path
-from registry.copying.importing.exports import Exports
-from registry.copying.importing.following import Run
-from registry.copying.importing.kind import (
+from registry.copying.importing.adapter import (
     ANSWER_S,
     FIRST_ANSWER_S,
     Clock,
     Report,
     Warn,
 )
+from registry.copying.importing.earlier import Earlier
+from registry.copying.importing.eureka import Eureka, api_path
+from registry.copying.importing.exports import Exports
+from registry.copying.importing.following import Run
 from registry.copying.importing.mirror import MarkedMirror
 from registry.copying.importing.moving import EarlierMirror
-from registry.copying.importing.sides import DENIED, ApiKind, ApiTransport, Reply, Side
+from registry.copying.importing.sides import (
+    DENIED,
+    ApiAdapter,
+    ApiTransport,
+    Reply,
+    Side,
+)
 from registry.copying.importing.source import (
     CONSUL,
     EARLIER,
@@ -126,17 +132,19 @@ async def connected(
             )
             yield Run(earlier, mirror, warn, clock, show_warnings=warnings.show)
         else:
-            kind, exports = await _api_kind(options, there, here), None
+            adapter, exports = await _api_adapter(options, there, here), None
             if options.is_both_ways:
-                exports = Exports(kind, kind.own_cluster_id, report, clock)
-            marked = MarkedMirror(kind, report, clock)
-            yield Run(kind, marked, warn, clock, exports, show_warnings=warnings.show)
+                exports = Exports(adapter, adapter.own_cluster_id, report, clock)
+            marked = MarkedMirror(adapter, report, clock)
+            yield Run(
+                adapter, marked, warn, clock, exports, show_warnings=warnings.show
+            )
 
 
-async def _api_kind(
+async def _api_adapter(
     options: Options, to_source: ApiTransport, to_here: ApiTransport
-) -> ApiKind[Any]:
-    """Return the kind for Eureka or Consul, unless the source is our cluster."""
+) -> ApiAdapter[Any]:
+    """Return the adapter for Eureka or Consul, unless the source is our cluster."""
     source = options.source
     credentials = ConsulToken() if source.kind == CONSUL else Login(source.login)
     root = there = Side([source.root], to_source, credentials)
@@ -145,12 +153,14 @@ async def _api_kind(
     source_id = await root.cluster_id()
     if source_id == own_id:
         raise UnusableSetting(SAME_CLUSTER)
-    kind: type[ApiKind[Any]] = Eureka
+    adapter: type[ApiAdapter[Any]] = Eureka
     if source.kind == CONSUL:
         # Imported here, as it brings the server's modules.
         from registry.copying.importing.consul import Consul
 
-        kind = Consul
+        adapter = Consul
     else:
         there = replace(root, urls=[source.root + await api_path(root, source)])
-    return kind(source, there, root, here, own_id, is_like_ours=source_id is not None)
+    return adapter(
+        source, there, root, here, own_id, is_like_ours=source_id is not None
+    )

@@ -27,16 +27,16 @@ from registry.addresses import canonical_host, is_wildcard
 from registry.catalog.limits import MAX_OUTPUT_LENGTH
 from registry.catalog.named_checks import NOT_REPORTED, no_report_for
 from registry.client import Refused
-from registry.copying.importing.kind import (
+from registry.copying.importing.adapter import (
     CONCURRENT_QUESTIONS,
     MAX_INSTANCES,
     NOT_FOUND,
+    InstanceList,
     Key,
-    Listing,
     Registrant,
     for_each,
 )
-from registry.copying.importing.sides import DENIED, ApiKind, Side
+from registry.copying.importing.sides import DENIED, ApiAdapter, Side
 from registry.copying.importing.source import TOKEN_SETTING
 from registry.model import COPY_MARK, EXPORT_MARK
 from registry.protocols.consul.writing.ids import Client, plain_id, private_id
@@ -149,7 +149,7 @@ class Details:
     origin: str = field(compare=False)
 
 
-class Consul(ApiKind[Details]):
+class Consul(ApiAdapter[Details]):
     """Consul as a source. Call ``read_here`` before any write."""
 
     # The ids that services have registered here themselves.
@@ -160,7 +160,7 @@ class Consul(ApiKind[Details]):
     def advice(self, status: int) -> str:
         return f"its token belongs into {TOKEN_SETTING}" if status in DENIED else ""
 
-    async def _list_source(self) -> Listing[Details]:
+    async def _list_source(self) -> InstanceList[Details]:
         listing = await _read(self.there, is_source=True)
         # Consul does not tell a client without a token that it has left something out.
         # A registry like ours has no service `consul` to show that.
@@ -175,7 +175,7 @@ class Consul(ApiKind[Details]):
                 records[key] = replace(record, details=details)
         return listing
 
-    async def _list_here(self) -> Listing[Details]:
+    async def _list_here(self) -> InstanceList[Details]:
         listing = await _read(self.here, is_source=False)
         records = listing.records.values()
         self._own_ids = {one.service_id for one in records if not one.copy_mark}
@@ -361,8 +361,8 @@ class Consul(ApiKind[Details]):
         await self.there.ask("PUT", "/v1/catalog/deregister", {"Node": key[0]})
 
 
-async def _read(side: Side, *, is_source: bool) -> Listing[Details]:
-    listing: Listing[Details] = Listing()
+async def _read(side: Side, *, is_source: bool) -> InstanceList[Details]:
+    listing: InstanceList[Details] = InstanceList()
     twins: list[str] = []
 
     async def get(path: str, shape: Any) -> Any:

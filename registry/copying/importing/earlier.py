@@ -16,15 +16,15 @@ import msgspec
 from registry.client import Refused, RegistryError
 from registry.client.asking.asker import Asker
 from registry.client.asking.transport import ReplicaResponse, Transport
-from registry.copying.importing.kind import (
+from registry.copying.importing.adapter import (
     ANSWER_S,
     CONCURRENT_QUESTIONS,
     FIRST_ANSWER_S,
     NOT_FOUND,
     PATIENCE_S,
-    Kind,
-    Listing,
+    InstanceList,
     Registrant,
+    SourceAdapter,
     for_each,
 )
 from registry.copying.importing.losses import GONE
@@ -81,7 +81,7 @@ class Details:
     has_named_checks: bool
 
 
-class Earlier(Kind[Details]):
+class Earlier(SourceAdapter[Details]):
     """The earlier registry as a source."""
 
     has_stamps = False
@@ -103,7 +103,7 @@ class Earlier(Kind[Details]):
         self._addresses: Counter[str] = Counter()
         self._is_like_ours = False
 
-    async def read_source(self) -> Listing[Details]:
+    async def read_source(self) -> InstanceList[Details]:
         """Replaced registrations are not copied, but their ids count as witnesses."""
         found = await self._read()
         self._listed = len(found)
@@ -112,7 +112,7 @@ class Earlier(Kind[Details]):
             self.why_hidden = ONE_FOR_EACH_ADDRESS
         records = {one.key: one for one in without_replaced(found.values())}
         replaced = [one.service_id for one in found.values() if one.key not in records]
-        return Listing(records, witnesses=replaced)
+        return InstanceList(records, witnesses=replaced)
 
     async def _read(self) -> dict[str, Registrant[Details]]:
         found: dict[str, Registrant[Details]] = {}

@@ -14,15 +14,15 @@ from urllib.parse import quote
 import msgspec
 
 from registry.client import Refused, RegistryError
-from registry.copying.importing.kind import (
+from registry.copying.importing.adapter import (
     NOT_FOUND,
     PATIENCE_S,
+    InstanceList,
     Key,
-    Listing,
     Registrant,
 )
 from registry.copying.importing.losses import HIDDEN
-from registry.copying.importing.sides import DENIED, ApiKind, Reply, Side
+from registry.copying.importing.sides import DENIED, ApiAdapter, Reply, Side
 from registry.copying.importing.source import Source
 from registry.model import COPY_MARK, EXPORT_MARK
 from registry.protocols.eureka.stored import service_id_of
@@ -124,7 +124,7 @@ async def api_path(root: Side, source: Source) -> str:
     return paths[0]
 
 
-class Eureka(ApiKind[Details]):
+class Eureka(ApiAdapter[Details]):
     """Eureka as a source."""
 
     # The newest registration of each service at each address of the source.
@@ -144,7 +144,7 @@ class Eureka(ApiKind[Details]):
             " for some minutes"
         )
 
-    async def _list_source(self) -> Listing[Details]:
+    async def _list_source(self) -> InstanceList[Details]:
         """Leave out instances that are dead, but still listed.
 
         In self-preservation, Eureka keeps them for good.
@@ -163,7 +163,7 @@ class Eureka(ApiKind[Details]):
         self._newest = set(newest.values())
         return listing
 
-    async def _list_here(self) -> Listing[Details]:
+    async def _list_here(self) -> InstanceList[Details]:
         return _listing(await self.here.listing(f"{HERE}/apps/", within_s=LIST_S))
 
     def _our_ids(self, record: Registrant[Details]) -> Iterable[str]:
@@ -269,8 +269,8 @@ class Eureka(ApiKind[Details]):
         await self.there.ask("DELETE", _path(key), also=(NOT_FOUND,))
 
 
-def _listing(reply: Reply) -> Listing[Details]:
-    listing: Listing[Details] = Listing()
+def _listing(reply: Reply) -> InstanceList[Details]:
+    listing: InstanceList[Details] = InstanceList()
     found = reply.decoded(_All, API).applications.application or []
     for application in found if isinstance(found, list) else [found]:
         instances = application.instance or []

@@ -8,16 +8,16 @@ from dataclasses import dataclass
 from typing import Generic
 
 from registry.client import Refused, RegistryError, Unavailable
-from registry.copying.importing.kind import (
+from registry.copying.importing.adapter import (
     CONCURRENT_QUESTIONS,
     EXPORTED,
     REFUSED,
     WITHDRAWN,
     Clock,
     D,
+    InstanceList,
     Key,
-    Listing,
-    MarkingKind,
+    MarkingAdapter,
     News,
     Registrant,
     Report,
@@ -44,10 +44,10 @@ class Exports(Generic[D]):
     """What the import has registered at the source. Its methods raise RegistryError."""
 
     def __init__(
-        self, kind: MarkingKind[D], cluster_id: str, report: Report, clock: Clock
+        self, adapter: MarkingAdapter[D], cluster_id: str, report: Report, clock: Clock
     ) -> None:
         self._now_s = clock
-        self._kind = kind
+        self._adapter = adapter
         self._mark = cluster_id
         self._report = report
         self._exports: dict[Key, _Export[D]] = {}
@@ -59,7 +59,7 @@ class Exports(Generic[D]):
         """How many instances the source has refused."""
         return sum(export.result == REFUSED for export in self._exports.values())
 
-    async def update(self, there: Listing[D], here: Listing[D]) -> None:
+    async def update(self, there: InstanceList[D], here: InstanceList[D]) -> None:
         """Repeat at the source what has changed here, and renew what is due."""
         if not self._has_looked:  # A former run may have been killed.
             self._has_looked = True
@@ -67,7 +67,7 @@ class Exports(Generic[D]):
                 if record.export_mark == self._mark:
                     self._exports[key] = _Export(record, may_be_there=True)
         wanted = {
-            self._kind.export_key(record): record
+            self._adapter.export_key(record): record
             for record in here.records.values()
             if not record.copy_mark and not record.export_mark
         }
@@ -106,17 +106,17 @@ class Exports(Generic[D]):
     async def _send(
         self, export: _Export[D], record: Registrant[D], listed: Registrant[D] | None
     ) -> None:
-        key, is_listed = self._kind.export_key(record), listed is not None
+        key, is_listed = self._adapter.export_key(record), listed is not None
         if listed is not None and listed.export_mark != self._mark:
             export.may_be_there = False
             raise Refused(f"another registration has the place {' '.join(key)}")
         is_kept = export.result == EXPORTED and export.record.details == record.details
-        if is_kept and await self._kind.renew_export(key, is_listed=is_listed):
+        if is_kept and await self._adapter.renew_export(key, is_listed=is_listed):
             return
         # The command may end before the answer comes.
         was_there, export.may_be_there = export.may_be_there, True
         try:
-            await self._kind.export(record, self._mark)
+            await self._adapter.export(record, self._mark)
         except Refused:
             export.may_be_there = was_there
             raise
@@ -125,7 +125,7 @@ class Exports(Generic[D]):
         async def withdraw(key: Key) -> None:
             export = self._exports[key]
             if export.may_be_there:
-                await self._kind.withdraw(key)
+                await self._adapter.withdraw(key)
                 self._news.append(News(export.record, WITHDRAWN))
             del self._exports[key]
 

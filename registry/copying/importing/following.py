@@ -14,16 +14,16 @@ from contextlib import suppress
 from typing import Generic
 
 from registry.client import Refused, RegistryError, Unavailable
-from registry.copying.importing.exports import Exports
-from registry.copying.importing.kind import (
+from registry.copying.importing.adapter import (
     PATIENCE_S,
     Clock,
     D,
-    Kind,
-    Listing,
+    InstanceList,
+    SourceAdapter,
     Warn,
     for_each,
 )
+from registry.copying.importing.exports import Exports
 from registry.copying.importing.mirror import Mirror
 
 LOOK_EVERY_S = 2.0
@@ -36,7 +36,7 @@ class Run(Generic[D]):
 
     def __init__(
         self,
-        kind: Kind[D],
+        adapter: SourceAdapter[D],
         mirror: Mirror[D],
         warn: Warn,
         clock: Clock,
@@ -44,14 +44,14 @@ class Run(Generic[D]):
         *,
         show_warnings: Callable[[], None] = lambda: None,
     ) -> None:
-        self._kind = kind
+        self._adapter = adapter
         self._mirror = mirror
         self._warn = warn
         self._now_s = clock
         self._exports = exports
         self._show_warnings = show_warnings
-        self._there: Listing[D] = Listing()
-        self._here: Listing[D] = Listing()
+        self._there: InstanceList[D] = InstanceList()
+        self._here: InstanceList[D] = InstanceList()
         # The list of the source that was compared last.
         self._compared = self._there
         self._read_s = self._read_here_s = clock()
@@ -70,13 +70,13 @@ class Run(Generic[D]):
         await self._copy_once()
         try:
             if not is_followed:
-                hidden = await self._kind.count_hidden()
+                hidden = await self._adapter.count_hidden()
                 if hidden:  # They may be new.
                     await self._copy_once()
                     hidden = await self._warn_of_hidden()
                 return self.missing + hidden
             with suppress(asyncio.CancelledError):  # Ctrl-C ends following.
-                if self._kind.handles_sigterm:
+                if self._adapter.handles_sigterm:
                     _cancel_at_sigterm()
                 await self._warn_of_hidden()
                 tasks = [self._keep_reading, self._keep_copying, self._keep_exporting]
@@ -87,7 +87,7 @@ class Run(Generic[D]):
 
     async def read(self) -> None:
         """Read the source's list."""
-        there = await self._kind.read_source()
+        there = await self._adapter.read_source()
         for gap in sorted({*there.gaps} - {*self._there.gaps}):
             self._warn(gap)
         self._there, self._read_s = there, self._now_s()
@@ -97,7 +97,7 @@ class Run(Generic[D]):
         try:
             await self._mirror.renew()
         except RegistryError:
-            if not self._kind.gives_up_here:
+            if not self._adapter.gives_up_here:
                 await self._compare()
             raise
         if self._now_s() >= self._next_look_s:
@@ -105,7 +105,7 @@ class Run(Generic[D]):
 
     async def export(self) -> None:
         """With --both-ways: apply this registry's last list at the source."""
-        if self._exports and not self._kind.leads_here:
+        if self._exports and not self._adapter.leads_here:
             await self._exports.update(self._there, self._here)
 
     async def end(self) -> None:
@@ -120,7 +120,7 @@ class Run(Generic[D]):
         try:
             await self.read()
         except Refused as error:
-            advice = self._kind.advice(error.status)
+            advice = self._adapter.advice(error.status)
             raise Refused(f"the source: {error}{advice and '; '}{advice}") from None
         except Unavailable as error:
             raise Unavailable(f"the source: {error}") from None
@@ -129,7 +129,7 @@ class Run(Generic[D]):
     async def _compare(self) -> None:
         there, began_s = self._there, self._now_s()
         if there is not self._compared:
-            self._here = await self._kind.read_here()
+            self._here = await self._adapter.read_here()
             self._compared, self._read_here_s = there, self._now_s()
             self._next_look_s = self._now_s() + (self._now_s() - began_s)
             try:
@@ -138,22 +138,22 @@ class Run(Generic[D]):
                 self._show_warnings()
 
     async def _warn_of_hidden(self) -> int:
-        if hidden := await self._kind.count_hidden():
+        if hidden := await self._adapter.count_hidden():
             self._warn(
                 f"the source has {hidden} more, but does not list them:"
-                f" {self._kind.why_hidden}"
+                f" {self._adapter.why_hidden}"
             )
         return hidden
 
     async def _keep_reading(self) -> None:
-        pause_s = LOOK_EVERY_S if self._kind.has_stamps else 0.0
+        pause_s = LOOK_EVERY_S if self._adapter.has_stamps else 0.0
         while self._now_s() - self._read_s < PATIENCE_S:
             await asyncio.sleep(pause_s)
             began_s = self._now_s()
             await self._try("the source", self.read)
             # Requests take at most half of the time.
             pause_s = max(LOOK_EVERY_S, self._now_s() - began_s)
-        raise Unavailable(self._kind.silence)
+        raise Unavailable(self._adapter.silence)
 
     async def _keep_copying(self) -> None:
         # This registry is read only after the source has answered.

@@ -13,7 +13,7 @@ from typing import Generic
 from registry.catalog.cause_texts import REPLACED
 from registry.client import Refused
 from registry.copying.importing import losses
-from registry.copying.importing.kind import (
+from registry.copying.importing.adapter import (
     COPIED,
     ENDED,
     KNOWN,
@@ -23,9 +23,9 @@ from registry.copying.importing.kind import (
     REFUSED,
     Clock,
     D,
+    InstanceList,
     Key,
-    Listing,
-    MarkingKind,
+    MarkingAdapter,
     News,
     Registrant,
     Report,
@@ -144,7 +144,7 @@ class Mirror(ABC, Generic[D]):
         return sum(tracked.result == REFUSED for tracked in self._tracked.values())
 
     @abstractmethod
-    async def look(self, there: Listing[D], here: Listing[D]) -> None:
+    async def look(self, there: InstanceList[D], here: InstanceList[D]) -> None:
         """Repeat here what has changed at the source."""
 
     async def renew(self) -> None:
@@ -195,9 +195,11 @@ class MarkedMirror(Mirror[D]):
     it. So new copies are read back before they are reported, and a lost one is REFUSED.
     """
 
-    def __init__(self, kind: MarkingKind[D], report: Report, clock: Clock) -> None:
+    def __init__(
+        self, adapter: MarkingAdapter[D], report: Report, clock: Clock
+    ) -> None:
         super().__init__(report, clock)
-        self._kind = kind
+        self._adapter = adapter
         # The places at which the source lists several services.
         self._shared: set[Key] = set()
         # The instances that got a new copy since the last reading back.
@@ -214,7 +216,7 @@ class MarkedMirror(Mirror[D]):
             f" for at most {max(leases_s):g} s more, unless its service reports here"
         )
 
-    async def look(self, there: Listing[D], here: Listing[D]) -> None:
+    async def look(self, there: InstanceList[D], here: InstanceList[D]) -> None:
         self._take(there, here)
         if not self._has_looked and not any(
             t.is_listed for t in self._tracked.values()
@@ -222,7 +224,7 @@ class MarkedMirror(Mirror[D]):
             self._report([])
         self._has_looked = True
         own: dict[Key, Registrant[D]] = {}
-        if not self._kind.separates:
+        if not self._adapter.separates:
             own = {e.address: e for e in here.records.values() if not e.copy_mark}
         pairs = [
             (tracked, here.records.get(key) or own.get(tracked.record.address))
@@ -232,10 +234,10 @@ class MarkedMirror(Mirror[D]):
         with reporting(self._news, self._report):
             await for_each(work, lambda pair: self._try_to_settle(*pair))
             if self._unconfirmed:
-                here = await self._kind.read_here()
+                here = await self._adapter.read_here()
             await self._read_back(here)
 
-    async def _read_back(self, here: Listing[D]) -> None:
+    async def _read_back(self, here: InstanceList[D]) -> None:
         """Compare the copies that should be here with those that are."""
         hosts = {(one.name, one.host.lower()) for one in here.records.values()}
         missing = []
@@ -251,11 +253,11 @@ class MarkedMirror(Mirror[D]):
 
         async def look_for(tracked: Tracked[D]) -> None:
             record = tracked.record
-            if await self._kind.find(record) is None:
+            if await self._adapter.find(record) is None:
                 await self._explain_absence(tracked)
             elif (
                 tracked.written
-                and not self._kind.separates
+                and not self._adapter.separates
                 and (record.name, record.host.lower()) in hosts
             ):
                 tracked.is_hidden = True
@@ -274,10 +276,10 @@ class MarkedMirror(Mirror[D]):
     async def _explain_absence(self, tracked: Tracked[D]) -> None:
         """Tell a copy that was lost from one that somebody has ended on purpose."""
         record = tracked.record
-        cause = await self._kind.cause_of_end(record)
+        cause = await self._adapter.cause_of_end(record)
         is_new = tracked.written is not None and record.key in self._unconfirmed
         if is_new or losses.is_loss(cause, is_shared=record.place in self._shared):
-            note = losses.explained(cause, separates=self._kind.separates)
+            note = losses.explained(cause, separates=self._adapter.separates)
             self._let_go(tracked, REFUSED, note)
             tracked.lost_under = self._circumstances(tracked)
         elif tracked.written is not None:
@@ -289,12 +291,12 @@ class MarkedMirror(Mirror[D]):
 
         Otherwise the copies would go on ending each other.
         """
-        return self._kind.separates, tracked.record.stamp
+        return self._adapter.separates, tracked.record.stamp
 
     async def _renew(self, tracked: Tracked[D]) -> None:
         await self._try_to_settle(tracked, None)
 
-    def _take(self, there: Listing[D], here: Listing[D]) -> None:
+    def _take(self, there: InstanceList[D], here: InstanceList[D]) -> None:
         time_s = self._now_s()
         listed = [*map(_sighted, there.records.values()), *there.witnesses]
         if not self._has_looked:
@@ -309,7 +311,7 @@ class MarkedMirror(Mirror[D]):
         shared = shared_places([*records, *here.records.values()])
         for record in records:
             is_shared = record.place in shared
-            self._track(self._kind.sharing(record) if is_shared else record)
+            self._track(self._adapter.sharing(record) if is_shared else record)
         for key, tracked in list(self._tracked.items()):
             tracked.is_listed = key in there.records
             if tracked.is_listed:
@@ -327,7 +329,7 @@ class MarkedMirror(Mirror[D]):
         the source may have been restarted.
         """
         for copy in unlisted:
-            if copy.copy_mark and self._kind.is_from_source(copy):
+            if copy.copy_mark and self._adapter.is_from_source(copy):
                 self._tracked[copy.key] = Tracked(
                     *(copy, self._now_s(), COPIED),
                     has_left=True,
@@ -380,11 +382,11 @@ class MarkedMirror(Mirror[D]):
     async def _settle(self, tracked: Tracked[D], local: Registrant[D] | None) -> None:
         """``local`` is what our last list has under the same key or address."""
         tracked.lost_under = None
-        copy = await self._kind.find(tracked.record)
+        copy = await self._adapter.find(tracked.record)
         if local is not None and local.key != tracked.record.key:
             # Before schema 9, a copy could hide the instance that lives at its address.
             if (former := copy or tracked.written) and (copy is None or copy.copy_mark):
-                await self._kind.remove(former)
+                await self._adapter.remove(former)
             if local.key in self._tracked:  # The source knows it as another instance.
                 self._let_go(tracked, REFUSED, losses.HIDDEN)
             else:  # Its service has registered under a new id.
@@ -396,7 +398,7 @@ class MarkedMirror(Mirror[D]):
         elif copy.is_claimed or tracked.heartbeat not in (None, copy.heartbeat):
             await self._release(tracked)
         elif self._may_remove(tracked):
-            await self._kind.remove(copy)
+            await self._adapter.remove(copy)
             self._forget(tracked)
         elif tracked.has_left:
             tracked.heartbeat = copy.heartbeat
@@ -406,7 +408,7 @@ class MarkedMirror(Mirror[D]):
         ):
             await self._write(tracked, copy)
         elif tracked.due_s <= self._now_s():
-            self._renewed(tracked, await self._kind.renew(tracked.record, copy))
+            self._renewed(tracked, await self._adapter.renew(tracked.record, copy))
 
     async def _settle_missing(self, tracked: Tracked[D]) -> None:
         written = tracked.written
@@ -426,7 +428,7 @@ class MarkedMirror(Mirror[D]):
         if tracked.written is None or copy is None:
             # Also if the write fails: another copy may end this one between its steps.
             self._unconfirmed.add(record.key)
-        self._renewed(tracked, await self._kind.write(record, copy))
+        self._renewed(tracked, await self._adapter.write(record, copy))
         if is_adopted:
             tracked.result = COPIED
             spared_s = record.lease_s if tracked.heartbeat else 0.0
@@ -444,7 +446,7 @@ class MarkedMirror(Mirror[D]):
 
     async def _release(self, tracked: Tracked[D]) -> None:
         record = tracked.written or tracked.record
-        note = await self._kind.release(record, is_listed=tracked.is_listed)
+        note = await self._adapter.release(record, is_listed=tracked.is_listed)
         self._let_go(tracked, MOVED, note)
 
     def _let_go(self, tracked: Tracked[D], result: str, note: str) -> None:

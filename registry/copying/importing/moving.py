@@ -23,8 +23,7 @@ from registry.client import Refused, RegistryError, UnknownServiceId
 from registry.client.asking.asker import Asker
 from registry.client.asking.transport import FAILURES, Transport
 from registry.copying.importing import losses
-from registry.copying.importing.earlier import FIELDS, Details, Earlier
-from registry.copying.importing.kind import (
+from registry.copying.importing.adapter import (
     ANSWER_S,
     CONCURRENT_QUESTIONS,
     COPIED,
@@ -34,8 +33,8 @@ from registry.copying.importing.kind import (
     PATIENCE_S,
     REFUSED,
     Clock,
+    InstanceList,
     Key,
-    Listing,
     Registrant,
     Report,
     T,
@@ -44,6 +43,7 @@ from registry.copying.importing.kind import (
     reporting,
     shared_places,
 )
+from registry.copying.importing.earlier import FIELDS, Details, Earlier
 from registry.copying.importing.mirror import (
     NEW,
     RENEWALS_PER_LEASE,
@@ -116,7 +116,9 @@ class EarlierMirror(Mirror[Details]):
         # The places that got a new copy since the last reading back.
         self._unconfirmed: set[Key] = set()
 
-    async def look(self, there: Listing[Details], here: Listing[Details]) -> None:
+    async def look(
+        self, there: InstanceList[Details], here: InstanceList[Details]
+    ) -> None:
         is_first, self._has_looked = not self._has_looked, True
         ids = [one.service_id for one in there.records.values()] + there.witnesses
         self._shared = shared_places(there.records.values())

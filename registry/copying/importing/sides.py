@@ -22,13 +22,13 @@ from registry.client.asking.transport import (
     WarningLog,
     read_body,
 )
-from registry.copying.importing.kind import (
+from registry.copying.importing.adapter import (
     ANSWER_S,
     FIRST_ANSWER_S,
     NOT_FOUND,
     D,
-    Listing,
-    MarkingKind,
+    InstanceList,
+    MarkingAdapter,
     Registrant,
     T,
 )
@@ -236,7 +236,7 @@ class Side:
 
 
 @dataclass
-class ApiKind(MarkingKind[D]):
+class ApiAdapter(MarkingAdapter[D]):
     """Eureka or Consul. A registry like ours may stand in for either."""
 
     source: Source
@@ -251,18 +251,18 @@ class ApiKind(MarkingKind[D]):
     separates: bool = False
 
     @abstractmethod
-    async def _list_source(self) -> Listing[D]:
+    async def _list_source(self) -> InstanceList[D]:
         """Return all that the source lists."""
 
     @abstractmethod
-    async def _list_here(self) -> Listing[D]:
+    async def _list_here(self) -> InstanceList[D]:
         """Return all that this registry lists."""
 
     @abstractmethod
     def _our_ids(self, record: Registrant[D]) -> Iterable[str]:
         """Return the ids that a copy may have in our own API, the most exact first."""
 
-    async def read_here(self) -> Listing[D]:
+    async def read_here(self) -> InstanceList[D]:
         if not self.separates:
             reply = await self.here.ask("GET", "/upgrade", also=(NOT_FOUND,))
             if reply.status != NOT_FOUND:
@@ -278,7 +278,7 @@ class ApiKind(MarkingKind[D]):
                 return state.cause if state.status == GONE else ""
         return ""
 
-    async def read_source(self) -> Listing[D]:
+    async def read_source(self) -> InstanceList[D]:
         """The source's name may have been switched to this registry meanwhile."""
         there = await self._list_source()
         cluster = await self.root.cluster_id() or ""

@@ -7,7 +7,7 @@ from contextlib import suppress
 import msgspec
 
 from registry.client.asking.transport import WarningLog
-from registry.copying.importing.kind import Warn
+from registry.copying.importing.adapter import Warn
 from registry.texts.visible import visible
 
 MAX_GROUPS = 100

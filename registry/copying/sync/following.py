@@ -12,7 +12,7 @@ from registry.client import Refused, RegistryError
 from registry.copying.sync.reconciler import Change, Reconciler
 from registry.copying.sync.source import NOT_READ, Source
 from registry.copying.sync.status_server import Condition, serving
-from registry.copying.sync.target import Target
+from registry.copying.sync.target_registry import TargetRegistry
 from registry.errors import SyncHeld
 
 # How often a standby asks for the lease, and how soon a failed request is repeated.
@@ -33,7 +33,7 @@ log = structlog.get_logger()
 class Follower:
     """Follows one source."""
 
-    def __init__(self, source: Source, target: Target, ttl_s: float) -> None:
+    def __init__(self, source: Source, target: TargetRegistry, ttl_s: float) -> None:
         self._source = source
         self._target = target
         self._reconciler = Reconciler(source, target, self._tell, ttl_s=ttl_s)
@@ -158,7 +158,7 @@ class Follower:
 
 
 async def follow(
-    source: Source, target: Target, ttl_s: float, listen: tuple[str, int] | None
+    source: Source, target: TargetRegistry, ttl_s: float, listen: tuple[str, int] | None
 ) -> None:
     """Run until SIGTERM or SIGINT."""
     follower = Follower(source, target, ttl_s)

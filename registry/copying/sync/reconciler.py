@@ -21,12 +21,12 @@ import msgspec
 
 from registry.catalog import limits
 from registry.catalog.syncs import REPORT_EACH_S, checksum_of
-from registry.copying.sync.listing import Listing, Wanted, stored
 from registry.copying.sync.source import Source
-from registry.copying.sync.target import (
+from registry.copying.sync.source_listing import SourceListing, Wanted, stored
+from registry.copying.sync.target_registry import (
     Known,
     Remark,
-    Target,
+    TargetRegistry,
     batches,
     is_too_large,
 )
@@ -54,7 +54,7 @@ class Reconciler:
     def __init__(
         self,
         source: Source,
-        target: Target,
+        target: TargetRegistry,
         tell: Callable[[Change], None],
         *,
         ttl_s: float,
@@ -73,7 +73,7 @@ class Reconciler:
         self._refused: dict[str, tuple[Wanted, Remark]] = {}
         self._duplicates: list[str] = []
         self._registry_problems: Sequence[str] = ()
-        self.listing = Listing(())
+        self.listing = SourceListing(())
         self.known: dict[str, Known] = {}
         self.report_due_s = 0.0
 
@@ -179,7 +179,7 @@ class Reconciler:
         return found
 
     def _without_rivals(
-        self, wanted: dict[str, Wanted], listing: Listing
+        self, wanted: dict[str, Wanted], listing: SourceListing
     ) -> dict[str, Wanted]:
         """Leave out what would take the id or the service of a kept copy."""
         kept = {
@@ -199,7 +199,7 @@ class Reconciler:
             or owners.get(str(one.body["name"])) in (None, listing.owner_of(one.origin))
         }
 
-    def _ended(self, wanted: dict[str, Wanted], listing: Listing) -> list[Known]:
+    def _ended(self, wanted: dict[str, Wanted], listing: SourceListing) -> list[Known]:
         undecided: set[object] = set()
         for one, remark in self._refused.values():
             if remark.code != SelfRegistered.code and not one.trouble:

@@ -4,8 +4,8 @@ import asyncio
 import time
 from abc import ABC, abstractmethod
 
-from registry.copying.sync.listing import Listing
-from registry.copying.sync.target import Target
+from registry.copying.sync.source_listing import SourceListing
+from registry.copying.sync.target_registry import TargetRegistry
 
 NOT_READ = "the first list is not complete yet"
 
@@ -37,10 +37,10 @@ class Source(ABC):
         """Read the source until cancelled; retry for ever when it fails."""
 
     @abstractmethod
-    def listing(self) -> Listing:
+    def listing(self) -> SourceListing:
         """Return the present list, without I/O. One call may follow many changes."""
 
-    async def while_writing(self, target: Target) -> None:
+    async def while_writing(self, target: TargetRegistry) -> None:
         """Do further work of the one process that writes, until cancelled."""
         return
 

@@ -5,7 +5,7 @@ import pytest
 from registry.catalog.commands import OUTAGES, SYNC_RIGHTS, EndSync
 from registry.catalog.outcomes import Code
 from registry.client import Refused
-from registry.copying.sync.listing import Listing
+from registry.copying.sync.source_listing import SourceListing
 from registry.http.access import token_file
 from registry.http.access.grants import Right
 from tests.support.api.consul import finalize
@@ -64,7 +64,7 @@ async def remove(bed, client, query=""):
 async def test_a_sync_cannot_change_a_copy_after_losing_its_right(schema, now):
     async with registry(gate=gate_of("ops")) as bed:
         east = await losing_shop(bed, schema)
-        east.now = Listing([*now, CAFE], crash_of=lambda _: "exit code 3")
+        east.now = SourceListing([*now, CAFE], crash_of=lambda _: "exit code 3")
 
         await east.reconciler.reconcile()  # No report has told it yet.
         await east.round()

@@ -9,7 +9,7 @@ from registry.catalog.commands import OUTAGES, SYNCS, SetStatus
 from registry.client import Refused
 from registry.copying.sync.kubernetes.objects import Slice
 from registry.copying.sync.kubernetes.pods import START_S
-from registry.copying.sync.listing import Listing, Wanted
+from registry.copying.sync.source_listing import SourceListing, Wanted
 from registry.model import Status
 from registry.services.registration import Settings
 from tests.integration.syncing.kubernetes import fake
@@ -187,7 +187,7 @@ async def test_a_standby_takes_over_from_a_silent_holder_and_fences_it():
 
         bed.later(16)
         await second.round()
-        first.now = Listing([pod(3)])
+        first.now = SourceListing([pod(3)])
 
         with pytest.raises(Refused, match="sync_held"):
             await first.reconciler.reconcile()
@@ -224,7 +224,7 @@ async def test_why_and_the_metrics_show_a_sync_that_is_stale_and_then_gone():
     async with registry() as bed:
         east = bed.process()
         await east.has(pod(1))
-        east.now = Listing(())
+        east.now = SourceListing(())
         east.failed("403 Forbidden")
         await east.round()
         assert "403 Forbidden" in (await bed.findings())["sync_stale"]
@@ -285,7 +285,7 @@ async def test_a_dry_run_writes_nothing():
     async with registry() as bed:
         await bed.process().has(pod(1), pod(2))
         dry = bed.process(is_dry_run=True)
-        dry.now = Listing([pod(2, tags=["new"]), pod(3), pod(4, port=0)])
+        dry.now = SourceListing([pod(2, tags=["new"]), pod(3), pod(4, port=0)])
         dry.changed()
 
         await dry.reconciler.read_copies()
@@ -345,7 +345,7 @@ async def test_a_process_without_a_list_renews_and_changes_nothing_else(identity
         await second.round()
         assert bed.catalog.syncs.records["east"].report.ttl_seconds == 0
 
-        second.identity, second.now = identity, Listing([pod(2)])
+        second.identity, second.now = identity, SourceListing([pod(2)])
         second.changed()
         with suppress(Refused):
             await second.reconciler.reconcile()

@@ -10,9 +10,9 @@ from click.testing import CliRunner, Result
 
 from registry.client.credentials import Authorization
 from registry.commands.root import root
+from registry.copying.importing.adapter import News
 from registry.copying.importing.connecting import Options, connected
 from registry.copying.importing.following import Run
-from registry.copying.importing.kind import News
 from registry.copying.importing.source import CONSUL, Source
 from registry.services.registration import Settings
 from tests.support.api.consul import running_consul

@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 
 from registry.client import Unavailable
+from registry.copying.importing.adapter import PATIENCE_S
 from registry.copying.importing.consul import TTL_S
-from registry.copying.importing.kind import PATIENCE_S
 from registry.model import COPY_MARK
 from tests.integration.importing.consul_source import (
     PASSING,

@@ -8,8 +8,8 @@ import pytest
 
 from registry.catalog.commands import Expire, Expiry
 from registry.client.asking.transport import HttpTransport, ReplicaResponse
+from registry.copying.importing.adapter import InstanceList, News
 from registry.copying.importing.earlier import Earlier
-from registry.copying.importing.kind import Listing, News
 from registry.copying.importing.moving import EarlierMirror
 from registry.model import ServiceId
 from registry.services.registration import Settings
@@ -65,7 +65,7 @@ class Move:
 
     async def step(self) -> None:
         self.time_s += STEP_S
-        await self._mirror.look(await self._source.read_source(), Listing())
+        await self._mirror.look(await self._source.read_source(), InstanceList())
         await self._mirror.renew()
 
 

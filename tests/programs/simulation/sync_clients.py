@@ -23,7 +23,7 @@ import structlog
 from registry.catalog.commands import Deregister, Register, SetStatus
 from registry.catalog.outcomes import Code
 from registry.catalog.syncs import REPORT_EACH_S
-from registry.copying.sync.listing import Wanted
+from registry.copying.sync.source_listing import Wanted
 from registry.model import Status
 from registry.ports import ProbeResult, Target
 from registry.services.syncs import TAKE_OVER_S

@@ -15,9 +15,9 @@ import msgspec
 
 from registry.client import Unavailable
 from registry.copying.sync import following, reconciler, source
-from registry.copying.sync.listing import Listing, Wanted
 from registry.copying.sync.source import Source
-from registry.copying.sync.target import Known, Remark, Target
+from registry.copying.sync.source_listing import SourceListing, Wanted
+from registry.copying.sync.target_registry import Known, Remark, TargetRegistry
 from registry.errors import NotPermitted, SelfRegistered, ServiceIdTaken
 from registry.http.warnings import ignore
 from registry.protocols.native.messages import syncs as messages
@@ -81,11 +81,13 @@ class SimSource(Source):
                 self._seen = list(self._truth.values())
                 self.changed()
 
-    def listing(self) -> Listing:
-        return Listing(self._seen, crash_of=lambda origin: CRASHES.get(origin, ""))
+    def listing(self) -> SourceListing:
+        return SourceListing(
+            self._seen, crash_of=lambda origin: CRASHES.get(origin, "")
+        )
 
 
-class SyncProcess(Target):
+class SyncProcess(TargetRegistry):
     """A process, and its way to the registry. Cancelling ``task`` stops it."""
 
     def __init__(

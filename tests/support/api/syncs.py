@@ -4,10 +4,10 @@ from contextlib import asynccontextmanager
 
 from registry.catalog.commands import SYNCS
 from registry.client.credentials import Authorization
-from registry.copying.sync.listing import Listing, Wanted
 from registry.copying.sync.reconciler import Reconciler
 from registry.copying.sync.source import Source
-from registry.copying.sync.target import Target
+from registry.copying.sync.source_listing import SourceListing, Wanted
+from registry.copying.sync.target_registry import TargetRegistry
 from registry.protocols.consul.frontend import ConsulFrontend
 from tests.support.api.consul import finalize
 from tests.support.api.harness import running
@@ -26,7 +26,7 @@ class Process(Source):
 
     def __init__(self, name, target, **options):
         super().__init__(name)
-        self.target, self.changes, self.now = target, [], Listing(())
+        self.target, self.changes, self.now = target, [], SourceListing(())
         options = {"ttl_s": 60.0} | options
         self.reconciler = Reconciler(self, target, self.changes.append, **options)
 
@@ -37,7 +37,7 @@ class Process(Source):
         return self.now
 
     async def has(self, *wanted, **more):
-        self.now = Listing(wanted, **more)
+        self.now = SourceListing(wanted, **more)
         self.changed()
         await self.round()
 
@@ -55,7 +55,7 @@ class Bed:
     def process(self, name="east", client=None, **options):
         urls = [self.api.url]
         token = Authorization(urls, TOKENS[client][0] if client else "")
-        self.targets.append(Target(urls, token, None))
+        self.targets.append(TargetRegistry(urls, token, None))
         return Process(name, self.targets[-1], **options)
 
     def listed(self, name="shop"):

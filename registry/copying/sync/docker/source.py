@@ -32,8 +32,8 @@ from registry.copying.sync.docker.places import (
     place_of,
 )
 from registry.copying.sync.docker.runs import KILL, TERM, Run
-from registry.copying.sync.listing import Listing, Wanted, unique_name
 from registry.copying.sync.source import Source
+from registry.copying.sync.source_listing import SourceListing, Wanted, unique_name
 
 ROUND_S = 30.0
 RETRY_S = 1.0
@@ -203,7 +203,7 @@ class DockerSource(Source):
         if not self.error:
             self.changed()
 
-    def listing(self) -> Listing:
+    def listing(self) -> SourceListing:
         wanted: list[Wanted] = []
         warnings: list[str] = []
         problems = [
@@ -243,7 +243,7 @@ class DockerSource(Source):
                 wanted.append(Wanted.of(self.name, key, origin, body, trouble))
         marks = set(map(_mark, kept))
         crashes = {_mark(one): run.crash for one, run in self._runs.items()}
-        return Listing(
+        return SourceListing(
             wanted,
             problems,
             lambda origin: bool(marks & {*origin.split()}),

@@ -17,7 +17,7 @@ from registry.addresses import canonical_host
 from registry.copying.sync.files import bodies, consul
 from registry.copying.sync.files.bodies import Body
 from registry.copying.sync.files.formats import Mistake, Place, Text, letters
-from registry.copying.sync.listing import Wanted, stored
+from registry.copying.sync.source_listing import Wanted, stored
 from registry.errors import InvalidField, InvalidJson
 from registry.fields import kind_of
 from registry.http.warnings import Warn, bounded

@@ -28,7 +28,7 @@ from registry.copying.sync.files.definitions import (
     origin_of,
 )
 from registry.copying.sync.files.writers import Writers
-from registry.copying.sync.listing import Listing
+from registry.copying.sync.source_listing import SourceListing
 from registry.texts.visible import visible
 
 SETTLE_S = 0.4
@@ -115,13 +115,13 @@ class Folder:
         self._listed: set[str] = set()
         self._emptied_s = self._awaits_until_s = -math.inf
         # The last listing, and what it was made of.
-        self._listing = Listing(())
+        self._listing = SourceListing(())
         self._basis: object = None
 
     def close(self) -> None:
         self._writers.close()
 
-    def look(self) -> Listing | None:
+    def look(self) -> SourceListing | None:
         """Return None until the folder has settled. Raises Unusable.
 
         It returns the same object as long as nothing changes.
@@ -190,7 +190,7 @@ class Folder:
         ignored: list[str],
         keeps_all: bool,
         keeps_missing: bool,
-    ) -> Listing:
+    ) -> SourceListing:
         files = [
             one if isinstance(one, File) else File.unread(name, one)
             for name, one in read.items()
@@ -216,7 +216,7 @@ class Folder:
             found.warnings.append(
                 f"ignored, as not named .json, .yaml or .toml: {visible(named)}"
             )
-        return Listing(found.wanted, found.problems, keeps, found.warnings)
+        return SourceListing(found.wanted, found.problems, keeps, found.warnings)
 
     def _read(self, name: str, entry: _Entry) -> File | str:
         """Return the file, or why it cannot be read now."""

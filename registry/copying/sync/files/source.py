@@ -10,8 +10,8 @@ from contextlib import closing, suppress
 from dataclasses import replace
 
 from registry.copying.sync.files.folder import Folder, Unusable
-from registry.copying.sync.listing import Listing, unique_name
 from registry.copying.sync.source import Source
+from registry.copying.sync.source_listing import SourceListing, unique_name
 
 LOOK_EACH_S = 0.1
 LOOK_DEADLINE_S = 30.0
@@ -20,7 +20,7 @@ IDLE_CPU_SHARE = 0.05
 MAX_PAUSE_S = 2.0
 
 # None: the folder has not settled.
-_Result = Listing | Exception | None
+_Result = SourceListing | Exception | None
 
 
 class FileSource(Source):
@@ -55,9 +55,9 @@ class FileSource(Source):
             )
         self._host = host
         self._deadline_s = deadline_s
-        self._listing = Listing(())
+        self._listing = SourceListing(())
 
-    def listing(self) -> Listing:
+    def listing(self) -> SourceListing:
         return self._listing
 
     async def follow(self) -> None:
@@ -86,8 +86,8 @@ class FileSource(Source):
         finally:
             stop.set()
 
-    def _take(self, result: Listing | Exception) -> None:
-        if isinstance(result, Listing):
+    def _take(self, result: SourceListing | Exception) -> None:
+        if isinstance(result, SourceListing):
             self._listing = replace(result, warnings=[*self._advice, *result.warnings])
             self.changed()
         elif not isinstance(result, Unusable):

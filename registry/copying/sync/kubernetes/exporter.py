@@ -23,7 +23,7 @@ from registry.copying.sync.kubernetes.instances import Instances
 from registry.copying.sync.kubernetes.objects import Key, Service, Slice
 from registry.copying.sync.kubernetes.pods import Joined
 from registry.copying.sync.kubernetes.slices import Backend, Write, family_of
-from registry.copying.sync.target import Target
+from registry.copying.sync.target_registry import TargetRegistry
 
 # The longest and the shortest time between two rounds for one Service.
 RETRY_S, GATHER_S = 2.0, 0.1
@@ -174,7 +174,7 @@ class Exporter:
         elif self._exports.pop(key, None):
             self._news.set()
 
-    async def run(self, target: Target) -> None:
+    async def run(self, target: TargetRegistry) -> None:
         """Run until cancelled. It may be called again then."""
         tasks: dict[_Export, asyncio.Task[None]] = {}
         try:
@@ -184,7 +184,7 @@ class Exporter:
                 export.problems = ()
 
     async def _supervise(
-        self, tasks: dict[_Export, asyncio.Task[None]], target: Target
+        self, tasks: dict[_Export, asyncio.Task[None]], target: TargetRegistry
     ) -> None:
         async with asyncio.TaskGroup() as group:
             while True:
@@ -196,7 +196,7 @@ class Exporter:
                     tasks[export] = group.create_task(self._keep(export, target))
                 await self._news.wait()
 
-    async def _keep(self, export: _Export, target: Target) -> None:
+    async def _keep(self, export: _Export, target: TargetRegistry) -> None:
         while True:
             instances = Instances(export.name, self._sync, export.news.set)
             try:

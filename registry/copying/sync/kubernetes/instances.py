@@ -20,7 +20,7 @@ from registry.client.asking.transport import FAILURES
 from registry.client.errors import problem_of
 from registry.client.watching.event_stream import Event, EventParser, Garbage
 from registry.client.watching.feed import SILENCE_S
-from registry.copying.sync.target import Target
+from registry.copying.sync.target_registry import TargetRegistry
 
 MIN_PAUSE_S, MAX_PAUSE_S = 0.1, 5.0
 _MAX_REFUSAL_BYTES = 4096
@@ -55,7 +55,7 @@ class Instances:
         # When this registry was first seen with an instance.
         self.known_since_s: float | None = None
 
-    async def follow(self, target: Target) -> None:
+    async def follow(self, target: TargetRegistry) -> None:
         """Run until cancelled."""
         # Its own choice of replicas, so that a refused stream delays no other request.
         replicas, pause_s = Replicas(target.asker.replicas.urls, random.random), 0.0
@@ -77,7 +77,7 @@ class Instances:
                 self.error = f"cannot follow {self.name} at {url}: {cause}"
                 self._on_change()
 
-    async def _stream(self, target: Target, url: str) -> None:
+    async def _stream(self, target: TargetRegistry, url: str) -> None:
         # Consistent, so that a replica that lags does not bring back ended instances.
         path = path_of("events", service=self.name, consistent="true")
         parser = EventParser()

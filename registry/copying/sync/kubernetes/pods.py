@@ -21,7 +21,7 @@ from typing import NamedTuple
 from registry.catalog.outages import POD_STARTS
 from registry.copying.sync.kubernetes.objects import PREFIX, Service, Slice
 from registry.copying.sync.kubernetes.settings import Reading, Settings, read
-from registry.copying.sync.listing import Wanted, stored
+from registry.copying.sync.source_listing import Wanted, stored
 
 MOVE_S = 0.5
 # The controller waits a second before it replaces a slice that was deleted.

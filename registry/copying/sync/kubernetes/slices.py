@@ -20,7 +20,7 @@ from registry.copying.sync.kubernetes.objects import (
     Slice,
 )
 from registry.copying.sync.kubernetes.settings import Settings
-from registry.copying.sync.listing import unique_name
+from registry.copying.sync.source_listing import unique_name
 
 MAX_ENDPOINTS = 100
 # These annotations let the next writer go on without a file. They hold the name of the

@@ -13,9 +13,9 @@ from registry.copying.sync.kubernetes.objects import PREFIX, Key, Service, Slice
 from registry.copying.sync.kubernetes.pods import Joined
 from registry.copying.sync.kubernetes.settings import Reading
 from registry.copying.sync.kubernetes.watch import Watch
-from registry.copying.sync.listing import Listing, Wanted
 from registry.copying.sync.source import NOT_READ, Source
-from registry.copying.sync.target import Target
+from registry.copying.sync.source_listing import SourceListing, Wanted
+from registry.copying.sync.target_registry import TargetRegistry
 
 ALL = ""
 
@@ -61,11 +61,11 @@ class KubernetesSource(Source):
         finally:
             await self._api.close()
 
-    async def while_writing(self, target: Target) -> None:
+    async def while_writing(self, target: TargetRegistry) -> None:
         """Write the slices of the Services that ask for them."""
         await self._exporter.run(target)
 
-    def listing(self) -> Listing:
+    def listing(self) -> SourceListing:
         """See Source."""
         errors = self._errors()
         problems = [
@@ -107,7 +107,7 @@ class KubernetesSource(Source):
             if one not in errors and (one not in in_use if one else not in_use)
         ]
         unknown = tuple(f"pod {namespace}/" for namespace in errors)
-        return Listing(
+        return SourceListing(
             wanted,
             problems + self._exporter.problems(),
             lambda origin: origin in kept or origin.startswith(unknown),

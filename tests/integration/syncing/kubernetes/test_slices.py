@@ -12,7 +12,7 @@ from registry.client.watching.mirror import HELD_S
 from registry.copying.sync.kubernetes.exporter import Resolver, needed_writes
 from registry.copying.sync.kubernetes.instances import Instances
 from registry.copying.sync.kubernetes.objects import Slice
-from registry.copying.sync.target import Target
+from registry.copying.sync.target_registry import TargetRegistry
 from tests.integration.syncing.kubernetes.fake import A, B, joined_with
 from tests.support.until import until
 
@@ -95,7 +95,7 @@ async def test_replica_without_a_leader_changes_nothing():
     joined, instances = filled_service(), Instances("db", "a", lambda: None)
     await apply(joined, listing(A))
     async with RawTestServer(events) as server, asyncio.TaskGroup() as group:
-        target = Target([f"http://{server.host}:{server.port}"], None, None)
+        target = TargetRegistry([f"http://{server.host}:{server.port}"], None, None)
         following = group.create_task(instances.follow(target))
         await until(lambda: "no contact with a leader" in instances.error)
         following.cancel()

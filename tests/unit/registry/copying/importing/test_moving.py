@@ -14,6 +14,12 @@ from registry.client import Unavailable
 from registry.client.asking.asker import now_s
 from registry.client.asking.transport import ReplicaResponse
 from registry.copying.importing import earlier, mirror
+from registry.copying.importing.adapter import (
+    PATIENCE_S,
+    InstanceList,
+    News,
+    Registrant,
+)
 from registry.copying.importing.earlier import (
     Details,
     Earlier,
@@ -21,7 +27,6 @@ from registry.copying.importing.earlier import (
     without_replaced,
 )
 from registry.copying.importing.following import Run
-from registry.copying.importing.kind import PATIENCE_S, Listing, News, Registrant
 from registry.copying.importing.mirror import RETRY_REFUSED_S, Sightings
 from registry.copying.importing.moving import EarlierMirror
 from tests.support.fakes.earlier_registry import EarlierRegistry
@@ -219,7 +224,9 @@ async def test_loss_of_checks_is_reported(
         pytest.fail,
         now_s,
     )
-    await copies.look(Listing({("a",): found_in("web", [listed], "")["a"]}), Listing())
+    await copies.look(
+        InstanceList({("a",): found_in("web", [listed], "")["a"]}), InstanceList()
+    )
 
     (news,) = reported
     assert news.result == result

@@ -15,7 +15,7 @@ from registry.client.asking.caller import CALLER_HEADER, NO_CALLER
 from registry.client.asking.reasons import NOT_A_REGISTRY
 from registry.client.asking.transport import HttpTransport
 from registry.client.credentials import FILE_SETTING, Authorization
-from registry.copying.sync.listing import Wanted
+from registry.copying.sync.source_listing import Wanted
 from registry.errors import NotFound, SyncHeld, TokenRequired
 from registry.texts import scalars
 
@@ -74,8 +74,8 @@ class _Remarks(msgspec.Struct):
     remarks: list[Remark]
 
 
-class Target:
-    """The registry. The methods raise RegistryError."""
+class TargetRegistry:
+    """The registry that gets the copies. The methods raise RegistryError."""
 
     def __init__(
         self, urls: list[str], token: Authorization, tls: ssl.SSLContext | None

@@ -67,7 +67,7 @@ def _digest(*parts: object) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class Listing:
+class SourceListing:
     """All that a source has. Copies that are missing here end, unless it keeps them."""
 
     wanted: Sequence[Wanted]

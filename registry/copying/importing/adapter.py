@@ -1,7 +1,7 @@
 """The contract between the loop of `registry import` and a kind of source.
 
-A ``Kind`` gives complete lists, and its properties say how the loop treats it. A
-``MarkingKind`` can also write copies, with a key in their metadata as a mark. A
+A ``SourceAdapter`` gives complete lists, and its properties say how the loop treats it.
+A ``MarkingAdapter`` can also write copies, with a key in their metadata as a mark. A
 service's own registration lacks the mark, so the command needs no memory between runs.
 """
 
@@ -78,7 +78,7 @@ def shared_places(records: Iterable[Registrant[Any]]) -> set[Key]:
 
 
 @dataclass(slots=True)
-class Listing(Generic[D]):
+class InstanceList(Generic[D]):
     """All instances of one side."""
 
     records: dict[Key, Registrant[D]] = field(default_factory=dict)
@@ -109,8 +109,8 @@ Warn = Callable[[str], None]
 Clock = Callable[[], float]
 
 
-class Kind(Protocol[D]):
-    """A kind of source. Its methods raise Refused or Unavailable."""
+class SourceAdapter(Protocol[D]):
+    """Reads one kind of source. Its methods raise Refused or Unavailable."""
 
     # True if a record's stamp shows a restart of the source. Otherwise only a second
     # list shows that there was none, so the loop reads that list at once.
@@ -129,12 +129,12 @@ class Kind(Protocol[D]):
     # True while the source's address leads to this registry.
     leads_here: bool = False
 
-    async def read_source(self) -> Listing[D]:
+    async def read_source(self) -> InstanceList[D]:
         """Return all that the source lists. An error is never an empty list."""
 
-    async def read_here(self) -> Listing[D]:
+    async def read_here(self) -> InstanceList[D]:
         """Return what this registry lists, if the copies are compared with it."""
-        return Listing()
+        return InstanceList()
 
     async def count_hidden(self) -> int:
         """Return how many instances the source admits to have beyond its last list."""
@@ -145,8 +145,8 @@ class Kind(Protocol[D]):
         return ""
 
 
-class MarkingKind(Kind[D], Protocol[D]):
-    """A kind whose API both sides speak, so that one class reads and writes both."""
+class MarkingAdapter(SourceAdapter[D], Protocol[D]):
+    """For an API that both sides speak, so that one class reads and writes both."""
 
     # True if this registry can hold all instances at one address, as of `read_here`.
     separates: bool
