@@ -32,7 +32,7 @@ from registry.copying.importing.source import (
 )
 
 if TYPE_CHECKING:
-    from registry.copying.importing.adapter import News
+    from registry.copying.importing.adapter import ImportEvent
 
 ARGUMENT = "EARLIER_URL"
 _LOGIN = re.compile(r"(?P<scheme>https?://)?(?P<login>[^/]*)@(?P<rest>[^@]*)")
@@ -220,27 +220,27 @@ def authorities(file: str) -> ssl.SSLContext:
         raise failures.WrongSetting(f"--ca-file {file}: {error}") from None
 
 
-def _print_lines(news: "Sequence[News]") -> None:
+def _print_lines(events: "Sequence[ImportEvent]") -> None:
     """Print a line for each service, and the number of each result."""
-    if not news:
+    if not events:
         say("nothing is registered there")
         return
     words = RESULTS | MORE_RESULTS
-    for one in news:
-        if one.note or len(news) <= MAX_LINES:
+    for one in events:
+        if one.note or len(events) <= MAX_LINES:
             found, note = one.found, f": {plain(one.note)}" if one.note else ""
             where = (
                 f"{plain(found.name)} {host_port(plain(found.host), plain(found.port))}"
             )
             say(f"{where} ({plain(found.service_id)}) {words[one.result]}{note}")
-    counts = Counter(words[one.result] for one in news)
+    counts = Counter(words[one.result] for one in events)
     say(", ".join(f"{count} {word}" for word, count in counts.items()))
 
 
-def _print_json(results: Iterable[str], news: "Sequence[News]") -> None:
+def _print_json(results: Iterable[str], events: "Sequence[ImportEvent]") -> None:
     """Print one line of JSON with the services by result."""
     document: dict[str, list[dict[str, object]]] = {result: [] for result in results}
-    for one in news:
+    for one in events:
         found = one.found
         fields: dict[str, object] = {
             "service_id": found.service_id,

@@ -73,7 +73,7 @@ async def _read(source: Source) -> None:
     async with asyncio.TaskGroup() as group:
         following = group.create_task(source.follow())
         with suppress(TimeoutError):
-            await asyncio.wait_for(source.news.wait(), FIRST_LIST_S)
+            await asyncio.wait_for(source.updated.wait(), FIRST_LIST_S)
         following.cancel()
     if source.error:
         raise failures.CommandFailed(source.error)
@@ -81,7 +81,7 @@ async def _read(source: Source) -> None:
 
 def _line(change: Change) -> str:
     copy = change.copy
-    note = f"; unhealthy: {change.trouble}" if change.trouble else ""
+    note = f"; unhealthy: {change.health_problem}" if change.health_problem else ""
     if change.result == "self_registered":
         note = "; no copy is needed, as it has registered itself"
     where = f"{plain(copy.service_name)} {host_port(plain(copy.host), copy.port)}"

@@ -95,7 +95,7 @@ class InstanceList(Generic[D]):
 
 
 @dataclass(frozen=True, slots=True)
-class News:
+class ImportEvent:
     """An instance, and what became of it."""
 
     found: Registrant[Any]
@@ -103,7 +103,7 @@ class News:
     note: str = ""
 
 
-Report = Callable[[list[News]], None]
+Report = Callable[[list[ImportEvent]], None]
 Warn = Callable[[str], None]
 # Returns seconds.
 Clock = Callable[[], float]
@@ -217,12 +217,12 @@ async def for_each(
 
 @contextmanager
 def reporting(
-    news: list[News], report: Report, *, even_if_empty: bool = False
+    events: list[ImportEvent], report: Report, *, even_if_empty: bool = False
 ) -> Iterator[None]:
-    """Report and clear ``news`` at the end of a block, also after an error."""
+    """Report and clear ``events`` at the end of a block, also after an error."""
     try:
         yield
     finally:
-        if news or even_if_empty:
-            report(news.copy())
-            news.clear()
+        if events or even_if_empty:
+            report(events.copy())
+            events.clear()

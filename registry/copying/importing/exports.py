@@ -15,10 +15,10 @@ from registry.copying.importing.adapter import (
     WITHDRAWN,
     Clock,
     D,
+    ImportEvent,
     InstanceList,
     Key,
     MarkingAdapter,
-    News,
     Registrant,
     Report,
     for_each,
@@ -51,7 +51,7 @@ class Exports(Generic[D]):
         self._mark = cluster_id
         self._report = report
         self._exports: dict[Key, _Export[D]] = {}
-        self._news: list[News] = []
+        self._events: list[ImportEvent] = []
         self._has_looked = False
 
     @property
@@ -84,18 +84,18 @@ class Exports(Generic[D]):
             except Refused as error:
                 result, note = REFUSED, f"to the source: {error.detail}"
             if (result, note) != (export.result, export.note):
-                self._news.append(News(record, result, note))
+                self._events.append(ImportEvent(record, result, note))
             export.record, export.result, export.note = record, result, note
             export.due_s = self._now_s() + RENEW_EVERY_S
 
-        with reporting(self._news, self._report):
+        with reporting(self._events, self._report):
             await for_each(wanted, settle, at_once=CONCURRENT_QUESTIONS)
             await self._withdraw([k for k in self._exports if k not in wanted])
 
     async def withdraw_all(self) -> None:
         """Remove all exports, as the source would not notice when an instance dies."""
         try:
-            with reporting(self._news, self._report):
+            with reporting(self._events, self._report):
                 await self._withdraw(list(self._exports))
         except RegistryError as error:
             raise Unavailable(
@@ -126,7 +126,7 @@ class Exports(Generic[D]):
             export = self._exports[key]
             if export.may_be_there:
                 await self._adapter.withdraw(key)
-                self._news.append(News(export.record, WITHDRAWN))
+                self._events.append(ImportEvent(export.record, WITHDRAWN))
             del self._exports[key]
 
         await for_each(keys, withdraw, at_once=CONCURRENT_QUESTIONS)

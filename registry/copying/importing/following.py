@@ -57,7 +57,7 @@ class Run(Generic[D]):
         self._read_s = self._read_here_s = clock()
         self._next_look_s = 0.0
         # The last error of each task.
-        self._troubles: dict[str, str] = {}
+        self._last_errors: dict[str, str] = {}
 
     @property
     def missing(self) -> int:
@@ -71,7 +71,8 @@ class Run(Generic[D]):
         try:
             if not is_followed:
                 hidden = await self._adapter.count_hidden()
-                if hidden:  # They may be new.
+                if hidden:
+                    # Unlisted instances may have just registered, so copy once more.
                     await self._copy_once()
                     hidden = await self._warn_of_hidden()
                 return self.missing + hidden
@@ -171,16 +172,16 @@ class Run(Generic[D]):
             await asyncio.sleep(LOOK_EVERY_S / 2)
 
     async def _try(self, what: str, step: Callable[[], Awaitable[None]]) -> bool:
-        """Warn when a step's trouble begins, changes or ends; False if it failed."""
-        trouble = ""
+        """Warn when a step's problem begins, changes or ends; False if it failed."""
+        problem = ""
         try:
             await step()
         except RegistryError as error:
-            trouble = str(error)
-        if trouble != self._troubles.get(what, ""):
-            self._troubles[what] = trouble
-            self._warn(f"{what}: {trouble or 'all is well again'}")
-        return not trouble
+            problem = str(error)
+        if problem != self._last_errors.get(what, ""):
+            self._last_errors[what] = problem
+            self._warn(f"{what}: {problem or 'all is well again'}")
+        return not problem
 
 
 def _cancel_at_sigterm() -> None:

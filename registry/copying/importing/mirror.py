@@ -23,10 +23,10 @@ from registry.copying.importing.adapter import (
     REFUSED,
     Clock,
     D,
+    ImportEvent,
     InstanceList,
     Key,
     MarkingAdapter,
-    News,
     Registrant,
     Report,
     for_each,
@@ -135,7 +135,7 @@ class Mirror(ABC, Generic[D]):
         self._report = report
         self._tracked: dict[Key, Tracked[D]] = {}
         self._sightings = Sightings()
-        self._news: list[News] = []
+        self._events: list[ImportEvent] = []
         self._has_looked = False
 
     @property
@@ -151,7 +151,7 @@ class Mirror(ABC, Generic[D]):
         """Keep the copies alive, whether the source answers or not."""
         time_s = self._now_s()
         due = [t for t in self._tracked.values() if t.written and t.due_s <= time_s]
-        with reporting(self._news, self._report):
+        with reporting(self._events, self._report):
             await for_each(due, self._renew)
 
     def outlook(self) -> str:
@@ -172,11 +172,11 @@ class Mirror(ABC, Generic[D]):
     def _become(self, tracked: Tracked[D], result: str, note: str = "") -> None:
         if (tracked.result, tracked.note) != (result, note):
             tracked.result, tracked.note = result, note
-            self._news.append(News(tracked.record, result, note))
+            self._events.append(ImportEvent(tracked.record, result, note))
 
-    def _keep_last_news(self) -> None:
+    def _keep_last_events(self) -> None:
         """Report only the last result of each instance, as reading back corrects it."""
-        self._news[:] = {one.found.key: one for one in self._news}.values()
+        self._events[:] = {one.found.key: one for one in self._events}.values()
 
 
 class MarkedMirror(Mirror[D]):
@@ -231,7 +231,7 @@ class MarkedMirror(Mirror[D]):
             for key, tracked in self._tracked.items()
         ]
         work = (pair for pair in pairs if self._needs_work(*pair))
-        with reporting(self._news, self._report):
+        with reporting(self._events, self._report):
             await for_each(work, lambda pair: self._try_to_settle(*pair))
             if self._unconfirmed:
                 here = await self._adapter.read_here()
@@ -271,7 +271,7 @@ class MarkedMirror(Mirror[D]):
 
         await for_each(missing, try_to_look_for)
         self._unconfirmed.clear()
-        self._keep_last_news()
+        self._keep_last_events()
 
     async def _explain_absence(self, tracked: Tracked[D]) -> None:
         """Tell a copy that was lost from one that somebody has ended on purpose."""
@@ -363,7 +363,8 @@ class MarkedMirror(Mirror[D]):
         elif tracked.is_listed and tracked.stamp != tracked.record.stamp:
             tracked.result = NEW
         elif tracked.is_listed and tracked.result == MOVED:
-            # A leftover looks the same as a registration that was only repeated.
+            # We cannot tell a stale entry at the source from a service that has moved
+            # back.
             self._become(tracked, ENDED, ONLY_THERE)
 
     def _may_remove(self, tracked: Tracked[D]) -> bool:
@@ -433,7 +434,7 @@ class MarkedMirror(Mirror[D]):
             tracked.result = COPIED
             spared_s = record.lease_s if tracked.heartbeat else 0.0
             tracked.spared_until_s = self._now_s() + spared_s
-            self._news.append(News(record, KNOWN))
+            self._events.append(ImportEvent(record, KNOWN))
         if not tracked.is_hidden:
             self._become(tracked, COPIED)
 

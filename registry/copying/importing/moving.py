@@ -124,7 +124,7 @@ class EarlierMirror(Mirror[Details]):
         self._shared = shared_places(there.records.values())
         for replaced in there.witnesses:  # Its lease here ends, unless it has moved.
             self._tracked.pop((replaced,), None)
-        with reporting(self._news, self._report, even_if_empty=is_first):
+        with reporting(self._events, self._report, even_if_empty=is_first):
             await for_each(map(self._track, there.records.values()), self._copy_if_new)
             await self._read_back()
             await self._end(self._sightings.add(ids), len(ids))
@@ -144,7 +144,7 @@ class EarlierMirror(Mirror[Details]):
         ]
         await for_each(copies, confirm)
         self._unconfirmed.clear()
-        self._keep_last_news()
+        self._keep_last_events()
 
     async def _explain_end(self, tracked: Tracked[Details], cause: str) -> None:
         """Tell a copy that was lost from one that has ended for a good reason."""

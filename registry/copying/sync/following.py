@@ -36,15 +36,15 @@ class Follower:
     def __init__(self, source: Source, target: TargetRegistry, ttl_s: float) -> None:
         self._source = source
         self._target = target
-        self._reconciler = Reconciler(source, target, self._tell, ttl_s=ttl_s)
+        self._reconciler = Reconciler(source, target, self._log_change, ttl_s=ttl_s)
         # ``Source.while_writing``; None unless this process has the lease.
         self._writing: asyncio.Task[None] | None = None
         self._registry_error = "the registry was not asked yet"
         self._changes: Counter[str] = Counter(dict.fromkeys(_MESSAGES, 0))
         # What the log has said last.
-        self._told_role = ""
-        self._told_error = NOT_READ
-        self._told_remarks: set[str] = set()
+        self._logged_role = ""
+        self._logged_error = NOT_READ
+        self._logged_remarks: set[str] = set()
         self._reported: object = None
 
     def condition(self) -> Condition:
@@ -65,7 +65,7 @@ class Follower:
             async with asyncio.TaskGroup() as group:
                 group.create_task(source.follow())
                 while True:
-                    source.news.clear()
+                    source.updated.clear()
                     self._log_source()
                     if source.name and not await self._round(group):
                         await asyncio.sleep(RETRY_S)
@@ -74,7 +74,7 @@ class Follower:
                     wait_s = self._reconciler.report_due_s - time.monotonic()
                     with suppress(TimeoutError):
                         async with asyncio.timeout(wait_s if source.name else None):
-                            await source.news.wait()
+                            await source.updated.wait()
         finally:
             if self._writing is not None:
                 with suppress(RegistryError, TimeoutError):
@@ -114,7 +114,7 @@ class Follower:
             return False
         return True
 
-    def _tell(self, change: Change) -> None:
+    def _log_change(self, change: Change) -> None:
         self._changes[change.result] += 1
         copy = change.copy
         log.info(
@@ -123,14 +123,14 @@ class Follower:
             host=copy.host,
             port=copy.port,
             origin=copy.origin,
-            **({"unhealthy": change.trouble} if change.trouble else {}),
+            **({"unhealthy": change.health_problem} if change.health_problem else {}),
         )
         for warning in change.warnings:
             log.warning("The registry warns", origin=copy.origin, warning=warning)
 
     def _log_role(self, message: str, cause: str = "") -> None:
-        if message + cause != self._told_role:
-            self._told_role = message + cause
+        if message + cause != self._logged_role:
+            self._logged_role = message + cause
             write = log.error if self._registry_error else log.info
             write(
                 message, sync=self._source.name, **({"cause": cause} if cause else {})
@@ -138,23 +138,23 @@ class Follower:
 
     def _log_source(self) -> None:
         error = self._source.error
-        if error != self._told_error:
-            self._told_error = error
+        if error != self._logged_error:
+            self._logged_error = error
             if error:
                 log.error("Cannot read the source; its copies stay", cause=error)
             else:
                 log.info("The list of the source is complete")
 
     def _log_remarks(self) -> None:
-        problems, told = self._reconciler.problems(), self._told_remarks
+        problems, logged = self._reconciler.problems(), self._logged_remarks
         warnings = self._reconciler.listing.warnings
         for problem in problems:
-            if problem not in told:
+            if problem not in logged:
                 log.error("A part of the source cannot be synced", problem=problem)
         for warning in warnings:
-            if warning not in told:
+            if warning not in logged:
                 log.warning("The source has something unusual", warning=warning)
-        self._told_remarks = {*problems, *warnings}
+        self._logged_remarks = {*problems, *warnings}
 
 
 async def follow(

@@ -44,7 +44,7 @@ class Change(msgspec.Struct, frozen=True):
 
     result: Result
     copy: Known
-    trouble: str = ""
+    health_problem: str = ""
     warnings: Sequence[str] = ()
 
 
@@ -55,14 +55,14 @@ class Reconciler:
         self,
         source: Source,
         target: TargetRegistry,
-        tell: Callable[[Change], None],
+        on_change: Callable[[Change], None],
         *,
         ttl_s: float,
         is_dry_run: bool = False,
     ) -> None:
         self._source = source
         self._target = target
-        self._tell = tell
+        self._on_change = on_change
         self._ttl_s = ttl_s
         self._is_dry_run = is_dry_run
         process = f"{socket.gethostname()[:64]} pid {os.getpid()}"
@@ -202,7 +202,7 @@ class Reconciler:
     def _ended(self, wanted: dict[str, Wanted], listing: SourceListing) -> list[Known]:
         undecided: set[object] = set()
         for one, remark in self._refused.values():
-            if remark.code != SelfRegistered.code and not one.trouble:
+            if remark.code != SelfRegistered.code and not one.health_problem:
                 # In a full catalog, the former copies must make room.
                 is_full = remark.code in _FULL
                 undecided |= {one.service_id} if is_full else _traits(Known.of(one))
@@ -225,11 +225,13 @@ class Reconciler:
             if remark.code:
                 self._refused[service_id] = (wanted, remark)
                 if remark.code == SelfRegistered.code:
-                    self._tell(Change("self_registered", copy))
+                    self._on_change(Change("self_registered", copy))
                 continue
             result: Result = "changed" if service_id in self.known else "added"
             self.known[service_id] = copy
-            self._tell(Change(result, copy, wanted.trouble, remark.warnings))
+            self._on_change(
+                Change(result, copy, wanted.health_problem, remark.warnings)
+            )
 
     async def _remove(self, batch: list[Known], crashed: str) -> None:
         refused: set[str] = set()
@@ -240,12 +242,13 @@ class Reconciler:
             # The registry hides a copy that this token may not end, and reports it.
             self.known.pop(known.service_id, None)
             if known.service_id not in refused:
-                self._tell(Change("removed", known))
+                self._on_change(Change("removed", known))
 
     async def _write(
         self, put: Sequence[Wanted], ids: Sequence[str], crashed: str = ""
     ) -> list[Remark]:
-        # Never with a newer term: another process may have written a newer list since.
+        # Keep the term from before the report. If it changes, another process may have
+        # written a newer list, so this batch is outdated and must be refused.
         term = self._term
         if time.monotonic() >= self.report_due_s:
             await self.report()

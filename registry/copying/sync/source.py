@@ -30,7 +30,8 @@ class Source(ABC):
         # Why there is no current list; empty if there is one.
         self.error = NOT_READ
         self.failed_at_s = time.monotonic()
-        self.news = asyncio.Event()
+        # Set by ``changed`` and ``failed``.
+        self.updated = asyncio.Event()
 
     @abstractmethod
     async def follow(self) -> None:
@@ -47,11 +48,11 @@ class Source(ABC):
     def changed(self) -> None:
         """Say that ``listing`` is complete and current."""
         self.error = ""
-        self.news.set()
+        self.updated.set()
 
     def failed(self, cause: str) -> None:
         """Say why the source cannot be read, and what to do."""
         if not self.error:
             self.failed_at_s = time.monotonic()
         self.error = cause
-        self.news.set()
+        self.updated.set()

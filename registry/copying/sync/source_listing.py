@@ -24,7 +24,7 @@ class Wanted(msgspec.Struct, frozen=True, gc=False):
     # The body of ``POST /register``.
     body: Mapping[str, object]
     # Why it must not be called now; empty: it is healthy, or its checks decide.
-    trouble: str
+    health_problem: str
     # Changes with each of the fields above.
     digest: str
 
@@ -35,15 +35,16 @@ class Wanted(msgspec.Struct, frozen=True, gc=False):
         key: Sequence[str],
         origin: str,
         body: Mapping[str, object],
-        trouble: str = "",
+        health_problem: str = "",
     ) -> Self:
         """``key`` is unique within the sync, and the same after a restart.
 
         Unless the body has a ``service_id``, the id is the key's first part and a hash.
         """
-        origin, trouble = stored(origin), stored(trouble)
+        origin, health_problem = stored(origin), stored(health_problem)
         service_id = str(body.get("service_id") or unique_name(key[0], sync, *key))
-        return cls(service_id, origin, body, trouble, _digest(origin, body, trouble))
+        digest = _digest(origin, body, health_problem)
+        return cls(service_id, origin, body, health_problem, digest)
 
 
 def unique_name(readable: str, *parts: str) -> str:

@@ -177,5 +177,5 @@ def _item(wanted: Wanted) -> dict[str, object]:
         "registration": wanted.body,
         "origin": wanted.origin,
         "digest": wanted.digest,
-        "trouble": wanted.trouble,
+        "trouble": wanted.health_problem,
     }

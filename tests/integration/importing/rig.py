@@ -10,7 +10,7 @@ from click.testing import CliRunner, Result
 
 from registry.client.credentials import Authorization
 from registry.commands.root import root
-from registry.copying.importing.adapter import News
+from registry.copying.importing.adapter import ImportEvent
 from registry.copying.importing.connecting import Options, connected
 from registry.copying.importing.following import Run
 from registry.copying.importing.source import CONSUL, Source
@@ -39,7 +39,7 @@ class Rig:
         self, kind: str, there: Harness, here: Harness, stack: AsyncExitStack
     ) -> None:
         self.kind, self.there, self.here = kind, there, here
-        self.news: list[News] = []
+        self.events: list[ImportEvent] = []
         self.warnings: list[str] = []
         self.time_s = 0.0
         self._stack = stack
@@ -56,7 +56,7 @@ class Rig:
         )
         self.run = await self._stack.enter_async_context(
             connected(
-                options, self.news.extend, self.warnings.append, lambda: self.time_s
+                options, self.events.extend, self.warnings.append, lambda: self.time_s
             )
         )
         await self.look(1)
@@ -69,11 +69,11 @@ class Rig:
             await self.run.copy()
             await self.run.export()
 
-    def told(self) -> list[tuple[str, str]]:
+    def reported(self) -> list[tuple[str, str]]:
         """Return the ids and results that were reported since the last call."""
-        told = sorted((one.found.service_id, one.result) for one in self.news)
-        self.news.clear()
-        return told
+        reported = sorted((one.found.service_id, one.result) for one in self.events)
+        self.events.clear()
+        return reported
 
 
 @asynccontextmanager

@@ -95,8 +95,8 @@ async def test_consul_is_recognised_and_gets_only_its_own_token(tmp_path: Path) 
 
     assert result.exit_code == 0, result.output
     # The replica in this process logs to the same stdout.
-    told = result.stdout.splitlines()[-1]
-    assert json.loads(told)["copied"][0]["service_id"] == "web"
+    reported = result.stdout.splitlines()[-1]
+    assert json.loads(reported)["copied"][0]["service_id"] == "web"
     assert "a copy is listed for at most 300 s more" in result.stderr
     assert there.secrets == {THEIRS}
 

@@ -73,7 +73,7 @@ async def test_copy_mirrors_the_source() -> None:
         await put(rig.there, "service/deregister/web")
         await rig.look()
         assert await web(rig.here) == []
-        assert rig.told() == [("web", "copied"), ("web", "left")]
+        assert rig.reported() == [("web", "copied"), ("web", "left")]
 
 
 async def test_a_drain_is_not_copied_as_a_maintenance() -> None:
@@ -103,7 +103,7 @@ async def test_each_node_with_one_id_meets_its_own_copy() -> None:
             await register(rig.there, host)
         await rig.start()
         assert await listed(rig.here, "web") == [f"{A}:80", f"{B}:80"]
-        rig.told()
+        rig.reported()
 
         await put(rig.here, "check/pass/service:web", host=B)
         for host in (A, B):
@@ -116,7 +116,7 @@ async def test_each_node_with_one_id_meets_its_own_copy() -> None:
 
         (moved,) = await web(rig.here)
         assert (moved["Service"]["Address"], moved["Service"]["Meta"]) == (B, {})
-        assert rig.told() == [("web", "left"), ("web", "moved")]
+        assert rig.reported() == [("web", "left"), ("web", "moved")]
 
 
 @pytest.mark.parametrize("schema", [BEFORE, AFTER])
@@ -203,20 +203,20 @@ async def test_moved_service_that_only_the_source_lists_is_reported_once() -> No
     async with rig_of("consul") as rig:
         await register(rig.there)
         await rig.start()
-        rig.told()
+        rig.reported()
         for _ in range(2):
             await register(rig.here)
             await rig.look()
-            assert rig.told() == [("web", "moved")]
+            assert rig.reported() == [("web", "moved")]
             await put(rig.here, "service/deregister/web")
             await register(rig.there)
             await rig.look()
-            assert rig.told() == [("web", "ended")]
+            assert rig.reported() == [("web", "ended")]
 
         await put(rig.there, "service/deregister/web")
         await register(rig.there)
         await rig.look()
-        assert rig.told() == [("web", "copied")]
+        assert rig.reported() == [("web", "copied")]
 
 
 async def test_second_run_tells_copies_from_what_has_moved() -> None:
@@ -227,10 +227,10 @@ async def test_second_run_tells_copies_from_what_has_moved() -> None:
         await put(rig.here, f"check/pass/service:{B}", host=B)
         for host in (A, B):
             await put(rig.there, f"check/fail/service:{host}", host=host)
-        rig.told()
+        rig.reported()
         await rig.start()
 
-        assert rig.told() == [(A, "known"), (B, "moved")]
+        assert rig.reported() == [(A, "known"), (B, "moved")]
         assert await listed(rig.here, "web") == [f"{B}:80"]
 
 
@@ -258,8 +258,8 @@ async def test_copy_never_replaces_what_lives_here() -> None:
         await rig.start()
 
         assert await listed(rig.here, "web") == [f"{B}:80"]
-        assert (rig.run.missing, rig.news[0].result) == (1, "refused")
-        assert f"would replace the instance at {B}" in rig.news[0].note
+        assert (rig.run.missing, rig.events[0].result) == (1, "refused")
+        assert f"would replace the instance at {B}" in rig.events[0].note
 
 
 async def test_nodes_and_probes_of_a_real_consul() -> None:
@@ -282,7 +282,7 @@ async def test_nodes_and_probes_of_a_real_consul() -> None:
         # Nobody would report the probe's result any more.
         assert statuses((await web(rig.here))[0]) == {"service:web": "passing"}
         assert "without probe until it registers again" in [
-            one.note for one in rig.news
+            one.note for one in rig.events
         ]
         assert {request.split()[0] for request, _ in consul.asked} == {"GET"}
 
@@ -355,5 +355,5 @@ async def test_instance_that_consul_refuses_holds_up_no_other() -> None:
         with web_server(answer) as url:
             await rig.start(url=url, is_both_ways=True)
 
-    assert rig.told() == [(A, "refused"), (B, "exported")]
+    assert rig.reported() == [(A, "refused"), (B, "exported")]
     assert taken == [["k", "registry-export"]]

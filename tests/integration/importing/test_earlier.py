@@ -8,7 +8,7 @@ import pytest
 
 from registry.catalog.commands import Expire, Expiry
 from registry.client.asking.transport import HttpTransport, ReplicaResponse
-from registry.copying.importing.adapter import InstanceList, News
+from registry.copying.importing.adapter import ImportEvent, InstanceList
 from registry.copying.importing.earlier import Earlier
 from registry.copying.importing.moving import EarlierMirror
 from registry.model import ServiceId
@@ -53,14 +53,14 @@ class Move:
     earlier: EarlierRegistry
     here: Harness
     transport: Overtaken = field(default_factory=Overtaken)
-    news: list[News] = field(default_factory=list)
+    events: list[ImportEvent] = field(default_factory=list)
     time_s: float = 0.0
 
     def __post_init__(self) -> None:
         self._source = Earlier(self.earlier.url, self.transport)
         self._mirror = EarlierMirror(
             *(self._source, [self.here.url], self.transport, self.transport, ""),
-            *(self.news.extend, pytest.fail, lambda: self.time_s),
+            *(self.events.extend, pytest.fail, lambda: self.time_s),
         )
 
     async def step(self) -> None:
@@ -119,7 +119,7 @@ async def test_renewal_revives_no_replaced_copy(*, overtakes_heartbeat: bool) ->
         await move.step()
 
         assert registrations(move.here) == 1
-        assert [one.result for one in move.news] == ["copied", "ended"]
+        assert [one.result for one in move.events] == ["copied", "ended"]
 
 
 async def test_expired_copy_stays_ended_if_its_address_was_taken() -> None:

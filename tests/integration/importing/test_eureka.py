@@ -65,7 +65,7 @@ async def test_copy_mirrors_the_source() -> None:
         await send(rig.there, "DELETE", ONE)
         await rig.look()
         assert registrations(rig.here) == 0
-        assert rig.told() == [("shop-1", "copied"), ("shop-1", "left")]
+        assert rig.reported() == [("shop-1", "copied"), ("shop-1", "left")]
 
 
 async def test_heartbeat_here_ends_the_import_of_a_service() -> None:
@@ -74,14 +74,14 @@ async def test_heartbeat_here_ends_the_import_of_a_service() -> None:
         await register(rig.there, **OTHER)
         await rig.start()
         await rig.look(3, after_s=31.0)  # Our own renewals are no move.
-        assert rig.told() == [("shop-1", "copied"), ("shop-2", "copied")]
+        assert rig.reported() == [("shop-1", "copied"), ("shop-2", "copied")]
 
         await send(rig.here, "PUT", f"{ONE}?status=UP&lastDirtyTimestamp=5")
         for instance_id in ("shop-1", "shop-2"):
             await send(rig.there, "DELETE", f"{SHOP}/{instance_id}")
         await rig.look()
 
-        assert rig.told() == [("shop-1", "moved"), ("shop-2", "left")]
+        assert rig.reported() == [("shop-1", "moved"), ("shop-2", "left")]
         assert await listed(rig.here, "shop") == [ADDRESS]
         assert (await shown(rig.here))["metadata"] == {"k": "v"}
 
@@ -135,7 +135,7 @@ async def test_override_ends_only_with_the_registration_there(
             await send(rig.here, "PUT", ONE)
         await rig.look(1, after_s=2.0 if is_restarted else 31.0)
 
-        assert rig.news[-1].result == "moved"
+        assert rig.events[-1].result == "moved"
         assert await listed(rig.here, "shop") == ([ADDRESS] if is_restarted else [])
 
 
@@ -149,7 +149,7 @@ async def test_second_run_spares_what_has_moved_meanwhile() -> None:
         await send(rig.here, "PUT", ONE)
         await rig.look(1, after_s=100.0)
 
-        assert [one.result for one in rig.news] == ["copied", "known", "moved"]
+        assert [one.result for one in rig.events] == ["copied", "known", "moved"]
         assert await listed(rig.here, "shop") == [ADDRESS]
 
 
@@ -182,7 +182,7 @@ async def test_dead_instances_that_eureka_lists_are_left_out() -> None:
         with canned_server(netflix(since(2), former, preserved)) as eureka:
             await rig.start(url=eureka.url)
 
-        assert rig.told() == [("shop-1", "copied")]
+        assert rig.reported() == [("shop-1", "copied")]
 
 
 async def test_what_cannot_be_copied_is_reported_with_the_reason() -> None:
@@ -193,7 +193,7 @@ async def test_what_cannot_be_copied_is_reported_with_the_reason() -> None:
             await rig.look(after_s=60.0)
 
         assert rig.run.missing == 2
-        (refused,) = [one for one in rig.news if one.result == "refused"]
+        (refused,) = [one for one in rig.events if one.result == "refused"]
         assert "port must be from" in refused.note
         (warning,) = rig.warnings
         assert "hostName" in warning

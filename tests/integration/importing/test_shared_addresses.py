@@ -33,7 +33,7 @@ EXCLUSIVE = Settings(ttl_seconds=300.0, exclusive=True)
 FINALIZE = "`registry upgrade finalize`"
 
 
-def told(result: Result) -> dict[str, list[dict[str, Any]]]:
+def reported(result: Result) -> dict[str, list[dict[str, Any]]]:
     """The replicas in this process log to the same stdout."""
     (line,) = [e for e in result.stdout.splitlines() if e.startswith('{"copied"')]
     return {word: found for word, found in json.loads(line).items() if found}
@@ -80,8 +80,8 @@ async def test_each_id_of_consul_arrives() -> None:
         assert await ids(rig.here, "pg") == ["pg-master", "pg-replica"]
         assert await ids(rig.here, "pg", "?passing") == ["pg-master"]
         assert len(await ids(rig.here, "target", "?passing")) == 100
-    assert (first.exit_code, len(told(first)["copied"])) == (0, 102)
-    assert (second.exit_code, len(told(second)["known"])) == (0, 102)
+    assert (first.exit_code, len(reported(first)["copied"])) == (0, 102)
+    assert (second.exit_code, len(reported(second)["known"])) == (0, 102)
 
 
 @pytest.mark.slow
@@ -92,10 +92,10 @@ async def test_before_the_finalize_only_what_is_listed_counts_as_copied() -> Non
         result = await imported(rig)
         arrived = await ids(rig.here, "pg") + await ids(rig.here, "target")
 
-    news = told(result)
-    assert (result.exit_code, set(news)) == (1, {"copied", "refused"})
-    assert sorted(one["service_id"] for one in news["copied"]) == arrived
-    assert [FINALIZE in one["note"] for one in news["refused"]] == [True] * 100
+    events = reported(result)
+    assert (result.exit_code, set(events)) == (1, {"copied", "refused"})
+    assert sorted(one["service_id"] for one in events["copied"]) == arrived
+    assert [FINALIZE in one["note"] for one in events["refused"]] == [True] * 100
     assert "100 could not be copied" in result.stderr
 
 
@@ -104,10 +104,10 @@ async def test_lost_copies_wait_for_the_finalize_and_then_arrive() -> None:
     async with rig_of("consul", schema=BEFORE) as rig:
         await targets(rig.there)
         await rig.start()
-        rig.told()
+        rig.reported()
         index = rig.here.cases.machine.catalog.index
         await rig.look(after_s=RETRY_REFUSED_S)
-        assert (rig.told(), rig.here.cases.machine.catalog.index) == ([], index)
+        assert (rig.reported(), rig.here.cases.machine.catalog.index) == ([], index)
 
         agree(rig.here, AFTER)
         await rig.look(1)
@@ -125,9 +125,9 @@ async def test_eurekas_instances_on_one_route(schema: int, copied: int) -> None:
             )
         assert registrations(here) == copied
 
-    news = told(result)
-    assert (result.exit_code, len(news["copied"])) == (int(copied < 3), copied)
-    notes = [one["note"] for one in news.get("refused", ())]
+    events = reported(result)
+    assert (result.exit_code, len(events["copied"])) == (int(copied < 3), copied)
+    notes = [one["note"] for one in events.get("refused", ())]
     assert [FINALIZE in note for note in notes] == [True] * (3 - copied)
 
 
@@ -135,12 +135,12 @@ async def test_move_of_one_id_leaves_the_other_at_its_address() -> None:
     async with rig_of("consul") as rig:
         await postgres(rig.there)
         await rig.start(is_both_ways=True)
-        rig.told()
+        rig.reported()
         await put(rig.there, "service/deregister/pg-master")
         await register(rig.here, Name="pg", ID="pg-master")
         await rig.look(3)
 
-        assert rig.told() == [("pg-master", "exported"), ("pg-master", "moved")]
+        assert rig.reported() == [("pg-master", "exported"), ("pg-master", "moved")]
         for side in (rig.here, rig.there):
             assert await ids(side, "pg") == ["pg-master", "pg-replica"]
 
@@ -171,7 +171,7 @@ async def test_two_services_at_an_exclusive_address(kind: str, schema: int) -> N
         await two_names(rig)
         result = await imported(rig)
         if schema == BEFORE:
-            (refused,), (_,) = told(result)["refused"], told(result)["copied"]
+            (refused,), (_,) = reported(result)["refused"], reported(result)["copied"]
             assert result.exit_code == 1
             assert "addresses are exclusive" in refused["note"]
             assert FINALIZE in refused["note"]
@@ -188,7 +188,7 @@ async def test_two_services_at_an_exclusive_address_both_move(kind: str) -> None
     async with rig_of(kind, settings_here=EXCLUSIVE) as rig:
         await two_names(rig)
         await rig.start()
-        rig.told()
+        rig.reported()
         for name in ("web", "admin"):
             if kind == "consul":
                 await put(rig.here, f"check/pass/service:{name}")
@@ -196,7 +196,7 @@ async def test_two_services_at_an_exclusive_address_both_move(kind: str) -> None
                 await send(rig.here, "PUT", f"/eureka/apps/{name}/{name}")
             await rig.look(1, after_s=31.0)
 
-        assert rig.told() == [("admin", "moved"), ("web", "moved")]
+        assert rig.reported() == [("admin", "moved"), ("web", "moved")]
         assert registrations(rig.here) == 2
 
 
@@ -221,8 +221,8 @@ async def test_new_service_here_ends_the_copy_at_its_address(kind: str) -> None:
         await rig.here.request("POST", "/register", body=body)
         await rig.look(3, after_s=31.0)
 
-        assert (rig.news[-1].result, rig.run.missing) == ("ended", 0)
-        assert "belongs to new" in rig.news[-1].note
+        assert (rig.events[-1].result, rig.run.missing) == ("ended", 0)
+        assert "belongs to new" in rig.events[-1].note
         assert registrations(rig.here) == 1
 
 

@@ -159,7 +159,7 @@ class SyncWorkload(LeaseWorkload):
         for pod in (pod for pods in self._sources.values() for pod in pods.values()):
             has_check = "checks" in pod.body or "health_endpoint" in pod.body
             fails = has_check and pod.body["host"] in self.lease_judge.failing
-            status = Status.UNHEALTHY if fails or pod.trouble else Status.HEALTHY
+            status = Status.UNHEALTHY if fails or pod.health_problem else Status.HEALTHY
             if (pod.body["name"], pod.body["host"]) not in own:
                 truth.add((pod.service_id, pod.digest, status))
         for node in nodes:

@@ -45,7 +45,7 @@ SURVIVED_S = 120.0
 _DEFAULT_STOP_TIMEOUT_S = 10
 # So many ends are remembered, as the registry may be away when they happen.
 MAX_ENDED_RUNS = 1_000
-_TROUBLES = {
+_HEALTH_PROBLEMS = {
     "paused": "the container is paused",
     "starting": CONTAINER_STARTS,
     "unhealthy": "docker's health check fails",
@@ -163,7 +163,7 @@ class DockerSource(Source):
             if has_ended and not self._runs[container_id].is_undecided:
                 self._containers.pop(container_id, None)
                 self._unread.pop(container_id, None)
-            self._tell()
+            self._notify()
             self._outdated.add(container_id)
             if container_id not in self._inspecting:
                 self._inspecting.add(container_id)
@@ -197,9 +197,9 @@ class DockerSource(Source):
             else:
                 self._containers.pop(container_id, None)
         self._inspecting.discard(container_id)
-        self._tell()
+        self._notify()
 
-    def _tell(self) -> None:
+    def _notify(self) -> None:
         if not self.error:
             self.changed()
 
@@ -212,11 +212,12 @@ class DockerSource(Source):
         ]
         kept = self._unread.keys() - self._containers.keys()
         for container in sorted(self._containers.values(), key=lambda one: one.name):
-            name, trouble = container.name.lstrip("/"), _trouble(container)
+            name = container.name.lstrip("/")
+            health_problem = _health_problem(container)
             if self._is_stopping(container):
                 if not self._runs[container.id].is_undecided:
                     continue
-                trouble = CONTAINER_ENDS
+                health_problem = CONTAINER_ENDS
             origin = f"container {name} {_mark(container.id)} on {self._engine_name}"
             try:
                 services = services_of(container.config.labels or {})
@@ -234,13 +235,13 @@ class DockerSource(Source):
                     problems.append(f"{origin}, service {one.name}: {error}")
                     # If it never had an address, an option of the sync may be wrong.
                     is_unknown = isinstance(error, MachineUnknown) or not placed
-                    if is_unknown and not trouble:
+                    if is_unknown and not health_problem:
                         kept.add(container.id)
                     continue
                 placed.add(one.prefix)
                 body = {"name": one.name, "host": host, "port": port, **one.fields}
                 key = (name, one.prefix, one.name)
-                wanted.append(Wanted.of(self.name, key, origin, body, trouble))
+                wanted.append(Wanted.of(self.name, key, origin, body, health_problem))
         marks = set(map(_mark, kept))
         crashes = {_mark(one): run.crash for one, run in self._runs.items()}
         return SourceListing(
@@ -266,10 +267,10 @@ def _mark(container_id: str) -> str:
     return f"({container_id[:12]})"
 
 
-def _trouble(container: Container) -> str:
+def _health_problem(container: Container) -> str:
     state = container.state
     health = state.health.status if state.health else ""
-    return _TROUBLES.get(state.status) or _TROUBLES.get(health, "")
+    return _HEALTH_PROBLEMS.get(state.status) or _HEALTH_PROBLEMS.get(health, "")
 
 
 def _started_s(container: Container) -> float:

@@ -64,12 +64,12 @@ class FileSource(Source):
         loop, stop = asyncio.get_running_loop(), threading.Event()
         results = asyncio.Queue[_Result]()
 
-        def tell(result: _Result) -> None:
+        def notify(result: _Result) -> None:
             with suppress(RuntimeError):  # The loop has ended.
                 loop.call_soon_threadsafe(results.put_nowait, result)
 
         # Not in an executor: the process would wait for a hanging thread at its end.
-        threading.Thread(target=self._watch, args=(tell, stop), daemon=True).start()
+        threading.Thread(target=self._watch, args=(notify, stop), daemon=True).start()
         last: _Result = None
         try:
             while True:
@@ -95,15 +95,15 @@ class FileSource(Source):
         elif str(result) != self.error:
             self.failed(str(result))
 
-    def _watch(self, tell: Callable[[_Result], None], stop: threading.Event) -> None:
+    def _watch(self, notify: Callable[[_Result], None], stop: threading.Event) -> None:
         with closing(Folder(self._path, self.name, self._host)) as folder:
             pause_s = former_cost_s = 0.0
             while not stop.wait(pause_s):
                 began_s = time.thread_time()
                 try:
-                    tell(folder.look())
+                    notify(folder.look())
                 except Exception as error:
-                    tell(error)
+                    notify(error)
                 cost_s = time.thread_time() - began_s
                 # The cheaper of the last two looks has usually parsed nothing.
                 pause_s = min(cost_s, former_cost_s) / IDLE_CPU_SHARE

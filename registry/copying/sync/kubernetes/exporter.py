@@ -134,7 +134,7 @@ class _Export:
 
     def __init__(self, key: Key, joined: Joined, name: str) -> None:
         self.key, self.joined, self.name = key, joined, name
-        self.news = asyncio.Event()
+        self.updated = asyncio.Event()
         self.problems: Sequence[str] = ()
 
 
@@ -153,7 +153,7 @@ class Exporter:
         self._is_readable = is_readable
         self._on_problems = on_problems
         self._exports: dict[Key, _Export] = {}
-        self._news = asyncio.Event()
+        self._updated = asyncio.Event()
 
     def problems(self) -> list[str]:
         """Return why slices are not as they should be."""
@@ -167,12 +167,12 @@ class Exporter:
         """Note that a Service or one of its slices has changed."""
         name, export = _name_for(joined), self._exports.get(key)
         if export is not None and export.name == name:
-            export.news.set()
+            export.updated.set()
         elif name is not None:
             self._exports[key] = _Export(key, joined, name)
-            self._news.set()
+            self._updated.set()
         elif self._exports.pop(key, None):
-            self._news.set()
+            self._updated.set()
 
     async def run(self, target: TargetRegistry) -> None:
         """Run until cancelled. It may be called again then."""
@@ -188,17 +188,17 @@ class Exporter:
     ) -> None:
         async with asyncio.TaskGroup() as group:
             while True:
-                self._news.clear()
+                self._updated.clear()
                 exports = set(self._exports.values())
                 for export in tasks.keys() - exports:
                     tasks.pop(export).cancel()
                 for export in exports - tasks.keys():
                     tasks[export] = group.create_task(self._keep(export, target))
-                await self._news.wait()
+                await self._updated.wait()
 
     async def _keep(self, export: _Export, target: TargetRegistry) -> None:
         while True:
-            instances = Instances(export.name, self._sync, export.news.set)
+            instances = Instances(export.name, self._sync, export.updated.set)
             try:
                 async with asyncio.TaskGroup() as group:
                     if export.name:
@@ -207,13 +207,15 @@ class Exporter:
             except Exception:
                 # A defect here must not stop the copies of pods.
                 log.exception("Writing EndpointSlices failed unexpectedly")
-                self._tell(export, ["writing its slices failed; see the sync's log"])
+                self._report_problems(
+                    export, ["writing its slices failed; see the sync's log"]
+                )
             await asyncio.sleep(RETRY_S)
 
     async def _rounds(self, export: _Export, instances: Instances) -> None:
         resolver, conflicts = Resolver(), 0
         while self._exports.get(export.key) is export:
-            export.news.clear()
+            export.updated.clear()
             pause_s = GATHER_S
             try:
                 if self._is_readable(export.key[0]):
@@ -223,13 +225,13 @@ class Exporter:
                 conflicts += 1
                 is_behind = error.status in (HTTPStatus.CONFLICT, HTTPStatus.NOT_FOUND)
                 if not is_behind or conflicts > MAX_CONFLICTS:
-                    self._tell(export, [f"cannot write its slices: {error}"])
+                    self._report_problems(export, [f"cannot write its slices: {error}"])
                     pause_s = max(RETRY_S, error.retry_after_s)
-                    export.news.set()
+                    export.updated.set()
             await asyncio.sleep(pause_s)
             with suppress(TimeoutError):
                 async with asyncio.timeout(RETRY_S):
-                    await export.news.wait()
+                    await export.updated.wait()
 
     async def _round(
         self, export: _Export, instances: Instances, resolver: Resolver
@@ -244,9 +246,9 @@ class Exporter:
                 kubernetes_service="/".join(export.key),
                 instances=len(instances.zones),
             )
-        self._tell(export, problems)
+        self._report_problems(export, problems)
 
-    def _tell(self, export: _Export, problems: list[str]) -> None:
+    def _report_problems(self, export: _Export, problems: list[str]) -> None:
         if problems != export.problems:
             export.problems = problems
             self._on_problems()

@@ -212,8 +212,8 @@ class Joined:
             **settings.fields,
         }
         key = (pod.name, pod.uid, *service.metadata.key, settings.name, str(port))
-        trouble = "" if pod.is_serving else POD_STARTS if pod.is_starting else NOT_READY
-        return Wanted.of(self._sync, key, _origin(service, pod), body, trouble)
+        problem = "" if pod.is_serving else POD_STARTS if pod.is_starting else NOT_READY
+        return Wanted.of(self._sync, key, _origin(service, pod), body, problem)
 
 
 def _origin(service: Service, pod: _Pod) -> str:

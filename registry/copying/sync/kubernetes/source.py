@@ -80,7 +80,7 @@ class KubernetesSource(Source):
             wrong = [*joined.reading.problems]
             unusual = [*joined.reading.warnings]
             if name := joined.listed_name:
-                # A Service that lists no new pods takes no name, and loses none.
+                # A Service without valid settings takes no part in name conflicts.
                 owner = owners.setdefault(name, service) if joined.settings else service
                 if owner.metadata.namespace != namespace:
                     wrong.append(

@@ -99,9 +99,9 @@ class FakeEngine:
         options = {"host": "10.0.0.7"} | options
         source = DockerSource(Address.of(at | self.settings), [], **options)
         following = asyncio.create_task(source.follow())
-        following.add_done_callback(lambda _: source.news.set())
+        following.add_done_callback(lambda _: source.updated.set())
         try:
-            await source.news.wait()
+            await source.updated.wait()
             yield source
         finally:
             following.cancel()

@@ -174,12 +174,12 @@ async def test_a_hanging_file_system_is_an_error_until_it_answers(synced, monkey
     source = FileSource(str(synced.path), deadline_s=0.2)
     following = asyncio.create_task(source.follow())
 
-    await source.news.wait()
+    await source.updated.wait()
     assert "check its file system" in source.error
     answers.set()
     while source.error:
-        source.news.clear()
-        await source.news.wait()
+        source.updated.clear()
+        await source.updated.wait()
 
     following.cancel()
     assert len(source.listing().wanted) == 3

@@ -26,7 +26,7 @@ def wanted(joined):
 
 
 def health(joined):
-    return [(one.body["host"], not one.trouble) for one in wanted(joined)]
+    return [(one.body["host"], not one.health_problem) for one in wanted(joined)]
 
 
 def test_pitfall_4_only_a_serving_pod_that_does_not_terminate_is_healthy():

@@ -43,9 +43,9 @@ async def test_pitfall_1_nothing_is_announced_before_the_last_page():
     api.later_pages.clear()
     async with api.followed() as source:
         await until(lambda: len(api.requests) == 4)
-        assert (source.error, source.news.is_set()) == (NOT_READ, False)
+        assert (source.error, source.updated.is_set()) == (NOT_READ, False)
         api.later_pages.set()
-        await source.news.wait()
+        await source.updated.wait()
         assert hosts(source) == {A, B}
 
 
@@ -76,7 +76,7 @@ async def test_forbidden_namespace_keeps_its_copies_and_delays_no_other():
     api = shop(service({"name": "b"}, "shop2"), slice_of(pod(B), namespace="shop2"))
     api.answers[SLICES] = 403, ""
     async with api.followed(("shop", "shop2")) as source:
-        await source.news.wait()
+        await source.updated.wait()
         listing = source.listing()
         assert hosts(source) == {B}
         assert listing.problems[0].startswith("namespace shop: ")

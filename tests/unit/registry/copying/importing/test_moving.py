@@ -16,8 +16,8 @@ from registry.client.asking.transport import ReplicaResponse
 from registry.copying.importing import earlier, mirror
 from registry.copying.importing.adapter import (
     PATIENCE_S,
+    ImportEvent,
     InstanceList,
-    News,
     Registrant,
 )
 from registry.copying.importing.earlier import (
@@ -99,7 +99,7 @@ class Transport:
 
 
 def moving(
-    transport: Transport, reported: list[News], warnings: list[str] | None = None
+    transport: Transport, reported: list[ImportEvent], warnings: list[str] | None = None
 ) -> Run[Details]:
     """Return a run between them."""
     source = Earlier(EARLIER, transport)
@@ -156,7 +156,7 @@ async def test_service_with_own_heartbeats_is_not_renewed() -> None:
 
 @virtually
 async def test_refused_service_is_retried_and_reported_once() -> None:
-    transport, reported = Transport(), list[News]()
+    transport, reported = Transport(), list[ImportEvent]()
     transport.earlier.register("web", "10.0.0.1", 80)
     transport.refuses = True
     move = moving(transport, reported)
@@ -173,7 +173,7 @@ async def test_refused_service_is_retried_and_reported_once() -> None:
 
 @virtually
 async def test_service_that_leaves_right_after_the_first_copy_is_ended() -> None:
-    transport, reported = Transport(), list[News]()
+    transport, reported = Transport(), list[ImportEvent]()
     stays, leaves = (transport.earlier.register("web", "h", port) for port in (1, 2))
     await following(moving(transport, reported))
     await asyncio.sleep(0.5)
@@ -212,7 +212,7 @@ async def test_loss_of_checks_is_reported(
     fields: dict[str, object], result: str, note: str
 ) -> None:
     listed = {"id": "a", "host": "h", "port": 80, "status": "healthy"} | fields
-    transport, reported = Transport(), list[News]()
+    transport, reported = Transport(), list[ImportEvent]()
     source = Earlier(EARLIER, transport)
     copies = EarlierMirror(
         source,
@@ -228,9 +228,9 @@ async def test_loss_of_checks_is_reported(
         InstanceList({("a",): found_in("web", [listed], "")["a"]}), InstanceList()
     )
 
-    (news,) = reported
-    assert news.result == result
-    assert news.note.startswith(note)
+    (event,) = reported
+    assert event.result == result
+    assert event.note.startswith(note)
 
 
 def test_service_without_a_port_replaces_no_other() -> None:
