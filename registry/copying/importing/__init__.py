@@ -6,6 +6,7 @@ following         the loop: read the source, compare, renew
 adapter           what the loop needs from a source; `earlier`, `eureka` and
                   `consul` implement it, the last two through `sides`
 mirror, moving    the rules for copies: marked ones, and the earlier registry's
+transitions       the states of an instance, and what changes them
 losses            why an accepted copy is missing here
 target_warnings   groups the warnings in this registry's answers
 exports           `--both-ways`

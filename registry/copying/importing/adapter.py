@@ -25,10 +25,6 @@ CONCURRENT_REQUESTS = 32
 PATIENCE_S = 600.0
 NOT_FOUND = 404
 
-# What became of an instance.
-COPIED, KNOWN, ENDED, REFUSED, LEFT = "copied", "known", "ended", "refused", "left"
-MOVED, EXPORTED, WITHDRAWN = "moved", "exported", "withdrawn"
-
 # Identifies an instance on both sides.
 Key = tuple[str, ...]
 D = TypeVar("D")
@@ -99,6 +95,7 @@ class ImportEvent:
     """An instance, and what became of it."""
 
     found: Registrant[Any]
+    # A ``transitions.State``, or one of the results in ``exports``.
     result: str
     note: str = ""
 

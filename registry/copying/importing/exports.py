@@ -10,9 +10,6 @@ from typing import Generic
 from registry.client import Refused, RegistryError, Unavailable
 from registry.copying.importing.adapter import (
     CONCURRENT_QUESTIONS,
-    EXPORTED,
-    REFUSED,
-    WITHDRAWN,
     Clock,
     D,
     ImportEvent,
@@ -27,6 +24,8 @@ from registry.copying.importing.adapter import (
 
 # A refused export is tried again, and a lost one is noticed, at the same interval.
 RENEW_EVERY_S = 30.0
+# What became of an export.
+EXPORTED, REFUSED, WITHDRAWN = "exported", "refused", "withdrawn"
 
 
 @dataclass(slots=True)

@@ -2,7 +2,7 @@
 
 ``Sightings`` decides which instances have left the source. ``Mirror`` is what the loop
 drives. ``MarkedMirror`` has the rules for marked copies, and ``moving`` has those for
-the earlier registry.
+the earlier registry. ``transitions`` has the states of an instance under both.
 """
 
 from abc import ABC, abstractmethod
@@ -14,13 +14,7 @@ from registry.catalog.cause_texts import REPLACED
 from registry.client import Refused
 from registry.copying.importing import losses
 from registry.copying.importing.adapter import (
-    COPIED,
-    ENDED,
-    KNOWN,
-    LEFT,
-    MOVED,
     PATIENCE_S,
-    REFUSED,
     Clock,
     D,
     ImportEvent,
@@ -33,11 +27,15 @@ from registry.copying.importing.adapter import (
     reporting,
     shared_places,
 )
+from registry.copying.importing.transitions import (
+    MARKED_TRANSITIONS,
+    State,
+    Transitions,
+    Trigger,
+)
 
 RETRY_REFUSED_S = 30.0
 RENEWALS_PER_LEASE = 3
-# The result of an instance before the first try to copy it.
-NEW = ""
 ONLY_THERE = (
     "it has left this registry, but the source still lists it. If it has moved back,"
     " deregister it there and register it again"
@@ -103,7 +101,7 @@ class Tracked(Generic[D]):
     record: Registrant[D]
     # When the source listed it last.
     seen_s: float
-    result: str = NEW
+    state: State = State.NEW
     note: str = ""
     # What the copy was made from; None unless this run keeps a copy alive.
     written: Registrant[D] | None = None
@@ -130,7 +128,8 @@ class Tracked(Generic[D]):
 class Mirror(ABC, Generic[D]):
     """The copies of one source. Its methods raise RegistryError."""
 
-    def __init__(self, report: Report, clock: Clock) -> None:
+    def __init__(self, transitions: Transitions, report: Report, clock: Clock) -> None:
+        self._transitions = transitions
         self._now_s = clock
         self._report = report
         self._tracked: dict[Key, Tracked[D]] = {}
@@ -141,7 +140,7 @@ class Mirror(ABC, Generic[D]):
     @property
     def refused(self) -> int:
         """How many instances could not be copied."""
-        return sum(tracked.result == REFUSED for tracked in self._tracked.values())
+        return sum(tracked.state is State.REFUSED for tracked in self._tracked.values())
 
     @abstractmethod
     async def look(self, there: InstanceList[D], here: InstanceList[D]) -> None:
@@ -169,10 +168,20 @@ class Mirror(ABC, Generic[D]):
         tracked.record, tracked.seen_s, tracked.has_left = record, time_s, False
         return tracked
 
-    def _become(self, tracked: Tracked[D], result: str, note: str = "") -> None:
-        if (tracked.result, tracked.note) != (result, note):
-            tracked.result, tracked.note = result, note
-            self._events.append(ImportEvent(tracked.record, result, note))
+    def _allows(self, tracked: Tracked[D], trigger: Trigger) -> bool:
+        return tracked.state in self._transitions[trigger].before
+
+    def _advance(self, tracked: Tracked[D], trigger: Trigger) -> None:
+        """Change the state without a report."""
+        tracked.state = self._transitions[trigger].after
+
+    def _apply(self, tracked: Tracked[D], trigger: Trigger, note: str = "") -> None:
+        """Change the state and the note, and report them if either is new."""
+        before = tracked.state, tracked.note
+        self._advance(tracked, trigger)
+        tracked.note = note
+        if (tracked.state, note) != before:
+            self._events.append(ImportEvent(tracked.record, tracked.state, note))
 
     def _keep_last_events(self) -> None:
         """Report only the last result of each instance, as reading back corrects it."""
@@ -198,7 +207,7 @@ class MarkedMirror(Mirror[D]):
     def __init__(
         self, adapter: MarkingAdapter[D], report: Report, clock: Clock
     ) -> None:
-        super().__init__(report, clock)
+        super().__init__(MARKED_TRANSITIONS, report, clock)
         self._adapter = adapter
         # The places at which the source lists several services.
         self._shared: set[Key] = set()
@@ -207,7 +216,7 @@ class MarkedMirror(Mirror[D]):
 
     def outlook(self) -> str:
         leases_s = [
-            t.record.lease_s for t in self._tracked.values() if t.result == COPIED
+            t.record.lease_s for t in self._tracked.values() if t.state is State.COPIED
         ]
         if not leases_s:
             return ""
@@ -245,9 +254,9 @@ class MarkedMirror(Mirror[D]):
             if key in here.records:
                 if tracked.is_hidden:
                     tracked.is_hidden = False
-                    self._become(tracked, COPIED)
+                    self._apply(tracked, Trigger.UNHIDDEN)
             elif tracked.is_listed and (
-                key in self._unconfirmed or tracked.result == COPIED
+                key in self._unconfirmed or tracked.state is State.COPIED
             ):
                 missing.append(tracked)
 
@@ -261,13 +270,13 @@ class MarkedMirror(Mirror[D]):
                 and (record.name, record.host.lower()) in hosts
             ):
                 tracked.is_hidden = True
-                self._become(tracked, REFUSED, losses.HIDDEN)
+                self._apply(tracked, Trigger.HIDDEN, losses.HIDDEN)
 
         async def try_to_look_for(tracked: Tracked[D]) -> None:
             try:
                 await look_for(tracked)
             except Refused as error:
-                self._become(tracked, REFUSED, error.detail)
+                self._apply(tracked, Trigger.REJECTED, error.detail)
 
         await for_each(missing, try_to_look_for)
         self._unconfirmed.clear()
@@ -280,11 +289,11 @@ class MarkedMirror(Mirror[D]):
         is_new = tracked.written is not None and record.key in self._unconfirmed
         if is_new or losses.is_loss(cause, is_shared=record.place in self._shared):
             note = losses.explained(cause, separates=self._adapter.separates)
-            self._let_go(tracked, REFUSED, note)
+            self._let_go(tracked, Trigger.LOST, note)
             tracked.lost_under = self._circumstances(tracked)
         elif tracked.written is not None:
             why = f": {cause}" if cause.startswith(REPLACED) else ""
-            self._let_go(tracked, ENDED, f"it was ended here{why}")
+            self._let_go(tracked, Trigger.ENDED_HERE, f"it was ended here{why}")
 
     def _circumstances(self, tracked: Tracked[D]) -> tuple[bool, str]:
         """Return what must change before a lost copy is made again.
@@ -331,22 +340,22 @@ class MarkedMirror(Mirror[D]):
         for copy in unlisted:
             if copy.copy_mark and self._adapter.is_from_source(copy):
                 self._tracked[copy.key] = Tracked(
-                    *(copy, self._now_s(), COPIED),
+                    *(copy, self._now_s(), State.COPIED),
                     has_left=True,
                     written=copy,
                     spared_until_s=self._now_s() + PATIENCE_S,
                 )
 
     def _needs_work(self, tracked: Tracked[D], local: Registrant[D] | None) -> bool:
-        if tracked.result in (MOVED, ENDED):
+        if not self._allows(tracked, Trigger.WRITTEN):
             self._follow_released(tracked, is_here=local is not None)
-            return tracked.result == NEW
+            return tracked.state is State.NEW
         if local is not None and (local.is_claimed or not local.copy_mark):
             return True
         if tracked.lost_under is not None:
             is_changed = tracked.lost_under != self._circumstances(tracked)
             return tracked.is_listed and is_changed
-        is_refused = tracked.result == REFUSED and not tracked.is_hidden
+        is_refused = tracked.state is State.REFUSED and not tracked.is_hidden
         if is_refused and self._now_s() < tracked.due_s:
             return False
         if tracked.written is None:
@@ -359,13 +368,13 @@ class MarkedMirror(Mirror[D]):
         if is_here:
             tracked.stamp = tracked.record.stamp
             if tracked.note == ONLY_THERE:
-                self._become(tracked, MOVED)
+                self._apply(tracked, Trigger.BACK_HERE)
         elif tracked.is_listed and tracked.stamp != tracked.record.stamp:
-            tracked.result = NEW
-        elif tracked.is_listed and tracked.result == MOVED:
+            self._advance(tracked, Trigger.BACK_AT_SOURCE)
+        elif tracked.is_listed and self._allows(tracked, Trigger.MISSING_HERE):
             # We cannot tell a stale entry at the source from a service that has moved
             # back.
-            self._become(tracked, ENDED, ONLY_THERE)
+            self._apply(tracked, Trigger.MISSING_HERE, ONLY_THERE)
 
     def _may_remove(self, tracked: Tracked[D]) -> bool:
         return tracked.has_left and tracked.spared_until_s <= self._now_s()
@@ -378,7 +387,7 @@ class MarkedMirror(Mirror[D]):
         except Refused as error:
             tracked.due_s = self._now_s() + RETRY_REFUSED_S
             tracked.is_hidden = False
-            self._become(tracked, REFUSED, error.detail)
+            self._apply(tracked, Trigger.REJECTED, error.detail)
 
     async def _settle(self, tracked: Tracked[D], local: Registrant[D] | None) -> None:
         """``local`` is what our last list has under the same key or address."""
@@ -389,9 +398,9 @@ class MarkedMirror(Mirror[D]):
             if (former := copy or tracked.written) and (copy is None or copy.copy_mark):
                 await self._adapter.remove(former)
             if local.key in self._tracked:  # The source knows it as another instance.
-                self._let_go(tracked, REFUSED, losses.HIDDEN)
+                self._let_go(tracked, Trigger.HIDDEN, losses.HIDDEN)
             else:  # Its service has registered under a new id.
-                self._let_go(tracked, MOVED, "")
+                self._let_go(tracked, Trigger.TAKEN_OVER, "")
         elif any(one is not None and not one.copy_mark for one in (copy, local)):
             await self._release(tracked)
         elif copy is None:
@@ -425,40 +434,41 @@ class MarkedMirror(Mirror[D]):
             await self._explain_absence(tracked)
 
     async def _write(self, tracked: Tracked[D], copy: Registrant[D] | None) -> None:
-        record, is_adopted = tracked.record, copy is not None and tracked.result == NEW
+        record = tracked.record
+        is_adopted = copy is not None and self._allows(tracked, Trigger.FOUND_HERE)
         if tracked.written is None or copy is None:
             # Also if the write fails: another copy may end this one between its steps.
             self._unconfirmed.add(record.key)
         self._renewed(tracked, await self._adapter.write(record, copy))
         if is_adopted:
-            tracked.result = COPIED
+            self._advance(tracked, Trigger.FOUND_HERE)
             spared_s = record.lease_s if tracked.heartbeat else 0.0
             tracked.spared_until_s = self._now_s() + spared_s
-            self._events.append(ImportEvent(record, KNOWN))
+            self._events.append(ImportEvent(record, State.KNOWN))
         if not tracked.is_hidden:
-            self._become(tracked, COPIED)
+            self._apply(tracked, Trigger.WRITTEN)
 
     def _renewed(self, tracked: Tracked[D], heartbeat: int) -> None:
         tracked.written, tracked.heartbeat = tracked.record, heartbeat
         tracked.renewed_s = self._now_s()
         tracked.due_s = tracked.renewed_s + tracked.record.lease_s / RENEWALS_PER_LEASE
-        if tracked.result == REFUSED and not tracked.is_hidden:
-            self._become(tracked, COPIED)
+        if tracked.state is State.REFUSED and not tracked.is_hidden:
+            self._apply(tracked, Trigger.WRITTEN)
 
     async def _release(self, tracked: Tracked[D]) -> None:
         record = tracked.written or tracked.record
         note = await self._adapter.release(record, is_listed=tracked.is_listed)
-        self._let_go(tracked, MOVED, note)
+        self._let_go(tracked, Trigger.TAKEN_OVER, note)
 
-    def _let_go(self, tracked: Tracked[D], result: str, note: str) -> None:
+    def _let_go(self, tracked: Tracked[D], trigger: Trigger, note: str) -> None:
         tracked.written = tracked.heartbeat = None
         tracked.is_hidden = False
         tracked.stamp = tracked.record.stamp
-        self._become(tracked, result, note)
+        self._apply(tracked, trigger, note)
 
     def _forget(self, tracked: Tracked[D]) -> None:
         del self._tracked[tracked.record.key]
-        self._become(tracked, LEFT)
+        self._apply(tracked, Trigger.ENDED_AT_SOURCE)
 
 
 def _sighted(record: Registrant[D]) -> str:

@@ -26,12 +26,7 @@ from registry.copying.importing import losses
 from registry.copying.importing.adapter import (
     ANSWER_S,
     CONCURRENT_QUESTIONS,
-    COPIED,
-    ENDED,
-    KNOWN,
-    LEFT,
     PATIENCE_S,
-    REFUSED,
     Clock,
     InstanceList,
     Key,
@@ -45,12 +40,12 @@ from registry.copying.importing.adapter import (
 )
 from registry.copying.importing.earlier import FIELDS, Details, Earlier
 from registry.copying.importing.mirror import (
-    NEW,
     RENEWALS_PER_LEASE,
     RETRY_REFUSED_S,
     Mirror,
     Tracked,
 )
+from registry.copying.importing.transitions import EARLIER_TRANSITIONS, Trigger
 from registry.texts import redaction
 
 PROBE_S = 2.0
@@ -105,7 +100,7 @@ class EarlierMirror(Mirror[Details]):
 
         ``probes`` asks those services, so it must not send our token.
         """
-        super().__init__(report, clock)
+        super().__init__(EARLIER_TRANSITIONS, report, clock)
         self._earlier = earlier
         self._asker = Asker(urls, transport, timeout_s=ANSWER_S)
         self._probes = probes
@@ -151,21 +146,23 @@ class EarlierMirror(Mirror[Details]):
         tracked.written = tracked.heartbeat = None
         is_shared = tracked.record.place in self._shared
         if cause and not losses.is_loss(cause, is_shared=is_shared):
-            self._become(tracked, ENDED, f"ended here: {cause}")
+            self._apply(tracked, Trigger.ENDED_HERE, f"ended here: {cause}")
         else:
             # Registrations of our own API at one address stay one instance.
             separates = not cause.startswith(REPLACED) or await self._separates()
             tracked.due_s = self._now_s() + RETRY_REFUSED_S
-            self._become(tracked, REFUSED, losses.explained(cause, separates=separates))
+            self._apply(
+                tracked, Trigger.LOST, losses.explained(cause, separates=separates)
+            )
 
     async def _copy_if_new(self, tracked: Tracked[Details]) -> None:
-        if tracked.result not in (NEW, REFUSED) or self._now_s() < tracked.due_s:
+        if not self._allows(tracked, Trigger.WRITTEN) or self._now_s() < tracked.due_s:
             return
         try:
             await self._copy(tracked)
         except Refused as error:
             tracked.due_s = self._now_s() + RETRY_REFUSED_S
-            self._become(tracked, REFUSED, str(error))
+            self._apply(tracked, Trigger.REJECTED, str(error))
 
     async def _copy(self, tracked: Tracked[Details]) -> None:
         record = tracked.record
@@ -173,12 +170,12 @@ class EarlierMirror(Mirror[Details]):
         if state is None or await self._may_return(record, state):
             index, note = await self._register(record)
             self._unconfirmed.add(record.place)
-            self._become(tracked, COPIED, note)
+            self._apply(tracked, Trigger.WRITTEN, note)
         elif state.service_name != record.name:
             raise Refused(f"the id belongs to {state.service_name} here")
         elif state.status != losses.GONE:
             index = state.lease.renewed_index
-            self._become(tracked, KNOWN)
+            self._apply(tracked, Trigger.FOUND_HERE)
         elif state.cause.startswith(LEASE_EXPIRED) and record.details.is_fresh:
             if successor := await self._successor(record):
                 raise Refused(
@@ -186,7 +183,7 @@ class EarlierMirror(Mirror[Details]):
                     " still runs, let it send its heartbeats here"
                 )
             index = await self._send("POST", "heartbeat", record)
-            self._become(tracked, COPIED)
+            self._apply(tracked, Trigger.WRITTEN)
         else:
             index = 0
             await self._explain_end(tracked, state.cause)
@@ -243,7 +240,9 @@ class EarlierMirror(Mirror[Details]):
             return False
         if successor := await self._successor(record):
             await self._send("DELETE", "deregister", record)
-            self._become(tracked, ENDED, f"ended here: {successor} has its address")
+            self._apply(
+                tracked, Trigger.ENDED_HERE, f"ended here: {successor} has its address"
+            )
         return bool(successor)
 
     async def _end(self, left: list[str], listed: int) -> None:
@@ -256,7 +255,8 @@ class EarlierMirror(Mirror[Details]):
         deregistered = [
             tracked
             for tracked in gone
-            if tracked.record.details.is_fresh and tracked.result in (COPIED, KNOWN)
+            if tracked.record.details.is_fresh
+            and self._allows(tracked, Trigger.ENDED_AT_SOURCE)
         ]
         ended: list[Tracked[Details]] = []
 
@@ -278,7 +278,7 @@ class EarlierMirror(Mirror[Details]):
     async def _deregister(self, tracked: Tracked[Details]) -> None:
         with suppress(UnknownServiceId):
             await self._send("DELETE", "deregister", tracked.record)
-        self._become(tracked, LEFT)
+        self._apply(tracked, Trigger.ENDED_AT_SOURCE)
 
     async def _state(self, record: Registrant[Details]) -> _State | None:
         try:

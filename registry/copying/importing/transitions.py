@@ -1,0 +1,109 @@
+"""The states of an imported instance, and one table of transitions per mirror. Pure.
+
+1. An instance begins as NEW. Only a copy from a former run that the source no longer
+   lists begins as COPIED. LEFT is the last state: the mirror forgets the instance.
+2. A mirror never sets a state. It names what has happened, and its table gives the
+   next state.
+3. A mirror asks its table whether it may copy an instance, or end its copy.
+4. A trigger is a fact, such as a write that has succeeded. So it takes effect even in
+   a state that its row lacks: an import that crashed would let all copies expire. A
+   test compares the rows with the transitions that the mirrors really make.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from enum import Enum, StrEnum, auto
+
+
+class State(StrEnum):
+    """What became of an instance. The values are keys in the command's JSON output."""
+
+    # The next look tries to copy the instance. This state is never reported.
+    NEW = "new"
+    COPIED = "copied"
+    # This registry had the instance before the run.
+    KNOWN = "known"
+    # The copy was refused, lost or hidden. The command then exits with 1.
+    REFUSED = "refused"
+    # The service itself keeps the instance alive here.
+    MOVED = "moved"
+    # The instance has ended here, although the source may still list it.
+    ENDED = "ended"
+    # The instance has ended at the source, and has no copy any more.
+    LEFT = "left"
+
+
+class Trigger(Enum):
+    """What a mirror has done with an instance, or has found out about it."""
+
+    # The import has made, replaced or revived the copy, or renewed a refused one.
+    WRITTEN = auto()
+    # The instance was here already when the import wanted to copy it.
+    FOUND_HERE = auto()
+    # A request about the instance was refused.
+    REJECTED = auto()
+    # The copy was accepted but is missing, usually because other copies have ended it.
+    LOST = auto()
+    # Another id at the same address is listed in place of the copy.
+    HIDDEN = auto()
+    # The hidden copy is listed again.
+    UNHIDDEN = auto()
+    # The service has registered here, or has reported to its copy.
+    TAKEN_OVER = auto()
+    # The copy has ended for a good reason, such as a deregistration.
+    ENDED_HERE = auto()
+    # The instance is missing here after its move, but the source still lists it.
+    MISSING_HERE = auto()
+    # The instance that was missing is listed here again.
+    BACK_HERE = auto()
+    # The instance is missing here, and has registered again at the source.
+    BACK_AT_SOURCE = auto()
+    # The source no longer has the instance, and the copy is gone.
+    ENDED_AT_SOURCE = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class Transition:
+    """A row of a table: the states in which a trigger occurs, and the next state."""
+
+    before: tuple[State, ...]
+    after: State
+
+
+Transitions = Mapping[Trigger, Transition]
+
+_S = State
+# The import is responsible for the instance, or has given that up.
+_MANAGED = (_S.NEW, _S.COPIED, _S.REFUSED)
+_RELEASED = (_S.MOVED, _S.ENDED)
+
+# For Eureka and Consul.
+MARKED_TRANSITIONS: Transitions = {
+    Trigger.WRITTEN: Transition(_MANAGED, _S.COPIED),
+    # It is reported as "known", but then treated like any other copy.
+    Trigger.FOUND_HERE: Transition((_S.NEW,), _S.COPIED),
+    # A new copy may be released before it is read back, which can cause these two.
+    Trigger.REJECTED: Transition(_MANAGED + _RELEASED, _S.REFUSED),
+    Trigger.LOST: Transition((_S.COPIED, _S.REFUSED, *_RELEASED), _S.REFUSED),
+    Trigger.HIDDEN: Transition(_MANAGED, _S.REFUSED),
+    Trigger.UNHIDDEN: Transition((_S.REFUSED,), _S.COPIED),
+    Trigger.TAKEN_OVER: Transition(_MANAGED, _S.MOVED),
+    Trigger.ENDED_HERE: Transition((_S.COPIED, _S.REFUSED), _S.ENDED),
+    Trigger.MISSING_HERE: Transition((_S.MOVED,), _S.ENDED),
+    Trigger.BACK_HERE: Transition((_S.ENDED,), _S.MOVED),
+    Trigger.BACK_AT_SOURCE: Transition(_RELEASED, _S.NEW),
+    Trigger.ENDED_AT_SOURCE: Transition(_MANAGED, _S.LEFT),
+}
+
+_ABSENT = (_S.NEW, _S.REFUSED)
+_PRESENT = (_S.COPIED, _S.KNOWN)
+
+# For the earlier registry: a copy is written once, and an ended one stays ended.
+EARLIER_TRANSITIONS: Transitions = {
+    Trigger.WRITTEN: Transition(_ABSENT, _S.COPIED),
+    Trigger.FOUND_HERE: Transition(_ABSENT, _S.KNOWN),
+    Trigger.REJECTED: Transition(_ABSENT, _S.REFUSED),
+    Trigger.LOST: Transition(_ABSENT + _PRESENT, _S.REFUSED),
+    Trigger.ENDED_HERE: Transition(_ABSENT + _PRESENT, _S.ENDED),
+    Trigger.ENDED_AT_SOURCE: Transition(_PRESENT, _S.LEFT),
+}
