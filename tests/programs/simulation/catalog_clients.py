@@ -97,10 +97,8 @@ class CatalogWorkload:
         self._times_ms = count(1)
         self._history = History()
         self._unanswered: list[tuple[AnyCommand, bytes, float]] = []
-        # Then also with drains and all else that the naive catalog does not know.
+        # Then also with drains, questions to other replicas, and Forget.
         self._with_checks = caller.random.random() < 0.5
-        # Of the schema, from which on all spellings of an address are one instance. The
-        # naive catalog knows the former rule only.
         self._is_upgraded = caller.conditions.upgrades
 
     @property
@@ -114,6 +112,7 @@ class CatalogWorkload:
             self._expire: 1.0,
             self._read: 2.0,
             self._burst: 0.3,
+            self._compete: 1.0,
         }
         if self._with_checks:
             kinds |= {
@@ -124,7 +123,7 @@ class CatalogWorkload:
                 self._forget: 0.05,
             }
         if self._is_upgraded:
-            kinds |= {self._respell: 0.5, self._compete: 1.0}
+            kinds[self._respell] = 0.5
         return kinds
 
     async def probe(self, node: SimNode) -> bool:
@@ -341,8 +340,7 @@ class CatalogWorkload:
                 judge.violated(takeover)
             if self._is_upgraded:
                 demand_one_spelling(catalog_of(node).catalog, judge)
-        if not self._with_checks and not self._is_upgraded:
-            self._compare_with_naive(nodes)
+        self._compare_with_naive(nodes)
         for command, encoded, began_s in self._unanswered:
             found = judge.position_of(encoded)
             if found is not None:
@@ -353,6 +351,8 @@ class CatalogWorkload:
     def _compare_with_naive(self, nodes: list[SimNode]) -> None:
         judge, naive = self._caller.judge, NaiveCatalog()
         for position, entry in sorted(judge.log.items()):
+            agreed = [s for s, after in judge.agreed_after.items() if after < position]
+            naive.schema = max(agreed, default=0)
             expected = naive.apply(position, _decoder.decode(entry.command))
             if entry.outcome != outcomes.encode(expected):
                 judge.violated(f"{place(position)} should have given {expected}")

@@ -58,6 +58,8 @@ class Judge:
         self.removals = Removals(self.violated)
         # What some replica has shown that all members agreed on.
         self.newest_schema = FIRST
+        # For each schema, the position of the last command before it was agreed.
+        self.agreed_after: dict[int, int] = {}
         # True once an upgrade was finalized: no replica may go back from then on.
         self.is_final = False
         # Before it the cluster has no entries: it was restored there.

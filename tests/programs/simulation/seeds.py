@@ -118,7 +118,7 @@ def call_stage() -> Stage:
 WORKLOADS: dict[str, Callable[[], Stage]] = {
     "lists": lambda: Stage(ListMachine, ListWorkload, _replica),
     "catalog": lambda: Stage(
-        SimCatalog, CatalogWorkload, _replica, draw=draw_for_catalog
+        SimCatalog, CatalogWorkload, _replica, SCHEMA, draw_for_catalog
     ),
     "leases": lease_stage,
     "checks": check_stage,

@@ -102,7 +102,8 @@ class WatchedMachine(OneByOne):
             )
 
     def agreed(self, schema: int) -> None:
-        """Pass on."""
+        """Pass on. The first replica to learn of a schema has read it in the log."""
+        self._judge.agreed_after.setdefault(schema, self.position)
         self.inner.agreed(schema)
 
     def snapshot(self) -> Iterable[bytes]:

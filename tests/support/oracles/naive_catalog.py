@@ -1,27 +1,42 @@
 """A second catalog, as plain as can be: lists, no index, every lookup a scan.
 
-It is written from docs/architecture.md, docs/design/ and the docstring of
-``registry/catalog/machine.py``, not from its code, so that the two can disagree. It
-keeps registrations in one list, oldest generation first, and works the rest out by
-scanning.
+It keeps registrations in one list, oldest generation first, and works out what readers
+see each time they ask. It shares only data types with the product: causes and numbers
+of schemas are literals here, so that a change of either makes the two disagree.
+
+It knows nothing of outages and callers.
 """
+
+from hashlib import sha256
 
 import msgspec
 from msgspec.structs import replace
 
 from registry.catalog.commands import (
     AnyCommand,
+    CheckExpiry,
     Deregister,
+    Dismiss,
     Drain,
+    EndCopies,
+    EndSync,
     Expire,
+    ExpireChecks,
     Expiry,
     Forget,
     Key,
+    NoteCallers,
+    NoteTraffic,
     Opinion,
     Outcomes,
     Register,
     Renew,
+    ReportCheck,
+    ReportSync,
+    Respell,
+    Separate,
     SetBreaker,
+    SetMaintenance,
     SetPolicy,
     SetStatus,
     Shipped,
@@ -29,19 +44,36 @@ from registry.catalog.commands import (
     Undrain,
 )
 from registry.catalog.outcomes import Code, Outcome
+from registry.catalog.tombstones import Gone
+from registry.model import CheckState, Finding, Registration, Status
 from registry.model import Drain as Drained
-from registry.model import Registration, Status
-from tests.support.oracles.naive_memory import Address, Entry, Now, same_host
+from tests.support.oracles import naive_checks
+from tests.support.oracles.naive_checks import failing
+from tests.support.oracles.naive_claims import permits
+from tests.support.oracles.naive_memory import (
+    Address,
+    Entry,
+    Now,
+    address_of,
+    canonical,
+)
 from tests.support.oracles.naive_routing import NaiveRouting
+from tests.support.oracles.naive_syncs import NaiveSyncs
+from tests.support.oracles.naive_upgrades import NaiveUpgrades
 
 FORGOTTEN_AT_ONCE = 1_000
+MESSAGES = (Suspect, Opinion, Outcomes, NoteTraffic)
+# Every other command needs a case in ``_carry_out``.
+CHANGE_NO_INSTANCE = (*MESSAGES, NoteCallers, Dismiss)
 
 
-class NaiveCatalog(NaiveRouting):
+class NaiveCatalog(NaiveRouting, NaiveSyncs, NaiveUpgrades):
     """Takes decoded commands, gives decoded outcomes."""
 
-    def apply(self, position: int, command: AnyCommand) -> Outcome:
-        """Carry out one command."""
+    def apply(self, position: int, command: AnyCommand) -> Outcome | None:
+        """Carry out one command. None: its outcome depends on state that we lack."""
+        if isinstance(command, CHANGE_NO_INSTANCE):
+            return Outcome(Code.OK) if isinstance(command, MESSAGES) else None
         self._now = Now(position, command.at_ms)
         names = self.names()
         outcome = self._carry_out(command)
@@ -57,7 +89,7 @@ class NaiveCatalog(NaiveRouting):
                 generation = self._now.position if code is Code.OK else 0
                 return Outcome(code, generation)
             case Deregister():
-                return Outcome(self._deregister(command.service_id))
+                return Outcome(self._deregister(command))
             case Renew(service_ids=ids):
                 codes = [self._renew(i, revives=not command.by_check) for i in ids]
                 generation = self._now.position * (Code.REVIVED in codes)
@@ -67,9 +99,9 @@ class NaiveCatalog(NaiveRouting):
             case Expire(schema=schema, items=items):
                 codes = [self._expire(item, schema) for item in items]
             case Drain(keys=keys):
-                codes = [self._drain(key, command) for key in keys]
+                codes = [self._drain(self._meant(key), command) for key in keys]
             case Undrain(keys=keys):
-                codes = [self._undrain(key, command) for key in keys]
+                codes = [self._undrain(self._meant(key), command) for key in keys]
             case Forget(before=before):
                 return Outcome(Code.OK, self._forget(before))
             case SetBreaker():
@@ -81,130 +113,232 @@ class NaiveCatalog(NaiveRouting):
                 return Outcome(code, self._now.position * gives)
             case Shipped(upto=upto):
                 return Outcome(self._ship(upto))
-            case Suspect() | Opinion() | Outcomes():
-                return Outcome(Code.OK)
+            case ReportCheck():
+                return Outcome(self._report_check(command))
+            case ExpireChecks(items=items):
+                codes = [self._expire_check(item) for item in items]
+            case SetMaintenance():
+                return Outcome(self._set_maintenance(command))
+            case Respell(keys=keys):
+                codes = [self._respell(key) for key in keys]
+            case Separate(items=items):
+                codes = [self._separate(item) for item in items]
+            case ReportSync():
+                return self._report_sync(command)
+            case EndCopies():
+                return Outcome(self._end_copies(command))
+            case EndSync():
+                return self._end_sync(command)
+            case _:
+                raise NotImplementedError(
+                    f"teach the naive catalog {type(command).__name__},"
+                    " or add it to CHANGE_NO_INSTANCE"
+                )
         return Outcome(Code.OK, 0, tuple(codes))
+
+    # Registrations
 
     def _register(self, command: Register) -> Code:
         known = self._find(command.service_id)
-        for claim in (known, self._gone.find(command.service_id)):
-            if claim is not None and claim.registration.name != command.name:
-                return Code.SERVICE_ID_TAKEN
-        size = len(msgspec.msgpack.encode(command))
-        full = self._full(command.name, size)
-        if known is not None:
-            grows = size > known.size
-            full = self._overweight(size - known.size) if grows else Code.OK
-        if full is not Code.OK:
-            return full
-        fields = {
-            field: getattr(command, field)
-            for field in Registration.__struct_fields__
-            if field not in ("generation", "registered_at_ms", "bars")
-        }
-        if command.schema == 1:  # It was not kept then.
-            fields["initial_status"] = Status.HEALTHY
-        registration = Registration(
-            generation=self._now.position, registered_at_ms=command.at_ms, **fields
-        )
-        entry = Entry(registration, self._now.position, command.at_ms, size)
-        is_known = known or self._gone.find(command.service_id)
-        self._say("registered again" if is_known else "registered", registration)
-        self._ended.dig_up(command.service_id)
-        asserted = self._asserted(entry.address, command.initial_status, "registered")
-        self._enter(entry, asserted)
-        if command.exclusive:
+        gone = self._gone.find(command.service_id)
+        size = len(msgspec.msgpack.encode(command)) + 512 * len(command.checks)
+        refusal = self._refusal(command, known, gone)
+        if refusal := refusal or self._full(command.name, size, known):
+            return refusal
+        cleared = self._cleared_by(known, gone)
+        registration = self._registration_of(command)
+        if command.rights is not None and self.schema >= 12:
+            self._move_tombstone(command)
+            bars = self._claims.bars(registration, command.rights)
+            registration = replace(registration, bars=bars)
+        if command.keeps_bars and known:
+            kept = known.registration.bars
+            added = tuple(bar for bar in registration.bars if bar not in kept)
+            registration = replace(registration, bars=kept + added)
+        entry = self._new_entry(registration, command.at_ms, size)
+        status = self._asserted(entry, command.initial_status, "registered")
+        if command.copy:
+            self._advance(command.copy.sync, command.fence)
+            status = self._status_of_copy(entry, known) or status
+        what = "registered again" if known or gone else "registered"
+        self._say(what, entry.registration)
+        self._admit(entry, status)
+        if registration.exclusive and entry.address != cleared:
             self._evict_others(entry.address)
         return Code.OK
 
-    def _asserted(
-        self, address: Address, status: Status, cause: str
-    ) -> tuple[Status, str]:
-        """Say that an instance is up: to it, if it is no better off already."""
-        if address not in self._status:
-            return status, cause
-        kept = self._status[address]
-        keeps = [status]
-        if status is Status.STARTING:
-            keeps.append(Status.HEALTHY)
-        return kept if kept[0] in keeps else (status, cause)
+    def _refusal(
+        self, command: Register, known: Entry | None, gone: Gone | None
+    ) -> Code:
+        owner = known or gone
+        if command.copy and (code := self._refusal_of_copy(command)):
+            return code
+        if not command.copy and owner and owner.registration.name != command.name:
+            return Code.SERVICE_ID_TAKEN
+        accepted = [-1, known.registration.generation if known else 0]
+        if self.schema >= 9 and not owner and not self._ended.find(command.service_id):
+            accepted.append(-2)
+        return Code.OK if command.expected in accepted else Code.STALE_GENERATION
+
+    def _registration_of(self, command: Register) -> Registration:
+        ignored = ["generation", "registered_at_ms", "bars"]
+        if command.schema == 1:
+            ignored += ["initial_status"]
+        if self.schema < 9:
+            ignored += ["is_separate", "shares_address", "machine", "origin"]
+        elif command.shares_address:
+            ignored += ["exclusive"]
+        fields = {
+            field: getattr(command, field)
+            for field in Registration.__struct_fields__
+            if field not in ignored
+        }
+        return Registration(
+            generation=self._now.position, registered_at_ms=command.at_ms, **fields
+        )
+
+    def _move_tombstone(self, command: Register) -> None:
+        """Give another token's tombstone with this id a substitute id."""
+        wanted, position = command.service_id, self._now.position
+        old = self._ended.find(wanted)
+        if not old or permits((command.name, *command.rights), old.registration.name):
+            return
+        free = f"{wanted[:100]}~{position:x}"
+        while self._find(free) or self._gone.find(free) or self._ended.find(free):
+            free = f"{wanted[:100]}~{sha256(free.encode()).hexdigest()[:16]}"
+        pairs = old.registration.annotations
+        if "stands_for" not in dict(pairs):
+            pairs += (("stands_for", wanted),)
+        moved = replace(old.registration, service_id=free, annotations=pairs)
+        self._ended.dig_up(wanted)
+        self._ended.bury(replace(old, registration=moved, position=position))
+
+    def _new_entry(self, new: Registration, heartbeat_ms: int, size: int) -> Entry:
+        """Return a registration as the agreed schema stores it."""
+        if self.schema >= 6:
+            self._respell(address_of(new))
+            new = replace(new, host=canonical(new.host))
+        if self.schema >= 9 and new.annotations:
+            new = replace(new, is_separate=True)
+        entry = Entry(new, self._now.position, heartbeat_ms, size)
+        naive_checks.begin(entry, self._now)
+        return entry
+
+    def _asserted(self, entry: Entry, status: Status, cause: str) -> tuple[Status, str]:
+        """Return this status and cause, unless the instance is as well off already."""
+        keeps = [status, Status.HEALTHY] if status is Status.STARTING else [status]
+        own = self._own.get(entry.identity)
+        return own[:2] if own and own.status in keeps else (status, cause)
+
+    def _status_of_copy(
+        self, new: Entry, old: Entry | None
+    ) -> tuple[Status, str] | None:
+        if trouble := new.registration.copy.trouble:
+            cause = f"reported unhealthy by its source: {trouble}"
+            return Status.UNHEALTHY, cause[:256]
+        if old is None or old.identity != new.identity or not old.is_probed:
+            return None
+        for field in ("health_endpoint", "check", "checks"):
+            if getattr(old.registration, field) != getattr(new.registration, field):
+                return None
+        return self._own[old.identity][:2]
+
+    def _admit(self, entry: Entry, status: tuple[Status, str]) -> None:
+        """Add a new or revived registration, with what it inherits from its id."""
+        new, service_id = entry.registration, entry.service_id
+        former, gone = self._find(service_id), self._gone.find(service_id)
+        if former:
+            entry.maintenance = former.maintenance
+            naive_checks.inherit(entry.reports, former.reports)
+        elif gone and gone.cause.startswith("replaced: "):
+            entry.maintenance = self._suspended[service_id]
+        waits = new.is_separate and new.initial_status is Status.STARTING
+        if waits and entry.probes and not entry.has_single_check:
+            status = self._resume_probes(entry, former)
+        else:
+            naive_checks.assume(entry, status[0], self._now)
+        self._gone.dig_up(service_id)
+        self._ended.dig_up(service_id)
+        self._enter(entry, status)
+        if not new.copy:
+            self._end_copies_at(entry.address)
+
+    def _resume_probes(self, entry: Entry, former: Entry | None) -> tuple[Status, str]:
+        """Keep what probes have found at this address, and return what follows."""
+        if former is None or former.identity != entry.identity:
+            return naive_checks.status_by_probes(entry)
+        naive_checks.inherit(entry.probes, former.probes)
+        status, cause = naive_checks.status_by_probes(entry)
+        own = self._own[entry.identity]
+        is_same = (own.status, failing(former.probes)) == (
+            status,
+            failing(entry.probes),
+        )
+        fits = status is not Status.UNHEALTHY or own.cause.startswith("check_failed")
+        return status, own.cause if is_same and fits else cause
+
+    def _deregister(self, command: Deregister) -> Code:
+        service_id = command.service_id
+        gone, entry = self._gone.find(service_id), self._find(service_id)
+        former = gone or entry
+        if former is None or command.name not in ("", former.registration.name):
+            return Code.UNKNOWN_SERVICE_ID
+        crash = ""
+        if command.crashed and self.schema >= 11:
+            crash = f"crashed: {command.crashed}"[:256]
+        self._say("deregistered", former.registration, crash or "by request")
+        cause, position = crash or "deregistered", self._now.position
+        self._gone.dig_up(service_id)
+        gone = gone or self._drop(entry, cause)
+        self._ended.bury(
+            replace(gone, position=position, at_ms=command.at_ms, cause=cause)
+        )
+        return Code.OK
+
+    # Exclusive addresses
+
+    def _cleared_by(self, known: Entry | None, gone: Gone | None) -> Address | None:
+        """Return the address at which this id will not end other services again."""
+        if self.schema >= 9 and known and known.registration.exclusive:
+            return known.address
+        if self.schema >= 9 and gone and gone.cause.startswith("replaced: "):
+            return address_of(gone.registration)
+        return None
 
     def _evict_others(self, owner: Address) -> None:
         name, host, port = owner
+        if ":" in host and self.schema >= 6:
+            host = f"[{host}]"
         cause = f"replaced: {host}:{port} belongs to {name} now"
-        others = [e for a in self._sharing(owner) for e in self._behind(a)]
-        for entry, status in [
-            (e, self._status[e.address][0]) for e in others[: self._limits.cleared]
-        ]:
-            self._say("deregistered", entry.registration, cause)
-            self._ended.bury(replace(self._drop(entry, cause), status=status))
+        graves = self._gone if self.schema >= 9 else self._ended
+        others = [
+            (entry, self._own[entry.identity].status)
+            for entry in self._sharing(owner)
+            if not entry.registration.shares_address
+        ]
+        for entry, status in others[: self._limits.cleared]:
+            self._suspended[entry.service_id] = entry.maintenance
+            graves.bury(replace(self._end(entry, cause), status=status))
 
-    def _sharing(self, owner: Address) -> list[Address]:
-        """Return the addresses of other services at this host, however written."""
-        name, host, port = owner
+    def _sharing(self, owner: Address) -> list[Entry]:
+        """Return the registrations of other services at this host and port."""
         return [
-            address
-            for address in self._addresses
-            if (same_host(address[1], host), address[2]) == (True, port)
-            and address[0] != name
+            entry
+            for name, host, port in self._addresses
+            if name != owner[0] and port == owner[2]
+            if self._is_same_host(host, owner[1])
+            for identity in self._at((name, host, port))
+            for entry in self._behind(identity)
         ]
 
     def _is_replaced(self, old: Registration) -> bool:
         """Whether another service was given its address since."""
-        address = (old.name, old.host, old.port)
         return any(
             e.registration.exclusive and e.registration.generation > old.generation
-            for other in self._sharing(address)
-            for e in self._behind(other)
+            for e in self._sharing(address_of(old))
         )
 
-    def _deregister(self, service_id: str) -> Code:
-        gone, entry = self._gone.find(service_id), self._find(service_id)
-        former = gone or entry
-        if former is not None:
-            self._say("deregistered", former.registration, "by request")
-        if gone is not None:
-            self._gone.dig_up(service_id)
-            position, at_ms = self._now.position, self._now.at_ms
-            moved = replace(gone, position=position, at_ms=at_ms, cause="deregistered")
-            self._ended.bury(moved)
-            return Code.OK
-        if entry is None:
-            return Code.UNKNOWN_SERVICE_ID
-        self._ended.bury(self._drop(entry, "deregistered"))
-        return Code.OK
-
-    def _renew(self, service_id: str, *, revives: bool) -> Code:
-        entry, gone = self._find(service_id), self._gone.find(service_id)
-        if entry is not None and not entry.expired:
-            entry.renewed_at = self._now.position
-            entry.heartbeat_ms = max(entry.heartbeat_ms, self._now.at_ms)
-            return Code.OK
-        if not revives or (entry is None and gone is None):
-            return Code.UNKNOWN_SERVICE_ID
-        former = entry if entry is not None else gone
-        if former is not None and self._is_replaced(former.registration):
-            return Code.UNKNOWN_SERVICE_ID
-        if gone is not None:
-            full = self._full(gone.registration.name, gone.size_bytes)
-            if full is not Code.OK:
-                return full
-            entry = Entry(gone.registration, 0, gone.heartbeat_ms, gone.size_bytes)
-        assert entry is not None
-        self._revive(entry, None if gone is None else gone.status)
-        return Code.REVIVED
-
-    def _revive(self, old: Entry, reported: Status | None) -> None:
-        position, address = self._now.position, old.address
-        registration = replace(old.registration, generation=position)
-        status = (reported or registration.initial_status, "revived by heartbeat")
-        if any(not e.expired for e in self._behind(address)):
-            status = self._status[address]
-        elif registration.check is not None or registration.health_endpoint != "":
-            status = self._asserted(address, registration.initial_status, status[1])
-        heartbeat_ms = max(self._now.at_ms, old.heartbeat_ms)
-        self._say("revived", registration, "revived by heartbeat")
-        self._enter(Entry(registration, position, heartbeat_ms, old.size), status)
+    # Status and named checks
 
     def _set_status(self, command: SetStatus) -> Code:
         entry = self._find(command.service_id)
@@ -212,26 +346,130 @@ class NaiveCatalog(NaiveRouting):
             return Code.UNKNOWN_SERVICE_ID
         if entry.registration.generation != command.generation:
             return Code.STALE_GENERATION
-        address = entry.address
-        if command.by_check and self._behind(address)[-1] is not entry:
+        if command.by_check and self._behind(entry.identity)[-1] is not entry:
             return Code.STALE_GENERATION
         if entry.expired and not command.by_check:
             return Code.STALE_GENERATION
-        passed = command.by_check and command.status is Status.HEALTHY
-        status, cause = self._status[address]
-        repeats = status is command.status
-        if command.by_check and (cause != command.cause or (passed and entry.expired)):
-            repeats = False
-        if command.by_service and cause[:9] != "reported ":
-            repeats = False
-        if repeats:
+        if entry.registration.copy and entry.registration.copy.trouble:
             return Code.UNCHANGED
-        if passed:
-            entry.renewed_at = self._now.position
-            entry.heartbeat_ms = max(entry.heartbeat_ms, self._now.at_ms)
-            entry.expired = False
-        self._turn(address, command.status, command.cause)
+        if command.by_check:
+            return self._take_verdict(entry, command)
+        if command.status is Status.HEALTHY:
+            entry.bodies = ()
+        own = self._own[entry.identity]
+        outranks = command.by_service and not own.cause.startswith("reported ")
+        if own.status is command.status and not outranks:
+            return Code.UNCHANGED
+        self._turn(entry.identity, command.status, command.cause)
         return Code.OK
+
+    def _take_verdict(self, entry: Entry, command: SetStatus) -> Code:
+        probes = naive_checks.probes_after(entry, command.findings, self._now)
+        if self.schema >= 9:
+            if entry.results and self._contradicts(command, entry, failing(probes)):
+                return Code.STALE_GENERATION
+            others = [e for e in self._entries if e.bodies and e is not entry]
+            entry.bodies = command.bodies if len(others) < self._limits.bodies else ()
+        former_probes, entry.probes = entry.probes, probes
+        passed = command.status is Status.HEALTHY
+        differs = self._own[entry.identity][:2] != (command.status, command.cause)
+        if differs or (passed and entry.expired):
+            if passed:
+                self._prolong(entry)
+            self._turn(entry.identity, command.status, command.cause)
+        elif probes != former_probes:
+            self._look(entry.identity)
+        else:
+            return Code.UNCHANGED
+        return Code.OK
+
+    def _contradicts(self, verdict: SetStatus, entry: Entry, failed: list[str]) -> bool:
+        """True if a verdict does not fit the named checks that fail."""
+        if dict(verdict.bodies).keys() - {"", *failed}:
+            return True
+        if verdict.status is self._own[entry.identity].status:
+            return False
+        if verdict.status is Status.HEALTHY:
+            return bool(failed)
+        if failed or entry.has_single_check:
+            return False
+        is_failure = verdict.cause.startswith("check_failed")
+        return is_failure or verdict.status is Status.STARTING
+
+    def _report_check(self, command: ReportCheck) -> Code:
+        entry, finding = self._find(command.service_id), command.finding
+        if not entry or entry.expired or command.name not in ("", entry.address[0]):
+            return Code.UNKNOWN_SERVICE_ID
+        if finding.check_id not in entry.reports:
+            return Code.UNKNOWN_CHECK
+        self._prolong(entry)
+        self._take_report(entry, finding)
+        return Code.OK
+
+    def _take_report(self, entry: Entry, finding: Finding) -> None:
+        old = entry.reports[finding.check_id]
+        entry.reports[old.check_id] = naive_checks.updated(old, finding, self._now)
+        is_shown = old.output != finding.output and old.state is not CheckState.PASSING
+        if old.state is not finding.state or is_shown:
+            self._look(entry.identity)
+
+    def _expire_check(self, item: CheckExpiry) -> Code:
+        entry = self._find(item.service_id)
+        if entry is None:
+            return Code.UNKNOWN_SERVICE_ID
+        result = (entry.probes | entry.reports).get(item.check_id)
+        if result is None:
+            return Code.UNKNOWN_CHECK
+        if result.position != item.position:
+            return Code.RENEWED_SINCE
+        (check,) = [c for c in entry.registration.checks if c.id == item.check_id]
+        fails = result.state is CheckState.FAILING
+        if fails and (after_s := check.remove_after_seconds):
+            cause = f"deregistered: failing for {after_s:g} s: {check.id}"
+            self._ended.bury(replace(self._end(entry, cause), status=Status.UNHEALTHY))
+        elif not fails and check.ttl_seconds:
+            output = f"no report for {check.ttl_seconds:g} s"
+            self._take_report(entry, Finding(check.id, CheckState.FAILING, output))
+        else:
+            return Code.UNCHANGED
+        return Code.OK
+
+    # Leases
+
+    def _prolong(self, entry: Entry) -> None:
+        entry.renewed_at, entry.expired = self._now.position, False
+        entry.heartbeat_ms = max(entry.heartbeat_ms, self._now.at_ms)
+
+    def _renew(self, service_id: str, *, revives: bool) -> Code:
+        entry, gone = self._find(service_id), self._gone.find(service_id)
+        if entry is not None and not entry.expired:
+            self._prolong(entry)
+            return Code.OK
+        former = entry or gone
+        if not revives or former is None:
+            return Code.UNKNOWN_SERVICE_ID
+        if self.schema < 9 and self._is_replaced(former.registration):
+            return Code.UNKNOWN_SERVICE_ID
+        if self.schema >= 12 and self._claims.would_compete(former.registration):
+            return Code.UNKNOWN_SERVICE_ID
+        size = entry.size if entry else gone.size_bytes
+        if full := self._full(former.registration.name, size, entry):
+            return full
+        self._revive(former, size)
+        return Code.REVIVED
+
+    def _revive(self, old: Entry | Gone, size: int) -> None:
+        new = replace(old.registration, generation=self._now.position)
+        entry = self._new_entry(new, max(self._now.at_ms, old.heartbeat_ms), size)
+        cause = "revived by heartbeat"
+        if any(not other.expired for other in self._behind(entry.identity)):
+            status = self._own[entry.identity][:2]
+        elif entry.is_probed:
+            status = self._asserted(entry, new.initial_status, cause)
+        else:  # Without a probe it was not kept, so ``old`` is a tombstone.
+            status = (old.status, cause)
+        self._say("revived", entry.registration, cause)
+        self._admit(entry, status)
 
     def _expire(self, item: Expiry, schema: int) -> Code:
         entry = self._find(item.service_id)
@@ -242,20 +480,24 @@ class NaiveCatalog(NaiveRouting):
             return Code.STALE_GENERATION
         if entry.renewed_at > item.renewed_at:
             return Code.RENEWED_SINCE
-        checked = registration.check is not None or registration.health_endpoint != ""
+        checked = entry.is_probed
         what = "heartbeat or passing check" if checked else "heartbeat"
         cause = f"lease_expired: no {what} for {item.after_s:g} s"
         if entry.expired:
             cause = f"deregistered: unhealthy for {item.after_s:g} s"
-        living = [e for e in self._behind(entry.address) if not e.expired]
+        living = [e for e in self._behind(entry.identity) if not e.expired]
         if schema > 1 and checked and living == [entry]:
             entry.expired = True
             entry.renewed_at = self._now.position
-            status, before = self._status[entry.address]
+            status, before, _ = self._own[entry.identity]
             if status is Status.UNHEALTHY:
                 cause = f"{cause}; before: {before}"[:256]
             self._say("expired", registration, cause)
-            self._turn(entry.address, Status.UNHEALTHY, cause)
+            fails = status is Status.UNHEALTHY and not before.startswith("reported ")
+            if fails and self.schema >= 9:
+                self._look(entry.identity)
+            else:
+                self._turn(entry.identity, Status.UNHEALTHY, cause)
             return Code.OK
         self._say("expired", registration, cause)
         gone = self._drop(entry, cause)
@@ -265,37 +507,64 @@ class NaiveCatalog(NaiveRouting):
         self._gone.bury(gone)
         return Code.OK
 
+    # Drains and maintenance
+
     def _drain(self, key: Key, command: Drain) -> Code:
-        known = self._drain_of(key) is not None
+        known = key in self._drains
         if not known and key not in self._addresses:
             return Code.UNKNOWN_SERVICE_ID
         if not known and len(self._drains) == self._limits.drains:
             return Code.TOO_MANY_DRAINS
         position, at_ms = self._now.position, self._now.at_ms
         drain = Drained(command.reason, at_ms, position, command.limit_seconds)
-        self._drains = [(k, d) for k, d in self._drains if k != key]
-        self._drains.append((key, drain))
-        self._look(key)
+        self._drains.pop(key, None)
+        self._drains[key] = drain
+        self._look_at(key)
         return Code.OK
 
     def _undrain(self, key: Key, command: Undrain) -> Code:
-        drain = self._drain_of(key)
-        if drain is None:
+        drain = self._drains.get(key)
+        resumed = [e for e in self._entries if e.address == key and e.maintenance]
+        if command.drained_at:  # The end of a time limit ends no maintenance.
+            resumed = []
+        if command.service_id and self.schema >= 9:
+            named = self._find(command.service_id)
+            resumed = [e for e in resumed if named and e.identity == named.identity]
+        if not drain and not resumed:
             return Code.NOT_DRAINED
-        if command.drained_at not in (0, drain.position):
+        if drain and command.drained_at not in (0, drain.position):
             return Code.STALE_GENERATION
-        self._drains = [(k, d) for k, d in self._drains if k != key]
-        self._look(key, command.cause)
+        self._drains.pop(key, None)
+        for entry in resumed:
+            entry.maintenance = None
+        self._look_at(key, command.cause)
         return Code.OK
+
+    def _set_maintenance(self, command: SetMaintenance) -> Code:
+        entry = self._find(command.service_id)
+        if entry is None or command.name not in ("", entry.registration.name):
+            return Code.UNKNOWN_SERVICE_ID
+        old, new = entry.maintenance, None
+        if command.is_on:
+            new = Drained(command.reason, command.at_ms, self._now.position)
+        if old is new or (old and new and old.reason == new.reason):
+            return Code.UNCHANGED
+        guests = self._guests(entry.identity)
+        entry.maintenance = new
+        self._look(entry.identity, "" if new else "maintenance is over", guests)
+        return Code.OK
+
+    # Forgetting
 
     def _forget(self, before: int) -> int:
         """Forget what is old; the ended do not count, as replicas may differ there."""
         self._ended.forget(before, FORGOTTEN_AT_ONCE)
+        self._claims.forget(before)
         count = self._gone.forget(before, FORGOTTEN_AT_ONCE)
-        for key, drain in list(self._drains):
+        for key, drain in self.drains():
             idle_since = max(drain.position, drain.left_at)
             is_old = idle_since < before and key not in self._addresses
             if is_old and count < FORGOTTEN_AT_ONCE:
-                self._drains.remove((key, drain))
+                del self._drains[key]
                 count += 1
         return count

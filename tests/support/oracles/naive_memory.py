@@ -3,36 +3,97 @@
 Ended registrations, and the history. See ``naive_catalog``, which owns the rules.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from functools import cache
+from ipaddress import IPv6Address
+from typing import NamedTuple
+
+from msgspec.structs import replace
 
 from registry.catalog.tombstones import Gone
-from registry.model import Instance, Registration, ServiceId, Status, Transition
+from registry.model import (
+    CheckResult,
+    Drain,
+    Registration,
+    ServiceId,
+    Status,
+    Transition,
+)
 
 Address = tuple[str, str, int]
+# Names an instance: its address, and its id if it is separate, or else "".
+Identity = tuple[Address, str]
 
 
-def same_host(one: str, other: str) -> bool:
-    """Whether two spellings are of one host."""
-    return one.casefold() in (f"[{other}]".casefold(), other.casefold()) or (
-        other.casefold() == f"[{one}]".casefold()
-    )
+@cache
+def canonical(host: str) -> str:
+    """Return the one spelling in which schema 6 stores a host."""
+    host = host.strip("[]").lower()
+    if ":" not in host:
+        return host
+    address = IPv6Address(host)
+    return str(address.ipv4_mapped or address)
 
 
-@dataclass
+def respelled(address: Address) -> Address:
+    """Return an address with its canonical host."""
+    name, host, port = address
+    return (name, canonical(host), port)
+
+
+def address_of(registration: Registration) -> Address:
+    """Return the service, host and port."""
+    return (registration.name, registration.host, registration.port)
+
+
+class Health(NamedTuple):
+    """A status with its cause and its time."""
+
+    status: Status
+    cause: str
+    since_ms: int
+
+
+@dataclass(eq=False)
 class Entry:
-    """One registration that is there."""
+    """One present registration, with everything that ends when it ends."""
 
     registration: Registration
     renewed_at: int
     heartbeat_ms: int
     size: int
     expired: bool = False
+    maintenance: Drain | None = None
+    bodies: tuple[tuple[str, str], ...] = ()
+    # The results of its probed and of its reported checks, by their ids.
+    probes: dict[str, CheckResult] = field(default_factory=dict)
+    reports: dict[str, CheckResult] = field(default_factory=dict)
+
+    def __post_init__(self) -> None:
+        self.change()
+
+    def change(self, **fields: object) -> None:
+        """Change fields of the registration, which may move it to another instance."""
+        new = self.registration = replace(self.registration, **fields)
+        self.address = address_of(new)
+        self.identity = (self.address, new.service_id if new.is_separate else "")
+        self.machine_names = [canonical(name) for name in new.machine or [new.host]]
 
     @property
-    def address(self) -> Address:
-        """Return the address that it is a claim on."""
-        registration = self.registration
-        return (registration.name, registration.host, registration.port)
+    def results(self) -> tuple[CheckResult, ...]:
+        """The results of all named checks, in the order of the checks."""
+        by_id = self.probes | self.reports
+        return tuple(by_id[check.id] for check in self.registration.checks)
+
+    @property
+    def has_single_check(self) -> bool:
+        """True if it has a check without a name, which has no stored result."""
+        return bool(self.registration.check or self.registration.health_endpoint)
+
+    @property
+    def is_probed(self) -> bool:
+        """True if the leader probes it."""
+        return self.has_single_check or bool(self.probes)
 
     @property
     def service_id(self) -> ServiceId:
@@ -57,7 +118,9 @@ class Graves:
         self.all: list[Gone] = []
 
     def bury(self, gone: Gone) -> None:
-        """Remember one that goes now."""
+        """Remember a registration that ends now, unless it describes a machine."""
+        if not gone.registration.name:
+            return
         self.all.append(gone)
         self.all = self.all[-self._most :]
         while sum(g.size_bytes for g in self.all) > self._max_bytes:
@@ -83,9 +146,7 @@ class Graves:
         return count
 
 
-def gone_now(
-    entry: Entry, status: Status, cause: str, now: Now, *, position: int | None = None
-) -> Gone:
+def gone_now(entry: Entry, status: Status, cause: str, now: Now) -> Gone:
     """Return what is remembered of a registration that goes."""
     return Gone(
         entry.registration,
@@ -93,7 +154,7 @@ def gone_now(
         entry.heartbeat_ms,
         now.at_ms,
         entry.size,
-        now.position if position is None else position,
+        now.position,
         cause,
     )
 
@@ -104,46 +165,15 @@ class Diary:
     def __init__(self, *, most: int, max_of_service: int) -> None:
         self._most = most
         self._max_of_service = max_of_service
-        self._seen: dict[Address, tuple[str, str]] = {}
         self._lines: list[tuple[str, Transition]] = []
-        # All there ever was.
-        self.written: list[tuple[str, Transition]] = []
 
     def of(self, name: str) -> list[Transition]:
         """Return what happened to a service."""
         return [line for service, line in self._lines if service == name]
 
-    def look(self, address: Address, shown: Instance, now: Now, why: str = "") -> None:
-        """Note what is new about an instance that is there."""
-        status, cause = shown.status.value, shown.cause
-        was, was_cause = self._seen.get(address, ("", ""))
-        self._seen[address] = (status, cause)
-        if (was, was_cause) != (status, cause):
-            service_id = shown.registration.service_id
-            self.write(address, service_id, (was, status), why or cause, now)
-
-    def miss(
-        self, address: Address, service_id: ServiceId, cause: str, now: Now
-    ) -> None:
-        """Note that an instance is no longer there."""
-        was, _cause = self._seen.pop(address)
-        self.write(address, service_id, (was, ""), cause, now)
-
-    def write(
-        self,
-        address: Address,
-        service_id: ServiceId,
-        change: tuple[str, str],
-        cause: str,
-        now: Now,
-    ) -> None:
-        """Note what befell one, whatever was seen of it."""
-        name, host, port = address
-        line = Transition(
-            now.position, now.at_ms, service_id, host, port, *change, cause
-        )
+    def write(self, name: str, line: Transition) -> None:
+        """Add a line, and drop the oldest if there are too many."""
         self._lines.append((name, line))
-        self.written.append((name, line))
         if len(self.of(name)) > self._max_of_service:
             self._lines.remove((name, self.of(name)[0]))
         self._lines = self._lines[-self._most :]

@@ -11,6 +11,7 @@ from registry.catalog.outcomes import Code
 from registry.catalog.policy import Policy
 from registry.catalog.records import PolicyRecord
 from registry.model import Breaker, Instance, ServiceId, ServiceName, Status
+from tests.support.oracles.naive_memory import Address
 from tests.support.oracles.naive_state import NaiveState
 
 EJECTED = ("open", "half_open")
@@ -22,29 +23,31 @@ def state_of(instance: Instance) -> str:
     return "closed" if instance.breaker is None else instance.breaker.state.value
 
 
+def listed(instances: list[Instance]) -> list[Instance]:
+    """Return what is listed by default: never nothing while there is a choice."""
+    healthy = [i for i in instances if i.status is Status.HEALTHY]
+    fit = [i for i in healthy if state_of(i) not in CUT_OFF]
+    return fit or [i for i in healthy if state_of(i) != "forced_open"]
+
+
 class NaiveRouting(NaiveState):
     """What is cut off, and by which policy."""
-
-    def listed(self, name: str) -> list[Instance]:
-        """Return what is listed by default: never nothing while there is a choice."""
-        healthy = self._healthy(name)
-        fit = [i for i in healthy if state_of(i) not in CUT_OFF]
-        return fit or [i for i in healthy if state_of(i) != "forced_open"]
 
     def breaker_states(self) -> dict[str, int]:
         """Return how many are in each state."""
         states = ("closed", *CUT_OFF, "disabled", "monitor")
-        found = [state_of(i) for name in self.names() for i in self.instances(name)]
+        breakers = map(self._breakers.get, self._addresses)
+        found = [breaker.state.value if breaker else "closed" for breaker in breakers]
         return {state: found.count(state) for state in states}
 
     def _healthy(self, name: str) -> list[Instance]:
         return [i for i in self.instances(name) if i.status is Status.HEALTHY]
 
     def _set_breaker(self, command: SetBreaker) -> Code:
-        key, position = command.key, self._now.position
+        key, position = self._meant(command.key), self._now.position
         if key not in self._addresses:
             return Code.UNKNOWN_SERVICE_ID
-        newest = self._behind(key)[-1].registration
+        newest = self._speaker(key).registration
         known = self._breakers.get(key)
         if newest.generation != command.generation:
             return Code.STALE_GENERATION
@@ -62,21 +65,21 @@ class NaiveRouting(NaiveState):
             permits=command.permits,
             limit_ms=command.limit_ms,
         )
-        if now == "open" and was not in CUT_OFF and self._is_too_many(command, breaker):
+        if now == "open" and was not in CUT_OFF and self._is_too_many(key, breaker):
             return Code.EJECTION_LIMIT
         self._breakers[key] = breaker
         self._touched[key[0]] = position // 256
         if was != now or (known.cause if known else None) != command.cause:
             change = (f"breaker:{was}", f"breaker:{now}")
             service_id = newest.service_id
-            self._diary.write(key, service_id, change, command.cause, self._now)
+            self._record(key, service_id, change, command.cause)
         return Code.OK
 
-    def _is_too_many(self, command: SetBreaker, breaker: Breaker) -> bool:
+    def _is_too_many(self, key: Address, breaker: Breaker) -> bool:
         """Whether the rule would be broken with it."""
-        name = command.key[0]
+        name = key[0]
         after = [
-            replace(i, breaker=breaker) if i == self._instance(command.key) else i
+            replace(i, breaker=breaker) if i == self._speaker(key) else i
             for i in self._healthy(name)
         ]
         out = sum(state_of(i) in EJECTED for i in after)
@@ -115,4 +118,4 @@ class NaiveRouting(NaiveState):
         did = "removed" if not has else "replaced" if had else "set"
         change = (states[had], states[has])
         no_service = ServiceId("")
-        self._diary.write((name, "", 0), no_service, change, f"policy {did}", self._now)
+        self._record((name, "", 0), no_service, change, f"policy {did}")

@@ -3,28 +3,34 @@
 See ``naive_catalog``, which owns the rules; here is how little there is to keep.
 """
 
+from collections.abc import Iterable
+
 from msgspec.structs import replace
 
+from registry.catalog.commands import SCHEMA
 from registry.catalog.limits import LIMITS, Limits
 from registry.catalog.outcomes import Code
 from registry.catalog.records import PolicyRecord
+from registry.catalog.syncs import SyncRecord
 from registry.catalog.tombstones import Gone
-from registry.model import (
-    Breaker,
-    Drain,
-    Instance,
-    Registration,
-    Status,
-    Transition,
-)
+from registry.model import Breaker, Drain, Instance, Registration, Status, Transition
+from tests.support.oracles.naive_checks import with_results
+from tests.support.oracles.naive_claims import NaiveClaims, permits
 from tests.support.oracles.naive_memory import (
     Address,
     Diary,
     Entry,
     Graves,
+    Health,
+    Identity,
     Now,
+    address_of,
+    canonical,
     gone_now,
+    respelled,
 )
+
+ALL_EXPIRED = "lease_expired: only expired registrations are left"
 
 # What happened, to a registration or instance of which service.
 Told = tuple[str, str, Transition]
@@ -33,16 +39,23 @@ Told = tuple[str, str, Transition]
 class NaiveState:
     """Registrations, oldest generation first, and what is known of their addresses."""
 
-    def __init__(self, limits: Limits = LIMITS) -> None:
+    def __init__(self, limits: Limits = LIMITS, schema: int = SCHEMA) -> None:
+        self.schema = schema
+        self.syncs: dict[str, SyncRecord] = {}
         self._limits = limits
         self._entries: list[Entry] = []
         self._addresses: list[Address] = []
-        self._status: dict[Address, tuple[Status, str]] = {}
-        self._since: dict[Address, int] = {}
+        # What registrations and probes have said of each instance, oldest first.
+        self._own: dict[Identity, Health] = {}
+        # What the history last said of each instance.
+        self._seen: dict[Identity, tuple[Status, str]] = {}
+        # The maintenance that each id had when it last lost an exclusive address.
+        self._suspended: dict[str, Drain | None] = {}
+        self._claims = NaiveClaims(limits)
         self._touched: dict[str, int] = {}
         self._gone = Graves(most=limits.gone, max_bytes=limits.gone_bytes)
         self._ended = Graves(most=limits.ended, max_bytes=limits.ended_bytes)
-        self._drains: list[tuple[Address, Drain]] = []
+        self._drains: dict[Address, Drain] = {}
         self._breakers: dict[Address, Breaker] = {}
         self._policies: list[tuple[str, PolicyRecord]] = []
         self._diary = Diary(
@@ -51,7 +64,6 @@ class NaiveState:
         self._now = Now(0, 0)
         self._told: list[Told] = []
         self._shipped: int | None = None
-        self._begun = 0
         self.last_removal = 0
 
     def names(self) -> list[str]:
@@ -63,26 +75,21 @@ class NaiveState:
         return self._touched[name] if name in self.names() else self.last_removal
 
     def instances(self, name: str) -> list[Instance]:
-        """Return the service's instances in the order in which they appeared."""
-        return [self._instance(a) for a in self._addresses if a[0] == name]
+        """Return one instance for each of the service's addresses, oldest first."""
+        return [self._speaker(a) for a in self._addresses if a[0] == name]
 
-    def registration(self, service_id: str) -> Registration | None:
-        """Return the registration with this id."""
-        entry = self._find(service_id)
-        return None if entry is None else entry.registration
+    def every(self, name: str) -> list[Instance]:
+        """Return all instances of a service, also those that share an address."""
+        addresses = [a for a in self._addresses if a[0] == name]
+        return [self._instance(i) for a in addresses for i in self._at(a)]
 
-    def renewed_at(self, service_id: str) -> int | None:
-        """Return the position of its last renewal, or of its expiry."""
-        entry = self._find(service_id)
-        return None if entry is None else entry.renewed_at
+    def machines(self) -> list[Instance]:
+        """Return the records of machines, oldest first."""
+        return [self._instance(i) for i in self._own if not i[0][0]]
 
-    def expired(self) -> list[str]:
-        """Return the ids of those that ran out and are kept."""
-        return [entry.service_id for entry in self._entries if entry.expired]
-
-    def count(self) -> int:
-        """Return the number of registrations."""
-        return len(self._entries)
+    def entries(self) -> list[Entry]:
+        """Return all registrations, also those of machines."""
+        return self._entries
 
     def gone(self) -> list[Gone]:
         """Return those that a heartbeat could bring back, oldest first."""
@@ -94,7 +101,7 @@ class NaiveState:
 
     def drains(self) -> list[tuple[Address, Drain]]:
         """Return the drains, oldest first."""
-        return self._drains
+        return list(self._drains.items())
 
     def policies(self) -> list[tuple[str, PolicyRecord]]:
         """Return the policies, oldest first."""
@@ -106,117 +113,153 @@ class NaiveState:
 
     def unshipped(self) -> list[Told]:
         """Return the events that are not yet shipped safely."""
-        changes = [
-            (line.before.partition(":")[0], name, line)
-            for name, line in self._diary.written
-            if line.before and line.after
-        ]
-        told = self._told + [
-            (what if what in ("breaker", "policy") else "status", name, line)
-            for what, name, line in changes
-            if what in ("breaker", "policy") or line.before != line.after
-        ]
-        shipped, begun = self._shipped, self._begun
-        return [
-            t
-            for t in told
-            if shipped is not None and t[2].position > max(shipped, begun)
-        ]
+        return self._told
+
+    # Events and the history
+
+    def _line(
+        self, address: Address, service_id: str, change: tuple[str, str], cause: str
+    ) -> Transition:
+        position, at_ms = self._now.position, self._now.at_ms
+        return Transition(position, at_ms, service_id, *address[1:], *change, cause)
+
+    def _log(self, what: str, name: str, line: Transition) -> None:
+        if name and self._shipped is not None:
+            self._told = [*self._told, (what, name, line)][-self._limits.events :]
 
     def _say(self, what: str, registration: Registration, cause: str = "") -> None:
-        """Have the log tell what befalls a registration now."""
-        position, at_ms = self._now.position, self._now.at_ms
-        service_id, host, port = (
-            registration.service_id,
-            registration.host,
-            registration.port,
-        )
-        line = Transition(position, at_ms, service_id, host, port, "", "", cause)
-        self._told.append((what, registration.name, line))
+        """Log an event about a registration."""
+        address, service_id = address_of(registration), registration.service_id
+        self._log(what, address[0], self._line(address, service_id, ("", ""), cause))
+
+    def _record(
+        self, address: Address, service_id: str, change: tuple[str, str], cause: str
+    ) -> None:
+        """Add a line to the history. Some lines are events, too."""
+        line = self._line(address, service_id, change, cause)
+        self._diary.write(address[0], line)
+        if ":" in line.before:  # A breaker or a policy.
+            self._log(line.before.partition(":")[0], address[0], line)
+        elif line.before and line.after and line.before != line.after:
+            self._log("status", address[0], line)
 
     def _ship(self, upto: int) -> Code:
-        """Note that all up to a position is safe; from the first time on it counts."""
-        if self._shipped is None:
-            self._begun = self._now.position
         if self._shipped is not None and upto <= self._shipped:
             return Code.UNCHANGED
         self._shipped = upto
+        self._told = [told for told in self._told if told[2].position > upto]
         return Code.OK
+
+    # Changes
 
     def _enter(self, entry: Entry, status: tuple[Status, str]) -> None:
         """Make ``entry`` the newest registration; the former owner of its id goes."""
-        self._gone.dig_up(entry.service_id)
-        address = entry.address
-        former, others = self._find(entry.service_id), self._behind(address)
-        if former is not None:
-            self._entries.remove(former)
-        if (
-            former not in others
-            and len(others) == self._limits.registrations_per_instance
-        ):
-            displaced = "displaced: too many registrations behind the address"
-            self._say("deregistered", others[0].registration, displaced)
-            self._entries.remove(others[0])
-            gone = gone_now(others[0], self._status[address][0], displaced, self._now)
-            self._ended.bury(gone)
+        identity = entry.identity
+        former, others = self._find(entry.service_id), self._behind(identity)
+        guests = self._guests(identity)
+        is_full = len(others) == self._limits.registrations_per_instance
+        if is_full and former not in others:
+            self._displace(others[0], self._own[identity].status)
         self._entries.append(entry)
-        if address not in self._addresses:
-            self._addresses.append(address)
-            self._note_leaving(address, 0)
-        if self._status.get(address) != status:
-            self._since[address] = self._now.at_ms
-        self._status[address] = status
-        self._look(address)
-        if former is not None:
-            self._sweep(former, "registered elsewhere")
+        self._claims.hold(entry.registration, self._now.position * (self.schema >= 12))
+        for other in others:
+            other.bodies = ()
+        if former in others:
+            self._remove(former)
+        if not others or self._own[identity][:2] != status:
+            self._own[identity] = Health(*status, self._now.at_ms)
+        self._look(identity, former_guests=guests)
+        if former is not None and former not in others:
+            self._drop(former, "registered elsewhere")
+
+    def _remove(self, entry: Entry) -> None:
+        self._entries.remove(entry)
+        position = self._now.position * (self.schema >= 12)
+        self._claims.release(entry.registration, position)
+
+    def _displace(self, entry: Entry, status: Status) -> None:
+        cause = "displaced: too many registrations behind the address"
+        self._say("deregistered", entry.registration, cause)
+        self._remove(entry)
+        self._ended.bury(gone_now(entry, status, cause, self._now))
 
     def _drop(self, entry: Entry, cause: str) -> Gone:
         """Take a registration out; return what may be remembered of it."""
-        status = self._status[entry.address][0]
-        self._entries.remove(entry)
-        self._touched[entry.registration.name] = self._now.position // 256
-        self._sweep(entry, cause)
+        status, guests = self._own[entry.identity].status, self._guests(entry.identity)
+        self._remove(entry)
+        self._sweep(entry.identity, entry.service_id, cause)
+        for guest in sorted(guests):
+            self._look(guest)
         return gone_now(entry, status, cause, self._now)
 
-    def _sweep(self, former: Entry, cause: str) -> None:
-        """Take an instance without a registration off the list.
+    def _end(self, entry: Entry, cause: str) -> Gone:
+        self._say("deregistered", entry.registration, cause)
+        return self._drop(entry, cause)
 
-        One that only expired registrations stand behind is unhealthy.
-        """
-        address = former.address
-        behind, status = self._behind(address), self._status[address][0]
-        all_expired = bool(behind) and all(entry.expired for entry in behind)
-        if all_expired and status is not Status.UNHEALTHY:
-            left = "lease_expired: only expired registrations are left"
-            self._turn(address, Status.UNHEALTHY, left)
-        if behind:
-            self._look(address)
-        else:
+    def _sweep(self, identity: Identity, service_id: str, cause: str) -> None:
+        """Update an instance that a registration has left. It ends with the last."""
+        address = identity[0]
+        if behind := self._behind(identity):
+            is_unhealthy = self._own[identity].status is Status.UNHEALTHY
+            if all(entry.expired for entry in behind) and not is_unhealthy:
+                self._turn(identity, Status.UNHEALTHY, ALL_EXPIRED)
+            self._look(identity)
+            return
+        del self._own[identity]
+        if not address[0]:
+            return
+        self._touched[address[0]] = self._now.position // 256
+        was, _ = self._seen.pop(identity)
+        if cause:
+            self._record(address, service_id, (was, ""), cause)
+        if not self._at(address):
             self._addresses.remove(address)
             self._note_leaving(address, self._now.position)
-            del self._status[address]
             self._breakers.pop(address, None)
-            self._diary.miss(address, former.service_id, cause, self._now)
 
     def _note_leaving(self, address: Address, position: int) -> None:
-        self._drains = [
-            (key, replace(drain, left_at=position if key == address else drain.left_at))
-            for key, drain in self._drains
-        ]
+        if address in self._drains:
+            self._drains[address] = replace(self._drains[address], left_at=position)
 
-    def _turn(self, address: Address, status: Status, cause: str) -> None:
-        self._status[address] = (status, cause)
-        self._since[address] = self._now.at_ms
-        self._look(address)
+    def _turn(self, identity: Identity, status: Status, cause: str) -> None:
+        guests = self._guests(identity)
+        self._own[identity] = Health(status, cause, self._now.at_ms)
+        self._look(identity, former_guests=guests)
 
-    def _look(self, address: Address, why: str = "") -> None:
-        """Note that something about an instance changed, if it is there."""
-        if address in self._addresses:
-            self._touched[address[0]] = self._now.position // 256
-            self._diary.look(address, self._instance(address), self._now, why)
+    def _look(
+        self, identity: Identity, why: str = "", former_guests: Iterable[Identity] = ()
+    ) -> None:
+        """Note a change of an instance, or of the instances on a machine."""
+        address, at_ms = identity[0], self._now.at_ms
+        if not address[0]:
+            for guest in sorted({*former_guests, *self._guests(identity)}):
+                self._look(guest)
+            return
+        if address not in self._addresses:
+            self._addresses.append(address)
+        self._note_leaving(address, 0)
+        self._touched[address[0]] = self._now.position // 256
+        newest = self._behind(identity)[-1]
+        status, cause, since_ms = self._health(newest)
+        was, was_cause = self._seen.get(identity, ("", ""))
+        self._seen[identity] = (status, cause)
+        is_back = status is Status.HEALTHY and was not in ("", status)
+        if is_back and self.schema >= 9 and since_ms < at_ms:
+            self._own[identity] = self._own[identity]._replace(since_ms=at_ms)
+        if (was, was_cause) != (status, cause):
+            self._record(address, newest.service_id, (was, status), why or cause)
 
-    def _behind(self, address: Address) -> list[Entry]:
-        return [entry for entry in self._entries if entry.address == address]
+    def _look_at(self, address: Address, why: str = "") -> None:
+        for identity in self._at(address):
+            self._look(identity, why)
+
+    # Look-ups
+
+    def _at(self, address: Address) -> list[Identity]:
+        return [identity for identity in self._own if identity[0] == address]
+
+    def _behind(self, identity: Identity) -> list[Entry]:
+        return [entry for entry in self._entries if entry.identity == identity]
 
     def _find(self, service_id: str) -> Entry | None:
         for entry in self._entries:
@@ -224,20 +267,62 @@ class NaiveState:
                 return entry
         return None
 
-    def _drain_of(self, address: Address) -> Drain | None:
-        for key, drain in self._drains:
-            if key == address:
-                return drain
-        return None
+    def _meant(self, address: Address) -> Address:
+        """Return the address of a command in the spelling in which it is stored."""
+        is_stored = address in self._addresses or address in self._drains
+        return address if is_stored or self.schema < 6 else respelled(address)
 
-    def _instance(self, address: Address) -> Instance:
-        behind = self._behind(address)
-        status, cause = self._status[address]
-        since_ms = self._since[address]
-        drain = self._drain_of(address)
-        if drain is not None:
-            cause = f"drained: {drain.reason}" if drain.reason else "drained"
-            status, since_ms = Status.DRAINING, drain.at_ms
+    def _is_same_host(self, one: str, other: str) -> bool:
+        if self.schema < 6:
+            return one.strip("[]").lower() == other.strip("[]").lower()
+        return canonical(one) == canonical(other)
+
+    def _guests(self, identity: Identity) -> list[Identity]:
+        """Return the instances that show something of a machine's record."""
+        if identity[0][0] or identity not in self._own:
+            return []
+        (record,) = self._behind(identity)
+        return [i for i in self._own if self._applies(record, self._behind(i)[-1])]
+
+    def _applies(self, record: Entry, entry: Entry) -> bool:
+        name, names = entry.registration.name, record.machine_names
+        if not name or set(names).isdisjoint(entry.machine_names):
+            return False
+        # A mere description applies by its name only, not by its addresses.
+        return permits(record.registration.tags, name) and (
+            names[0] in entry.machine_names
+            or bool(record.registration.checks)
+            or self._health(record).status is not Status.HEALTHY
+        )
+
+    def _health(self, entry: Entry) -> Health:
+        """Return what readers see of the instance with this newest registration."""
+        for word, drain in (
+            ("drained", self._drains.get(entry.address)),
+            ("drained: maintenance", entry.maintenance),
+        ):
+            if drain is not None:
+                cause = f"{word}: {drain.reason}" if drain.reason else word
+                return Health(Status.DRAINING, cause, drain.at_ms)
+        own = with_results(self._own[entry.identity], entry)
+        records = [e for e in self._entries if not e.address[0]]
+        machines = [
+            self._by_machine(record)
+            for record in sorted(records, key=lambda record: record.identity)
+            if self._applies(record, entry)
+        ]
+        ranked = [m for m in machines if m.status is Status.DRAINING] + [own, *machines]
+        return next((one for one in ranked if one.status is not Status.HEALTHY), own)
+
+    def _by_machine(self, record: Entry) -> Health:
+        health = self._health(record)
+        cause = health.cause if ": " in health.cause else "waiting: not probed yet"
+        named = f": machine {record.registration.machine[0]}: "
+        return health._replace(cause=cause.replace(": ", named, 1)[:256])
+
+    def _instance(self, identity: Identity) -> Instance:
+        behind = self._behind(identity)
+        status, cause, since_ms = self._health(behind[-1])
         return Instance(
             registration=behind[-1].registration,
             status=status,
@@ -245,18 +330,22 @@ class NaiveState:
             last_heartbeat_ms=max(entry.heartbeat_ms for entry in behind),
             registrations=len(behind),
             since_ms=since_ms,
-            breaker=self._breakers.get(address),
+            breaker=self._breakers.get(identity[0]),
+            results=behind[-1].results,
         )
 
-    def _overweight(self, growth: int) -> Code:
-        total = sum(entry.size for entry in self._entries)
-        fits = total + growth <= self._limits.bytes
-        return Code.OK if fits else Code.TOO_MANY_BYTES
+    def _speaker(self, address: Address) -> Instance:
+        """Return the newest healthy instance at an address, or else the newest."""
+        found = [self._instance(identity) for identity in sorted(self._at(address))]
+        healthy = [one for one in found if one.status is Status.HEALTHY]
+        return max(healthy or found, key=lambda one: one.registration.generation)
 
-    def _full(self, name: str, size: int) -> Code:
-        if len(self._entries) >= self._limits.registrations:
+    def _full(self, name: str, size: int, replaced: Entry | None) -> Code:
+        others = [entry for entry in self._entries if entry is not replaced]
+        if len(others) >= self._limits.registrations:
             return Code.TOO_MANY_REGISTRATIONS
-        names = self.names()
-        if name not in names and len(names) >= self._limits.services:
+        if name and len({name, *self.names()}) > self._limits.services:
             return Code.TOO_MANY_SERVICES
-        return self._overweight(size)
+        if size + sum(entry.size for entry in others) > self._limits.bytes:
+            return Code.TOO_MANY_BYTES
+        return Code.OK

@@ -1,9 +1,13 @@
 """Applies the same commands to the catalog and to the naive one, and compares."""
 
+from collections.abc import Iterable
+from itertools import zip_longest
+
 import msgspec
 
 from registry.catalog import outcomes
 from registry.catalog.commands import (
+    SCHEMA,
     AnyCommand,
     Expire,
     Expiry,
@@ -16,15 +20,18 @@ from registry.catalog.commands import (
     Undrain,
     needing,
 )
+from registry.catalog.limits import Limits
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code, Outcome
-from registry.model import Drain, ServiceId, ServiceName, Status
+from registry.model import Drain, Instance, ServiceId, ServiceName
+from tests.support.fakes.catalog import AgreedMachine
 from tests.support.one_by_one import apply_one
 from tests.support.oracles import catalog_invariants
 from tests.support.oracles.catalog_copy import CatalogCopy
 from tests.support.oracles.naive_catalog import NaiveCatalog
+from tests.support.oracles.naive_memory import Entry
+from tests.support.oracles.naive_routing import listed
 from tests.unit.registry.catalog.histories import (
-    IDS,
     KEYS,
     LIMITS,
     NAMES,
@@ -63,67 +70,81 @@ class Past:
 class Pair:
     """The catalog and the naive one, with the same log."""
 
-    def __init__(self) -> None:
-        self.machine = CatalogMachine(LIMITS)
-        self.naive = NaiveCatalog(LIMITS)
+    def __init__(self, schema: int = SCHEMA, limits: Limits = LIMITS) -> None:
+        self.machine = AgreedMachine(limits, schema)
+        self.naive = NaiveCatalog(limits, schema)
         self.position = START
         self._past = [Past(START, self.machine)]
+        self._names = set(NAMES)
 
-    def step(self, step: Step) -> Outcome:
-        """Apply one command to both and compare outcomes, views and indices."""
-        command = self.fill_in(step)
+    def agree(self, schema: int) -> None:
+        """Finalize an upgrade."""
+        self.machine.agreed(schema)
+        self.naive.schema = schema
+
+    def apply(self, command: AnyCommand) -> Outcome:
+        """Apply one command to both, and compare only the outcomes."""
         # Some entries have several commands.
         self.position += 1 if self.position % 3 else 256
-        before = list(self.machine.snapshot())
-        self.machine.listeners = ()
-        copy = CatalogCopy(self.machine)
         encoded = msgspec.msgpack.encode(command)
         outcome = outcomes.decode(apply_one(self.machine, self.position, encoded))
-        expected = self.naive.apply(self.position, command)
-
-        assert outcome == expected, command
-        if not _took_effect(outcome):
-            assert list(self.machine.snapshot()) == before, (
-                "a refusal changed something"
-            )
         self.machine.applied(self.position >> 8)
+        expected = self.naive.apply(self.position, command)
+        assert expected in (None, outcome), (command, outcome, expected)
+        self._names.update(self.naive.names())
+        return outcome
+
+    def step(self, step: Step) -> Outcome:
+        """Apply and compare; also check the invariants and the calls to listeners."""
+        # Without the header, which names the index.
+        before = list(self.machine.snapshot())[1:]
+        self.machine.listeners = ()
+        copy = CatalogCopy(self.machine)
+        outcome = self.apply(self.fill_in(step))
+        if not _took_effect(outcome):
+            after = list(self.machine.snapshot())[1:]
+            assert after == before, "a refusal changed something"
         assert not copy.missed(), "a change without a call to the listeners"
+        catalog_invariants.check(self.machine.state)
         self.remember()
         self.compare()
         return outcome
 
     def compare(self) -> None:
-        """Compare everything that readers can see."""
-        catalog_invariants.check(self.machine.state)
-        catalog, naive = self.machine.catalog, self.naive
-        assert list(catalog.names()) == naive.names()
-        for name in NAMES:
-            view = catalog.service(name)
-            instances = naive.instances(name)
-            shown = [] if view is None else list(view.instances)
-            healthy = [] if view is None else list(view.healthy)
-            assert shown == instances
-            assert healthy == [i for i in instances if i.status is Status.HEALTHY]
-            assert list(view.listed if view else ()) == naive.listed(name)
-            assert catalog.service_index(name) == naive.index_of(name)
-            assert list(catalog.history(name)) == naive.history(name)
-        for service_id in IDS:
-            lease = catalog.lease(service_id)
-            renewed_at = None if lease is None else lease.renewed_at
-            assert renewed_at == naive.renewed_at(service_id)
-            assert catalog.registration(service_id) == naive.registration(service_id)
-        assert catalog.registrations == naive.count()
+        """Compare everything that readers can see, except outages and callers."""
+        catalog, state, naive = self.machine.catalog, self.machine.state, self.naive
+        _same(catalog.names(), naive.names())
+        for name in sorted(self._names):
+            if (view := catalog.service(name)) is not None:
+                instances = naive.instances(name)
+                _same(view.every(), naive.every(name))
+                _same(view.instances, instances)
+                _same(view.healthy, [i for i in instances if i.status == "healthy"])
+                _same(view.listed, listed(instances))
+            _same(catalog.history(name), naive.history(name))
+            assert catalog.service_index(name) == naive.index_of(name), name
+        for entry in naive.entries():
+            self._compare_entry(entry)
+        assert catalog.registrations + catalog.machine_count == len(naive.entries())
         assert catalog.removal_index("none") == naive.last_removal
-        assert list(self.machine.state.gone.entries.values()) == naive.gone()
-        assert list(self.machine.state.ended.entries.values()) == naive.ended()
-        assert catalog.drains() == naive.drains()
         assert catalog.breaker_states() == naive.breaker_states()
-        assert list(self.machine.state.policies.items()) == naive.policies()
+        _same(*map(_without_heartbeats, (catalog.machine_records(), naive.machines())))
+        _same(catalog.syncs.records.items(), naive.syncs.items())
+        _same(catalog.drains(), naive.drains())
+        _same(state.gone.entries.values(), naive.gone())
+        _same(state.ended.entries.values(), naive.ended())
+        _same(state.policies.items(), naive.policies())
         events = self.machine.events.entries
-        told = [(n.what, n.name, n.transition) for n in events]
-        assert sorted(told, key=repr) == sorted(naive.unshipped(), key=repr)
-        expired = [i for i, e in self.machine.state.leases.items() if e.expired]
-        assert set(expired) == set(naive.expired())
+        _same([(e.what, e.name, e.transition) for e in events], naive.unshipped())
+
+    def _compare_entry(self, entry: Entry) -> None:
+        catalog, service_id = self.machine.catalog, entry.service_id
+        lease = catalog.lease(service_id)
+        for field in ("registration", "renewed_at", "heartbeat_ms", "expired"):
+            assert getattr(lease, field) == getattr(entry, field), (lease, entry)
+        assert catalog.maintenance(service_id) == entry.maintenance, entry
+        _same(catalog.results(service_id), entry.results)
+        _same(catalog.bodies(service_id), entry.bodies)
 
     def remember(self) -> None:
         """Note what a replica could see now."""
@@ -190,6 +211,16 @@ class Pair:
     def _seen(self, late: Late) -> list[tuple[ServiceId, int, int]]:
         known = self._ago(late.ago).leases
         return [(i, *known.get(i, (0, 0))) for i in late.service_ids]
+
+
+def _same(real: Iterable[object], naive: Iterable[object]) -> None:
+    for ours, theirs in zip_longest(real, naive):
+        assert ours == theirs, f"\nreal:  {ours}\nnaive: {theirs}"
+
+
+def _without_heartbeats(records: list[Instance]) -> list[Instance]:
+    # The catalog does not keep this field up to date for machines.
+    return [msgspec.structs.replace(one, last_heartbeat_ms=0) for one in records]
 
 
 def _took_effect(outcome: Outcome) -> bool:

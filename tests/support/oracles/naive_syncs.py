@@ -1,0 +1,105 @@
+"""Syncs and their copies in the naive catalog."""
+
+from msgspec.structs import replace
+
+from registry.catalog.commands import EndCopies, EndSync, Fence, Register, ReportSync
+from registry.catalog.outcomes import Code, Outcome
+from registry.catalog.syncs import SyncRecord
+from tests.support.oracles.naive_memory import Address, Entry, respelled
+from tests.support.oracles.naive_state import NaiveState
+
+
+class NaiveSyncs(NaiveState):
+    """A part of ``NaiveCatalog``."""
+
+    def _copies(self, sync: str | None = None) -> list[Entry]:
+        """Return the copies of one sync, or of all, sorted by id."""
+        return [
+            entry
+            for entry in sorted(self._entries, key=lambda entry: entry.service_id)
+            if (copy := entry.registration.copy) and sync in (None, copy.sync)
+        ]
+
+    def _is_holder(self, sync: str, fence: Fence) -> bool:
+        record, (term, step) = self.syncs.get(sync), fence
+        return bool(record and term and term == record.term and step >= record.step)
+
+    def _advance(self, sync: str, fence: Fence) -> None:
+        self.syncs[sync] = replace(self.syncs[sync], step=fence[1])
+
+    def _refusal_of_copy(self, command: Register) -> Code:
+        if not self._is_holder(command.copy.sync, command.fence):
+            return Code.NOT_THE_HOLDER
+        address = respelled((command.name, command.host, command.port))
+        for entry in self._entries:
+            if respelled(entry.address) == address and not entry.registration.copy:
+                return Code.SELF_REGISTERED
+        owner = self._find(command.service_id) or self._gone.find(command.service_id)
+        if owner and owner not in self._copies(command.copy.sync):
+            return Code.SERVICE_ID_TAKEN
+        return Code.OK
+
+    def _end_copies_at(self, address: Address) -> None:
+        cause = "deregistered: the instance has registered itself, and needs no copy"
+        for entry in self._copies():
+            if entry.address == address:
+                self._ended.bury(self._end(entry, cause))
+
+    def _report_sync(self, command: ReportSync) -> Outcome:
+        old, report = self.syncs.get(command.name), command.report
+        is_same_client = old is None or old.report.client == report.client
+        is_latest = command.expected == (old.position if old else 0)
+        if not is_latest and not (command.expected == -1 and is_same_client):
+            return Outcome(Code.STALE_GENERATION)
+        if len({command.name, *self.syncs}) > self._limits.syncs:
+            return Outcome(Code.TOO_MANY_SYNCS)
+        position = self._now.position
+        new = SyncRecord(report, position, command.at_ms, term=position)
+        if old and old.term and is_same_client and old.report.holder == report.holder:
+            new = replace(new, term=old.term, step=old.step)
+        self.syncs[command.name] = new
+        return Outcome(Code.OK, new.term)
+
+    def _end_copies(self, command: EndCopies) -> Code:
+        sync = command.name
+        if not self._is_holder(sync, command.fence):
+            return Code.NOT_THE_HOLDER
+        self._advance(sync, command.fence)
+        cause = f"deregistered: the source of the sync {sync} no longer has it"
+        if command.crashed and self.schema >= 11:
+            cause = f"crashed: {command.crashed}"[:256]
+        for entry in map(self._find, command.service_ids):
+            if entry in self._copies(sync):
+                self._ended.bury(self._end(entry, cause))
+        return Code.OK
+
+    def _end_sync(self, command: EndSync) -> Outcome:
+        sync, record = command.name, self.syncs.get(command.name)
+        if record and command.only_unrenewed:
+            return self._end_unrenewed(sync, command.expected)
+        if not record or record.position != command.expected:
+            return Outcome(Code.RENEWED_SINCE)
+        self.syncs[sync] = replace(record, term=0)
+        copies, ttl_s = self._copies(sync), record.report.ttl_seconds
+        cause = f"lease_expired: no report of the sync {sync} for {ttl_s:g} s"
+        if command.removes_record:
+            cause = f"deregistered: the sync {sync} was removed"
+            if len(copies) <= self._limits.copies_ended:
+                del self.syncs[sync]
+        return self._end_some(copies, cause)
+
+    def _end_unrenewed(self, sync: str, position: int) -> Outcome:
+        for lost in self.syncs[sync].report.unrenewed:
+            if lost.position == position:
+                return self._end_some(
+                    [e for e in self._copies(sync) if e.address[0] in lost.services],
+                    f"lease_expired: the token of the sync {sync} has had no right to"
+                    f" register it for {lost.ttl_seconds:g} s",
+                )
+        return Outcome(Code.RENEWED_SINCE)
+
+    def _end_some(self, copies: list[Entry], cause: str) -> Outcome:
+        some = copies[: self._limits.copies_ended]
+        for entry in some:
+            self._ended.bury(self._end(entry, cause))
+        return Outcome(Code.OK, len(some))

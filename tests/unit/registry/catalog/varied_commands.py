@@ -1,0 +1,191 @@
+"""Random commands that also reach the rare rules, for comparing two catalogs."""
+
+from random import Random
+from typing import Any
+
+from msgspec.structs import replace
+
+from registry.catalog import commands
+from registry.catalog.commands import AnyCommand
+from registry.catalog.machine import CatalogMachine
+from registry.model import CheckState, Finding, InstanceDescription, Status
+from tests.formats.every_command import EveryCommand
+from tests.support.random_commands import NAMES, RECORDS
+
+# xDS and DNS can take these for "web" or one of its tags.
+ODD_NAMES = ("web:80", "_web._tcp", "_web._blue")
+# The id of a machine's record follows from its rights, so they never change.
+RIGHTS = dict(zip(RECORDS, (("*",), ("web*",), ("db", "web")), strict=True))
+OUTPUTS = ("", "503", "no space\n  left")
+
+
+class VariedCommands(EveryCommand):
+    """Adds repeated registrations, late commands, and the optional fields."""
+
+    def __init__(self, machine: CatalogMachine, random: Random) -> None:
+        super().__init__(machine, random)
+        self._kinds |= {
+            self._register_again: 7,
+            self._register_beside: 4,
+            self._revive: 2,
+            self._verdict: 4,
+            self._report: 4,
+            self._expire: 4,
+            self._expire_checks: 2,
+            self._maintenance: 3,
+            self._drain: 3,
+            self._end_sync: 2,
+            self._end_copies: 2,
+            self._copy: 6,
+            self._respell: 4,
+            self._note_callers: 0.5,
+        }
+
+    def _sometimes(self, command: Any, **fields: Any) -> Any:
+        """Set each of the fields with a chance of one in five."""
+        return replace(
+            command, **{k: v for k, v in fields.items() if self._chance(0.2)}
+        )
+
+    def _register_again(self) -> AnyCommand:
+        old, new = self._machine.catalog.holder(self._id()), self._register()
+        if old is None or not old.name:
+            return self._record()
+        fields = ("service_id", "ttl_seconds", "initial_status", "exclusive")
+        fields += InstanceDescription.__struct_fields__
+        same = replace(new, **{field: getattr(old, field) for field in fields})
+        if old.copy is not None:
+            copy = replace(old.copy, trouble="")
+            return replace(same, copy=copy, fence=self._fence(copy.sync))
+        return self._sometimes(
+            same,
+            checks=new.checks,
+            host=new.host,
+            exclusive=True,
+            expected=self._generation(old.service_id),
+            rights=(),
+            keeps_bars=True,
+        )
+
+    def _register_beside(self) -> AnyCommand:
+        """Register at an address that is in use, for its service or for another."""
+        name, host, port = self._key()
+        new = replace(self._register_new(), host=host, port=port, checks=self._checks())
+        if self._chance(0.4):
+            return replace(new, exclusive=True)
+        waiting = replace(new, is_separate=True, initial_status=Status.STARTING)
+        return replace(self._pick((new, waiting)), name=name, check=None)
+
+    def _register_rival(self) -> commands.Register:
+        return self._sometimes(super()._register_rival(), name=self._pick(ODD_NAMES))
+
+    def _register_over_tombstone(self) -> AnyCommand:
+        rights = self._pick((None, (), ("web*",)))
+        command = replace(super()._register_over_tombstone(), rights=rights)
+        return self._sometimes(command, expected=self._pick((0, commands.UNUSED_ID)))
+
+    def _record(self) -> commands.Register:
+        record = super()._record()
+        return replace(record, tags=RIGHTS[record.service_id])
+
+    def _revive(self) -> AnyCommand:
+        gone = [*self._machine.state.gone.entries, self._id()]
+        return commands.Renew(service_ids=(self._pick(gone),), at_ms=0)
+
+    def _some_finding(self, *, is_reported: bool) -> tuple[str, Finding]:
+        """Return an id, and a finding that is mostly about one of its checks."""
+        checks = [
+            (service_id, check.id)
+            for service_id, lease in self._machine.state.leases.items()
+            for check in lease.registration.checks
+            if check.is_reported == is_reported or self._chance(0.1)
+        ]
+        service_id, check_id = self._pick(checks or [(self._id(), "ttl")])
+        state, output = self._pick(list(CheckState)), self._pick(OUTPUTS)
+        return service_id, Finding(check_id, state, output)
+
+    def _verdict(self) -> AnyCommand:
+        service_id, finding = self._some_finding(is_reported=False)
+        fails = finding.state is CheckState.FAILING
+        return commands.SetStatus(
+            service_id=service_id,
+            generation=self._generation(service_id),
+            status=Status.UNHEALTHY if fails else Status.HEALTHY,
+            cause="check_failed: 503" if fails else "check_passed",
+            by_check=True,
+            findings=() if self._chance(0.2) else (finding,),
+            bodies=((finding.check_id, "busy"),) if fails and self._chance(0.6) else (),
+            at_ms=0,
+        )
+
+    def _report(self) -> AnyCommand:
+        service_id, finding = self._some_finding(is_reported=True)
+        command = commands.ReportCheck(service_id=service_id, finding=finding, at_ms=0)
+        return self._sometimes(command, name=self._pick(NAMES))
+
+    def _expire_checks(self) -> AnyCommand:
+        service_id, _ = self._some_finding(is_reported=True)
+        items = tuple(
+            commands.CheckExpiry(
+                service_id,
+                "unknown" if self._chance(0.1) else result.check_id,
+                result.position - self._chance(0.2),
+            )
+            for result in self._machine.catalog.results(service_id)
+        )
+        return commands.ExpireChecks(items=items, at_ms=0)
+
+    def _maintenance(self) -> AnyCommand:
+        command, name = super()._maintenance(), self._pick(NAMES)
+        return self._sometimes(command, reason="update", name=name)
+
+    def _drain(self) -> AnyCommand:
+        command, catalog = super()._drain(), self._machine.catalog
+        if isinstance(command, commands.Drain):
+            return command
+        keys = catalog.keys()
+        draining = [
+            key
+            for key in keys
+            if any(one.status is Status.DRAINING for one in catalog.instances_at(key))
+        ]
+        command = replace(command, keys=(self._pick([*draining, *command.keys]),))
+        present = catalog.instances_at(command.keys[0])
+        ids = [instance.registration.service_id for instance in present]
+        positions = [drain.position for _, drain in catalog.drains()]
+        command = replace(command, service_id=self._pick(["", self._id(), *ids]))
+        return self._sometimes(command, drained_at=self._pick([1, *positions]))
+
+    def _respell(self) -> AnyCommand:
+        keys = self._machine.catalog.keys()
+        if odd := [key for key in keys if key[1] != key[1].lower()]:
+            return commands.Respell(keys=(self._pick(odd), self._key()), at_ms=0)
+        return super()._respell() if self._chance(0.2) else self._deregister()
+
+    def _running_syncs(self) -> list[str]:
+        records = self._machine.catalog.syncs.records
+        return [name for name, record in records.items() if record.term]
+
+    def _sync(self) -> str:
+        running = self._running_syncs()
+        return running[0] if running and self._chance(0.8) else super()._sync()
+
+    def _copy(self) -> AnyCommand:
+        if not self._running_syncs() and self._chance(0.8):
+            return self._report_sync()
+        copy = super()._copy()
+        return replace(copy, name=self._pick((*NAMES, copy.name)))
+
+    def _report_sync(self) -> AnyCommand:
+        command = self._sometimes(super()._report_sync(), expected=commands.SAME_CLIENT)
+        lost = self._pick(((), (commands.Unrenewed(NAMES, 1, 0, 45.0),)))
+        return replace(command, report=replace(command.report, unrenewed=lost))
+
+    def _end_sync(self) -> AnyCommand:
+        command = super()._end_sync()
+        syncs = self._machine.catalog.syncs
+        if not syncs.copies_of(command.name) and self._chance(0.8):
+            return self._copy()
+        if self._chance(0.5):
+            return command
+        return replace(command, only_unrenewed=True, expected=self._pick((1, 1, 1, 2)))
