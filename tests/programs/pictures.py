@@ -13,7 +13,6 @@ from random import Random
 
 from PIL import Image
 
-from registry.catalog.commands import SCHEMA
 from registry.telemetry.activity import MAX_SAMPLES, Sample
 from tests.support.api.harness import Harness, running
 from tests.support.api.noted_callers import note_callers, note_traffic
@@ -139,7 +138,6 @@ async def _call(harness: Harness) -> None:
 
 
 async def _fill(harness: Harness) -> None:
-    harness.cases.machine.agreed(SCHEMA)
     await _register(harness)
     await _call(harness)
     drain = {"reason": "new disk", "seconds": 3600}

@@ -13,12 +13,12 @@ from cluster.config import ClusterConfig
 from cluster.describe import before_start
 from cluster.status import ClusterView, MemberView, Role
 from registry.catalog.commands import Renew
-from registry.catalog.machine import CatalogMachine
 from tests.programs.simulation.judge import Judge
 from tests.programs.simulation.lease_clients import CANARY, REQUEST_S, LeaseWorkload
 from tests.programs.simulation.lease_judge import LeaseJudge
 from tests.programs.simulation.operators import Operators
 from tests.programs.simulation.timeline import Timeline
+from tests.support.fakes.catalog import AgreedMachine
 from tests.support.simulation.virtual import virtually
 
 
@@ -56,7 +56,7 @@ class OneHostWrites(LeaseWorkload):
         self._position += 1
         command = msgspec.msgpack.encode(Renew(service_ids=(CANARY,), at_ms=0))
         signed = self.lease_judge.sign("a", 1, command)
-        machine = CatalogMachine()
+        machine = AgreedMachine()
         outcome = machine.apply(self._position, command)
         self.lease_judge.applied(machine, self._position, signed, outcome)
         return True

@@ -6,6 +6,7 @@ import msgspec
 
 from registry.catalog import outcomes
 from registry.catalog.commands import (
+    SCHEMA,
     AnyCommand,
     Deregister,
     Drain,
@@ -34,6 +35,7 @@ from registry.model import (
     ServiceName,
     Status,
 )
+from tests.support.fakes.catalog import AgreedMachine
 from tests.support.one_by_one import apply_one
 
 T0_MS = 1_700_000_000_000
@@ -65,9 +67,8 @@ def unlisten(machine: CatalogMachine, listener: Listener) -> None:
 class CatalogDriver:
     """A machine and a log that only grows; ``index`` is that of the last entry."""
 
-    def __init__(self, limits: Limits = LIMITS, schema: int = 0) -> None:
-        self.machine = CatalogMachine(limits)
-        self.machine.agreed(schema)
+    def __init__(self, limits: Limits = LIMITS, schema: int = SCHEMA) -> None:
+        self.machine = AgreedMachine(limits, schema)
         self.catalog = self.machine.catalog
         self.index = 0
 

@@ -9,7 +9,7 @@ from click.testing import CliRunner, Result
 from msgspec.structs import replace
 from structlog.testing import capture_logs
 
-from registry.catalog.commands import SEPARATE_INSTANCES, SetStatus
+from registry.catalog.commands import SetStatus
 from registry.commands.root import root
 from registry.model import (
     CheckState,
@@ -32,17 +32,13 @@ SLOW = NamedCheck(id="slow", kind="tcp", interval_seconds=300, successes=4)
 
 
 @asynccontextmanager
-async def serving(
-    schema: int = SEPARATE_INSTANCES, **options: Any
-) -> AsyncIterator[Harness]:
+async def serving(**options: Any) -> AsyncIterator[Harness]:
     """Run a server with Consul's and Eureka's paths. It logs nothing to stdout."""
     with capture_logs():
         async with running(
             protocols=(ConsulFrontend, EurekaFrontend), **options
         ) as harness:
             harness.cases.consensus.stand_alone(harness.url)
-            harness.cases.consensus.write_schema(schema)
-            harness.cases.machine.agreed(schema)
             yield harness
 
 

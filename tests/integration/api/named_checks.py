@@ -1,10 +1,7 @@
 """An instance with a named check, and its reports."""
 
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from typing import Any
 
-from registry.catalog.commands import SEPARATE_INSTANCES
 from registry.model import (
     CheckState,
     Finding,
@@ -13,19 +10,10 @@ from registry.model import (
     ServiceId,
     ServiceName,
 )
-from tests.support.api.harness import Harness, running
+from tests.support.api.harness import Harness
 
 ID = ServiceId("shop-1")
 ALIVE = NamedCheck(id="alive", name="Alive", kind="reported", ttl_seconds=30)
-
-
-@asynccontextmanager
-async def finalized(**options: Any) -> AsyncIterator[Harness]:
-    """Run a server whose cluster has agreed on schema 9."""
-    async with running(**options) as harness:
-        harness.consensus.write_schema(SEPARATE_INSTANCES)
-        harness.cases.machine.agreed(SEPARATE_INSTANCES)
-        yield harness
 
 
 async def register(harness: Harness, **changes: Any) -> None:

@@ -10,7 +10,6 @@ from aiohttp import ClientSession, UnixConnector
 from registry.catalog.commands import SEPARATE_INSTANCES
 from registry.model import FROM_ELSEWHERE, NamedCheck, Registration, Status
 from registry.services.registration import Settings
-from tests.integration.api.named_checks import finalized
 from tests.support.api.harness import LOOPBACK, Answer, Harness, running
 from tests.support.api.tokens import SHOP, by, gate_of
 
@@ -58,7 +57,7 @@ async def test_every_field_of_a_check_is_stored(plain: bool) -> None:
     # As a serializer writes it.
     tcp = {"Kind": "TCP", "Port": 0, "Path": "", "Tls": True, "Headers": {}, "X": None}
 
-    async with finalized(plain=plain) as api:
+    async with running(plain=plain) as api:
         assert not warnings(await register(api, checks=[http, tcp]))
     assert stored(api).checks == (
         NamedCheck(
@@ -96,7 +95,7 @@ async def test_every_field_of_a_check_is_stored(plain: bool) -> None:
 async def test_list_in_another_form_is_ignored_with_a_warning(
     plain: bool, checks: object
 ) -> None:
-    async with finalized(plain=plain) as api:
+    async with running(plain=plain) as api:
         assert "checks does not count" in warnings(await register(api, checks=checks))
         assert stored(api).checks == ()
 
@@ -120,7 +119,7 @@ async def test_list_in_another_form_is_ignored_with_a_warning(
 async def test_list_with_a_wrong_value_is_ignored_as_in_earlier_versions(
     plain: bool, checks: object, field: str
 ) -> None:
-    async with finalized(plain=plain) as api:
+    async with running(plain=plain) as api:
         answer = await register(api, checks=checks)
 
         assert f"checks does not count: {field} " in warnings(answer)
@@ -131,7 +130,7 @@ async def test_list_with_a_wrong_value_is_ignored_as_in_earlier_versions(
 async def test_numbers_beyond_their_limits_are_cut_with_a_warning(plain: bool) -> None:
     sent = {"interval_seconds": 0.01, "timeout_seconds": "10m", "failures": 5000}
     limits = {"interval_seconds": 0.1, "timeout_seconds": 300, "failures": 1000}
-    async with finalized(plain=plain) as api:
+    async with running(plain=plain) as api:
         said = warnings(await register(api, checks=[{"kind": "tcp", **sent}]))
 
         for name, limit in limits.items():
@@ -141,7 +140,7 @@ async def test_numbers_beyond_their_limits_are_cut_with_a_warning(plain: bool) -
 
 @on_both_paths
 async def test_field_of_another_kind_is_named_in_a_warning(plain: bool) -> None:
-    async with finalized(plain=plain) as api:
+    async with running(plain=plain) as api:
         answer = await register(api, checks=[{"kind": "tcp", "ttl_seconds": 5}])
 
         assert "checks[0].ttl_seconds does not count" in warnings(answer)
@@ -150,8 +149,7 @@ async def test_field_of_another_kind_is_named_in_a_warning(plain: bool) -> None:
 
 @on_both_paths
 async def test_new_fields_wait_for_the_finalize(plain: bool) -> None:
-    async with running(plain=plain) as api:
-        api.consensus.write_schema(SEPARATE_INSTANCES - 1)
+    async with running(plain=plain, schema=SEPARATE_INSTANCES - 1) as api:
         wrong = [{"kind": "tcp", "failures": -1}]
         for fields in (
             {"checks": [REPORTED]},
@@ -170,7 +168,7 @@ async def test_new_fields_wait_for_the_finalize(plain: bool) -> None:
 
 @on_both_paths
 async def test_heartbeat_reports_one_check(plain: bool) -> None:
-    async with finalized(plain=plain) as api:
+    async with running(plain=plain) as api:
         await register(api, checks=[REPORTED, {"id": "disk", "kind": "reported"}])
         assert (await shown(api))[0] == "healthy"
 
@@ -189,7 +187,7 @@ async def test_heartbeat_reports_one_check(plain: bool) -> None:
 
 @on_both_paths
 async def test_report_that_names_no_reported_check_is_warned_of(plain: bool) -> None:
-    async with finalized(plain=plain) as api:
+    async with running(plain=plain) as api:
         await register(api, checks=[REPORTED, POST])
 
         assert "needs a status" in warnings(await beat(api, check="db"))
@@ -206,7 +204,7 @@ async def test_starting_instance_waits_for_its_checks(
 ) -> None:
     first = Status.STARTING if by_setting else Status.HEALTHY
     fields = {"separate": separate, "initialStatus": None if by_setting else "starting"}
-    async with finalized(settings=Settings(300.0, initial_status=first)) as api:
+    async with running(settings=Settings(300.0, initial_status=first)) as api:
         assert not warnings(await register(api, checks=[REPORTED], **fields))
         assert await shown(api) == ("starting", "waiting: db: no report yet")
         await beat(api, check="db", status="healthy")
@@ -229,7 +227,7 @@ async def test_starting_instance_waits_for_its_checks(
 async def test_client_behind_a_proxy_gets_no_rights_of_this_machine(
     plain: bool, through: str, fields: dict[str, object]
 ) -> None:
-    async with finalized(plain=plain) as api:
+    async with running(plain=plain) as api:
         # The fast path remembers the head of a request for the next one.
         for port in (80, 81):
             await register(
@@ -246,7 +244,7 @@ async def test_client_behind_a_proxy_gets_no_rights_of_this_machine(
 async def test_origin_is_kept_only_for_http_checks(
     plain: bool, fields: dict[str, object]
 ) -> None:
-    async with finalized(plain=plain) as api:
+    async with running(plain=plain) as api:
         await register(api, **fields)
 
         assert not stored(api).origin
@@ -254,7 +252,7 @@ async def test_origin_is_kept_only_for_http_checks(
 
 async def test_token_reports_only_for_its_own_service() -> None:
     settings = Settings(300.0, exclusive=True)
-    async with finalized(gate=gate_of("shop", "guest"), settings=settings) as api:
+    async with running(gate=gate_of("shop", "guest"), settings=settings) as api:
         headers = by("shop") | {"Via": "proxy"}
         answer = await register(api, headers, checks=[REPORTED, POST], exclusive=True)
 
@@ -283,7 +281,7 @@ async def test_token_reports_only_for_its_own_service() -> None:
 async def test_what_is_not_obeyed_is_named_in_a_warning(
     plain: bool, fields: dict[str, object], warning: str
 ) -> None:
-    async with finalized(plain=plain) as api:
+    async with running(plain=plain) as api:
         assert warning in warnings(await register(api, **fields))
 
 
@@ -301,7 +299,7 @@ async def test_what_is_not_obeyed_is_named_in_a_warning(
 async def test_what_is_obeyed_causes_no_warning(
     plain: bool, fields: dict[str, object]
 ) -> None:
-    async with finalized(plain=plain) as api:
+    async with running(plain=plain) as api:
         assert not warnings(await register(api, **fields))
 
 
@@ -312,7 +310,7 @@ async def test_client_of_the_unix_socket_is_local_but_has_no_address(
     with TemporaryDirectory() as folder:
         path = Path(folder) / "admin.sock"
         async with (
-            finalized(plain=plain, admin_socket=path) as api,
+            running(plain=plain, admin_socket=path) as api,
             ClientSession(connector=UnixConnector(str(path))) as session,
             session.post("http://x/register", json=SHOP | {"checks": [POST]}) as answer,
         ):

@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from registry.catalog.machine import CatalogMachine
 from tests.support.api.harness import Harness, running
+from tests.support.fakes.catalog import AgreedMachine
 
 
 async def _only(harness: Harness, query: str = "?status=all") -> dict[str, object]:
@@ -93,7 +93,7 @@ async def test_an_instance_that_another_replica_just_registered_is_found(
             await harness.request("POST", "/instances/id-1/drain")
         behind = harness.cases.machine
         chunks = list(behind.snapshot())
-        for _ in behind.restore(iter(CatalogMachine().snapshot())):
+        for _ in behind.restore(iter(AgreedMachine().snapshot())):
             pass
         harness.consensus.has_leader = False  # The barrier waits for the log.
         asked = asyncio.create_task(harness.request("POST", path))

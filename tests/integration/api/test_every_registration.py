@@ -5,6 +5,7 @@ from typing import Any
 import orjson
 import pytest
 
+from registry.catalog.commands import SCHEMA, SEPARATE_INSTANCES
 from registry.services.registration import Settings
 from tests.integration.api.crowds import DB, SLOW, fail, read, run, separate, serving
 from tests.support.api.harness import Harness
@@ -60,12 +61,12 @@ async def test_why_names_the_older_registrations_of_a_shared_instance() -> None:
     assert "separate" not in page["registrations"][0]
 
 
-@pytest.mark.parametrize("schema", [8, 9])
+@pytest.mark.parametrize("schema", [SEPARATE_INSTANCES - 1, SCHEMA])
 @pytest.mark.parametrize("consul_id", ["app", "my app"])
 async def test_consuls_id_finds_all_machines_that_use_it(
     consul_id: str, schema: int
 ) -> None:
-    async with serving(schema) as harness:
+    async with serving(schema=schema) as harness:
         for node, name in (("n1", "shop"), ("n2", "shop"), ("n3", "cafe")):
             await on_node(harness, node, name, consul_id)
 
@@ -249,12 +250,12 @@ async def test_advice_says_why_no_body_is_kept(check_id: str) -> None:
     assert "it answered: full" in with_body
 
 
-@pytest.mark.parametrize("schema", [8, 9])
+@pytest.mark.parametrize("schema", [SEPARATE_INSTANCES - 1, SCHEMA])
 async def test_advice_promises_a_revival_only_if_a_heartbeat_revives(
     schema: int,
 ) -> None:
     settings = Settings(ttl_seconds=300, exclusive=True)
-    async with serving(schema, settings=settings) as harness:
+    async with serving(schema=schema, settings=settings) as harness:
         await harness.register(SHOP)
         await harness.register(SHOP | {"name": "cafe", "service_id": "cafe-1"})
 
@@ -263,5 +264,5 @@ async def test_advice_promises_a_revival_only_if_a_heartbeat_revives(
         beat = await harness.request("POST", "/heartbeat/shop-1")
 
     revives = beat.status == 200
-    assert revives == (schema == 9) == gone["revivable"]
+    assert revives == (schema == SCHEMA) == gone["revivable"]
     assert ("`exclusive: false`" in said) == revives

@@ -5,8 +5,6 @@ from urllib.parse import quote
 
 import pytest
 
-from registry.catalog.commands import OUTAGES, SCHEMA
-from tests.support.api.consul import finalize
 from tests.support.api.harness import running
 from tests.support.api.syncs import pod, registry
 
@@ -22,7 +20,6 @@ CONSUL["Check"] = {"CheckID": "c", "TTL": "1m", "Status": "passing"}
 async def send(bed, request, body=None):
     """Send it to a listed instance, and return the cause of its last change."""
     api = bed.api
-    finalize(api, OUTAGES)
     if "/v1/" in request:
         await api.request("PUT", "/v1/agent/service/register", body=CONSUL)
     elif "/syncs/" in request:
@@ -123,7 +120,6 @@ async def test_other_fields_and_options_keep_their_rules():
 async def test_a_long_stack_trace_keeps_its_last_line():
     trace = "Traceback\n" + '  File "shop.py", line 1\n' * 100 + "KeyError: 'price'\n"
     async with running() as api:
-        api.cases.machine.agreed(SCHEMA)
         service_id = (await api.register()).json["service_id"]
 
         await api.request("DELETE", f"/deregister/{service_id}?crashed={quote(trace)}")

@@ -9,7 +9,6 @@ import orjson
 import pytest
 from structlog.testing import capture_logs
 
-from registry.catalog.commands import SEPARATE_INSTANCES
 from registry.http.access import token_file
 from registry.protocols.consul.frontend import ConsulFrontend
 from registry.protocols.eureka.frontend import EurekaFrontend
@@ -125,8 +124,6 @@ def in_virtual_time(scenario, *, has_tokens=True):
     async def run():
         async with both(ALL) as sides:
             for side in (sides.plain, sides.fast):
-                side.cases.consensus.write_schema(SEPARATE_INSTANCES)
-                side.cases.machine.agreed(SEPARATE_INSTANCES)
                 side.context.gate.tokens = tokens(*RIGHTS) if has_tokens else None
             await scenario(sides)
 

@@ -9,7 +9,6 @@ from importlib import resources
 
 import pytest
 
-from registry.catalog.commands import SCHEMA
 from registry.client import AsyncRegistry
 from registry.client.asking.queries import RouteOptions
 from registry.client.presence.claim import Claim, Details
@@ -23,7 +22,6 @@ pytestmark = pytest.mark.parametrize("label", LABEL_NAMES)
 
 
 async def register_two(api, label):
-    api.consensus.write_schema(SCHEMA)
     for port, text in ((1, "blue"), (2, "green")):
         body = {"name": "web", "host": "10.0.0.1", "port": port, label: text}
         assert (await api.register(body)).status == 200
@@ -68,7 +66,6 @@ async def test_consul_and_eureka_have_it_in_their_metadata(label):
 
 async def test_the_command_line_and_the_client_know_it(label):
     async with running() as api:
-        api.consensus.write_schema(SCHEMA)
         words = ("register", "web", "10.0.0.1", "80", f"--{label}", "green")
         await asyncio.to_thread(run, api.url, *words)
         table = await asyncio.to_thread(run, api.url, "services", "web")

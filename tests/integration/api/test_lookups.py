@@ -8,7 +8,6 @@ from registry.protocols.consul.frontend import ConsulFrontend
 from registry.protocols.eureka.frontend import EurekaFrontend
 from registry.protocols.xds.frontend import XdsFrontend
 from registry.services.callers import lookups
-from tests.support.api.consul import finalize
 from tests.support.api.harness import LOOPBACK, running
 from tests.support.api.protocols import running_protocol
 from tests.support.api.tokens import SHOP, by, gate_of
@@ -128,7 +127,6 @@ async def test_a_watch_counts_while_it_is_open(plain, path, service):
 )
 async def test_any_letter_case_counts_for_a_service_that_has_vanished(frontend, path):
     async with running_protocol(frontend) as api:
-        finalize(api, 11)
         await api.register(SHOP | {"name": "Shop"})
         assert await services(api, f"{path}SHOP") == ["Shop"]
         await api.request("DELETE", "/deregister/shop-1")

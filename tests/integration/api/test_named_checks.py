@@ -98,7 +98,6 @@ async def test_maintenance_is_shown_as_a_drain_and_ended_as_one(whom: str) -> No
 @pytest.mark.parametrize(
     "more",
     [
-        {"checks": [{"id": "x", "kind": "tcp", "host": "other", "port": 22}]},
         {"annotations": [["k", "v"]]},
         {"expected": 7},
         {

@@ -13,7 +13,6 @@ from typing import Any, NamedTuple
 import orjson
 import pytest
 
-from registry.catalog.commands import SCHEMA
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
 from registry.http.access.grants import Right
@@ -119,7 +118,6 @@ async def replica() -> AsyncIterator[Harness]:
     async with running(
         gate=gate, settings=settings, protocols=[ConsulFrontend, EurekaFrontend]
     ) as api:
-        api.cases.machine.agreed(SCHEMA)
         yield api
 
 

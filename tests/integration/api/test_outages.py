@@ -6,11 +6,10 @@ from contextlib import asynccontextmanager
 import aiohttp
 import pytest
 
-from registry.catalog.commands import OUTAGES
 from registry.client import AsyncRegistry
 from registry.services.callers import suggestions
 from registry.services.callers.reporter import CallerReporter
-from tests.support.api.consul import finalize, running_consul
+from tests.support.api.consul import running_consul
 from tests.support.api.harness import running
 from tests.support.api.tokens import by, gate_of
 from tests.support.until import until
@@ -50,7 +49,6 @@ class Bed:
 @asynccontextmanager
 async def bed(*tokens):
     async with running(gate=gate_of(*tokens) if tokens else None) as api:
-        finalize(api, OUTAGES)
         yield Bed(api, by("ops") if tokens else {})
 
 

@@ -3,10 +3,10 @@
 import pytest
 
 from registry.catalog.limits import Limits
-from registry.catalog.machine import CatalogMachine
 from registry.catalog.policy import DEFAULT
 from registry.routing.policies.document import full
 from tests.integration.api.policies_app import Served, open_ms, served
+from tests.support.fakes.catalog import AgreedMachine
 
 PATH = "/services/web/policy"
 FAST = {"breaker": {"open_ms": 1_000}}
@@ -220,7 +220,7 @@ async def test_without_a_leader_a_write_waits_and_says_so() -> None:
 
 
 async def test_the_number_of_policies_is_bounded() -> None:
-    async with served(machine=CatalogMachine(Limits(policies=1))) as at:
+    async with served(machine=AgreedMachine(Limits(policies=1))) as at:
         first = await at.request("PUT", PATH, FAST)
         second = await at.request("PUT", "/services/api/policy", FAST)
         again = await at.request("PUT", PATH, {})

@@ -10,14 +10,12 @@ import pytest
 from aiohttp import ClientSession, web
 from multidict import CIMultiDict
 
-from registry.catalog.commands import OUTAGES
 from registry.http.problems import MAX_BODY_BYTES
 from registry.protocols.native.endpoints.report import ReportApi
 from registry.services.callers.reporter import CallerReporter
 from registry.services.discovery import Discovery
 from registry.services.refusals import Refusals
 from tests.support.api import harness
-from tests.support.api.consul import finalize
 from tests.support.api.harness import LOOPBACK, Answer
 from tests.support.api.surface import app_of, context_of
 from tests.support.api.use_cases import UseCases
@@ -99,7 +97,6 @@ async def test_calls_count_as_traffic_of_their_caller() -> None:
 
 async def test_report_makes_a_caller_but_no_miss() -> None:
     async with harness.running() as api:
-        finalize(api, OUTAGES)
         job = {"name": "web", "host": "10.0.0.1", "port": 81, "service_id": "one"}
         await api.request("POST", "/register", body=job)
         await api.request("DELETE", "/deregister/one")

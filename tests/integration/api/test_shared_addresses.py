@@ -4,9 +4,8 @@ from typing import Any
 
 from registry.client import AsyncRegistry
 from registry.services.registration import Settings
-from tests.integration.api.named_checks import finalized
 from tests.integration.api.streams import watching
-from tests.support.api.harness import Harness
+from tests.support.api.harness import Harness, running
 from tests.support.oracles.event_picture import EventPicture
 from tests.support.until import until
 
@@ -40,7 +39,7 @@ async def ids(api: Harness, query: str) -> list[str]:
 
 
 async def test_lists_filter_first_and_then_have_each_address_once() -> None:
-    async with finalized() as api:
+    async with running() as api:
         await two_roles(api)
         assert await ids(api, "pg") == await ids(api, "pg?status=all") == ["replica"]
         assert await ids(api, "pg?tag=master") == ["master"]
@@ -52,7 +51,7 @@ async def test_lists_filter_first_and_then_have_each_address_once() -> None:
 
 
 async def test_registrations_that_are_not_separate_stay_one_instance() -> None:
-    async with finalized() as api:
+    async with running() as api:
         for role in ("master", "replica"):
             await register(api, role, tags=[role])
         assert await ids(api, "pg?tag=master") == []
@@ -62,7 +61,7 @@ async def test_registrations_that_are_not_separate_stay_one_instance() -> None:
 
 
 async def test_events_have_one_entry_for_an_address() -> None:
-    async with finalized() as api:
+    async with running() as api:
         await two_roles(api)
         async with watching(api, "?service=pg") as watcher:
 
@@ -86,7 +85,7 @@ async def test_events_have_one_entry_for_an_address() -> None:
 
 
 async def test_heartbeat_revives_a_replaced_service_and_then_both_stay() -> None:
-    async with finalized(settings=REPLACE) as api:
+    async with running(settings=REPLACE) as api:
         checks = [{"id": "db", "kind": "reported"}]
         await register(api, "web-1", "web", checks=checks)
         await register(api, "admin-1", "admin")
@@ -100,7 +99,7 @@ async def test_heartbeat_revives_a_replaced_service_and_then_both_stay() -> None
 
 
 async def test_registration_that_is_not_exclusive_neither_ends_nor_is_ended() -> None:
-    async with finalized(settings=REPLACE) as api:
+    async with running(settings=REPLACE) as api:
         await register(api, "a", "a", exclusive=False)
         await register(api, "b", "b", exclusive=True)
         await register(api, "c", "c", exclusive=False)
@@ -111,7 +110,7 @@ async def test_registration_that_is_not_exclusive_neither_ends_nor_is_ended() ->
 async def test_library_keeps_two_names_at_one_port_listed() -> None:
     where: Any = {**HERE, "ttl_s": 3600, "drain_s": 0}
     async with (
-        finalized(settings=REPLACE) as api,
+        running(settings=REPLACE) as api,
         AsyncRegistry(api.url) as registry,
         registry.registered("web", **where),
         registry.registered("admin", **where),
@@ -123,7 +122,7 @@ async def test_library_reports_a_check_also_to_a_registry_that_lost_it() -> None
     checks = [{"id": "db", "kind": "reported"}]
     details: Any = {**HERE, "checks": checks, "separate": True, "exclusive": False}
     async with (
-        finalized() as api,
+        running() as api,
         AsyncRegistry(api.url) as registry,
         registry.registered("pg", drain_s=0, **details) as me,
     ):
@@ -148,7 +147,7 @@ async def test_library_reports_a_check_also_to_a_registry_that_lost_it() -> None
 
 
 async def test_library_says_how_to_pick_a_role(caplog: Any) -> None:
-    async with finalized() as api, AsyncRegistry(api.url) as registry:
+    async with running() as api, AsyncRegistry(api.url) as registry:
         for role in ("master", "replica"):
             await register(api, role, separate=True, tags=[role])
         for _ in range(2):

@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 import orjson
 import pytest
 
-from registry.catalog.commands import SCHEMA, Forget
+from registry.catalog.commands import Forget
 from registry.client import AsyncRegistry
 from registry.client.calling.names import url_name
 from registry.http.access import token_file
@@ -113,7 +113,6 @@ async def platform():
     gate = Gate(token_file.read("".join(entries)))
     protocols = [ConsulFrontend, EurekaFrontend, XdsFrontend]
     async with running(gate=gate, protocols=protocols) as api:
-        api.cases.machine.agreed(SCHEMA)
         made = Platform(api)
         following = asyncio.create_task(made.xds.run())
         async with made.dns.running():

@@ -14,6 +14,7 @@ from aiohttp.test_utils import make_mocked_request
 from click.testing import CliRunner, Result
 from structlog.testing import capture_logs
 
+from registry.catalog.commands import SCHEMA
 from registry.commands.root import root
 from registry.protocols.native.endpoints.snapshot import (
     COMMAND_AGENT,
@@ -53,7 +54,7 @@ async def test_a_saved_snapshot_is_complete_and_describes_itself(
     assert saved.exit_code == inspected.exit_code == 0
     assert "2 services, 2 instances, 2 registrations" in saved.output
     assert f"{file} is whole: 2 services" in inspected.output
-    assert "cluster cafe, index 2, schema 1, saved at 20" in inspected.output
+    assert f"cluster cafe, index 2, schema {SCHEMA}, saved at 20" in inspected.output
     assert os.listdir(tmp_path) == [file.name]
     assert os.stat(file).st_mode & 0o777 == 0o600
 
@@ -323,9 +324,8 @@ async def test_failed_save_does_not_count_as_saved(tmp_path: Path) -> None:
 async def test_older_command_counts_only_while_it_can_read_snapshots(
     is_finalized: bool,
 ) -> None:
-    async with running() as harness:
-        schema = CONFIRMED_SINCE_SCHEMA if is_finalized else CONFIRMED_SINCE_SCHEMA - 1
-        harness.consensus.write_schema(schema)
+    schema = SCHEMA if is_finalized else CONFIRMED_SINCE_SCHEMA - 1
+    async with running(schema=schema) as harness:
         await harness.get("/snapshot", headers={"User-Agent": COMMAND_AGENT})
         saved, _ = await saved_at(harness)
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from registry.catalog.commands import SCHEMA
 from tests.support.api.harness import running
 
 
@@ -205,7 +206,7 @@ async def test_cluster_shows_the_members_as_this_replica_sees_them() -> None:
         "degraded": [],
         "waiting_for": "",
         "version": "1.2.3",
-        "schema": 4,
+        "schema": SCHEMA,
         "open": False,
         "time_ms": 1_700_000_000_000,
         "disk_free_bytes": 2**30,
@@ -215,7 +216,7 @@ async def test_cluster_shows_the_members_as_this_replica_sees_them() -> None:
         "raft_security": ["certificate", "key"],
         "reasons": {},
         "consul_agent_per_machine": False,
-        "written_schema": 1,
+        "written_schema": SCHEMA,
         "client_address": "127.0.0.1",
     }
     assert isinstance(members, list)

@@ -2,17 +2,16 @@
 
 import pytest
 
-from registry.catalog.commands import OUTAGES, SYNC_RIGHTS, EndSync
+from registry.catalog.commands import SCHEMA, SYNC_RIGHTS, EndSync
 from registry.catalog.outcomes import Code
 from registry.client import Refused
 from registry.copying.sync.source_listing import SourceListing
 from registry.http.access import token_file
 from registry.http.access.grants import Right
-from tests.support.api.consul import finalize
 from tests.support.api.syncs import pod, registry
 from tests.support.api.tokens import TOKENS, by, gate_of
 
-BEFORE_AND_AFTER = pytest.mark.parametrize("schema", [OUTAGES, SYNC_RIGHTS])
+BEFORE_AND_AFTER = pytest.mark.parametrize("schema", [SYNC_RIGHTS - 1, SCHEMA])
 SHOP, CAFE = pod(1, service_id="db"), pod(2, name="cafe")
 
 
@@ -26,8 +25,7 @@ def permit(bed, **services):
     bed.api.context.gate.renew(token_file.read("".join(entries)))
 
 
-async def losing_shop(bed, schema=SYNC_RIGHTS, **options):
-    finalize(bed.api, schema)
+async def losing_shop(bed, **options):
     permit(bed, shop="shop cafe")
     east = bed.process("east", "shop", **options)
     await east.has(SHOP, CAFE)
@@ -62,8 +60,8 @@ async def remove(bed, client, query=""):
     ids=["crashed", "unhealthy", "renamed"],
 )
 async def test_a_sync_cannot_change_a_copy_after_losing_its_right(schema, now):
-    async with registry(gate=gate_of("ops")) as bed:
-        east = await losing_shop(bed, schema)
+    async with registry(gate=gate_of("ops"), schema=schema) as bed:
+        east = await losing_shop(bed)
         east.now = SourceListing([*now, CAFE], crash_of=lambda _: "exit code 3")
 
         await east.reconciler.reconcile()  # No report has told it yet.
@@ -154,8 +152,7 @@ async def test_a_standby_takes_over_only_if_its_token_has_the_lost_right():
 @BEFORE_AND_AFTER
 @pytest.mark.parametrize(("copies", "query"), [([], ""), ([CAFE], "?force=true")])
 async def test_an_administrator_takes_a_name_from_a_token(schema, copies, query):
-    async with registry(gate=gate_of("ops")) as bed:
-        finalize(bed.api, schema)
+    async with registry(gate=gate_of("ops"), schema=schema) as bed:
         permit(bed, guest="cafe", shop="shop")
         narrow, rightful = bed.process("east", "guest"), bed.process("east", "shop")
         narrow.kind = "files"

@@ -5,7 +5,7 @@ from contextlib import suppress
 import msgspec
 import pytest
 
-from registry.catalog.commands import OUTAGES, SYNCS, SetStatus
+from registry.catalog.commands import OUTAGES, SCHEMA, SetStatus
 from registry.client import Refused
 from registry.copying.sync.kubernetes.objects import Slice
 from registry.copying.sync.kubernetes.pods import START_S
@@ -13,7 +13,6 @@ from registry.copying.sync.source_listing import SourceListing, Wanted
 from registry.model import Status
 from registry.services.registration import Settings
 from tests.integration.syncing.kubernetes import fake
-from tests.support.api.consul import finalize
 from tests.support.api.syncs import pod, registry
 from tests.support.api.tokens import by, gate_of
 
@@ -33,10 +32,9 @@ async def test_copies_follow_their_source_and_say_where_they_come_from():
         assert "came from pod prod/web-3" in findings["gone"]
 
 
-@pytest.mark.parametrize(("schema", "state"), [(SYNCS, "idle"), (OUTAGES, "down")])
+@pytest.mark.parametrize(("schema", "state"), [(OUTAGES - 1, "idle"), (SCHEMA, "down")])
 async def test_a_crash_among_the_last_copies_is_an_outage(schema, state):
-    async with registry() as bed:
-        finalize(bed.api, schema)
+    async with registry(schema=schema) as bed:
         east = bed.process()
         await east.has(pod(1), pod(2))
 
@@ -57,7 +55,6 @@ async def test_a_crash_among_the_last_copies_is_an_outage(schema, state):
 )
 async def test_which_pods_are_an_outage(story):
     async with registry() as bed:
-        finalize(bed.api, OUTAGES)
         east, joined = bed.process(), fake.joined_with()
         for step, state in (one.split(":") for one in story.split()):
             one = fake.pod(

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from registry.catalog.commands import OUTAGES, SetBreaker
+from registry.catalog.commands import SetBreaker
 from registry.catalog.policy import for_callers
 from registry.client import AsyncRegistry, NoInstance, UnknownService
 from registry.client.watching import failovers, feed
@@ -16,7 +16,6 @@ from registry.http.access.gate import Gate
 from registry.http.access.grants import Right
 from registry.model import BreakerState
 from registry.services.callers.reporter import CallerReporter
-from tests.support.api.consul import finalize
 from tests.support.api.harness import running
 from tests.support.api.tokens import ENTRIES, TOKENS, by
 from tests.support.until import until
@@ -82,7 +81,6 @@ async def bed(*discovered):
         running(gate=Gate(tokens(*discovered or "*"))) as api,
         AsyncRegistry(api.url, token=TOKENS["guest"][0]) as client,
     ):
-        finalize(api, OUTAGES)
         yield Bed(api, client)
 
 

@@ -74,7 +74,6 @@ async def test_a_node_and_the_hosts_that_name_it_move_and_go() -> None:
 
 def test_a_token_for_some_services_cannot_move_a_node() -> None:
     bed = DnsBed()
-    bed.machine.agreed(9)
     named = {"machine": ("db1",), "annotations": (("consul.node", "db1"),)}
     for address, services in ((TWO, "*"), (ONE, "shop")):
         bed.add(address, 0, name="", tags=(services,), is_separate=True, **named)

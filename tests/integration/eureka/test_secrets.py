@@ -7,7 +7,6 @@ import pytest
 from registry.texts.redaction import redact_url
 from tests.integration.eureka.reading.asking import read
 from tests.integration.eureka.writing.client import OUR_ID, Eureka, eureka_api
-from tests.support.api.consul import finalize
 
 SECRET = "hunter2"
 URL = f"http://me:{SECRET}@10.0.0.1:8080/health?full=1&key={SECRET}"
@@ -73,7 +72,6 @@ async def test_the_doctor_learns_that_snapshots_show_such_a_url() -> None:
 )
 async def test_our_own_checks_show_no_secret(sent: dict[str, object]) -> None:
     async with eureka_api() as eureka:
-        finalize(eureka.api)
         body = {"name": "shop", "host": "10.0.0.1", "port": 8080, "service_id": OUR_ID}
         answer = await eureka.api.request("POST", "/register", body=body | sent)
 

@@ -1,7 +1,6 @@
 """Several instances at one address, and instances on a machine."""
 
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager
 from typing import Any
 
 import pytest
@@ -18,19 +17,8 @@ from tests.integration.eureka.writing.client import APP, Eureka, eureka_api
 from tests.support.api.tokens import by, gate_of
 
 
-def agree(eureka: Eureka, schema: int = SEPARATE_INSTANCES) -> None:
-    eureka.api.consensus.write_schema(schema)
-    eureka.api.cases.machine.agreed(schema)
-
-
-@asynccontextmanager
-async def exclusive(
-    schema: int = SEPARATE_INSTANCES, **options: Any
-) -> AsyncIterator[Eureka]:
-    settings = Settings(300.0, exclusive=True)
-    async with eureka_api(settings=settings, **options) as eureka:
-        agree(eureka, schema)
-        yield eureka
+def exclusive(**options: Any) -> AbstractAsyncContextManager[Eureka]:
+    return eureka_api(settings=Settings(300.0, exclusive=True), **options)
 
 
 async def statuses(eureka: Eureka, path: str = "apps") -> dict[str, str]:
@@ -51,7 +39,6 @@ async def three_at_one_route(eureka: Eureka, newest: str) -> None:
 async def test_two_of_three_instances_at_one_route_are_up(newest: str) -> None:
     wanted = {"a": "UP", "b": "UP", "c": newest}
     async with eureka_api() as eureka:
-        agree(eureka)
         await statuses(eureka)
         await three_at_one_route(eureka, newest)
 
@@ -66,8 +53,7 @@ async def test_two_of_three_instances_at_one_route_are_up(newest: str) -> None:
 
 
 async def test_the_newest_speaks_for_all_until_the_upgrade_is_finalized() -> None:
-    async with eureka_api() as eureka:
-        agree(eureka, SEPARATE_INSTANCES - 1)
+    async with eureka_api(schema=SEPARATE_INSTANCES - 1) as eureka:
         await three_at_one_route(eureka, "DOWN")
 
         assert await statuses(eureka) == {"c": "DOWN"}
@@ -75,7 +61,6 @@ async def test_the_newest_speaks_for_all_until_the_upgrade_is_finalized() -> Non
 
 async def test_an_override_is_for_one_instance_and_a_drain_for_the_address() -> None:
     async with eureka_api() as eureka:
-        agree(eureka)
         await three_at_one_route(eureka, "UP")
         await eureka.api.request("PUT", f"{APP}/c/status?value=DOWN")
         await eureka.api.request("DELETE", f"{APP}/a")
@@ -90,7 +75,6 @@ async def test_an_instance_follows_its_machine_which_is_not_listed() -> None:
     check = NamedCheck(kind=REPORTED_KIND, id="disk", initial_state=CheckState.PASSING)
     record = replace(record_request("db-1", ["*"], ["10.0.0.1"]), checks=(check,))
     async with eureka_api() as eureka:
-        agree(eureka)
         registrar = eureka.api.cases.registrar
         own, _ = await registrar.register(record, deadline_s=1e12)
         await eureka.register()
@@ -132,7 +116,6 @@ async def test_an_override_outlasts_the_loss_of_the_address(registers: bool) -> 
         await eureka.register(app="CAFE", instanceId="cafe-1")
         machine = eureka.api.cases.machine
         list(machine.restore(iter(list(machine.snapshot()))))
-        agree(eureka)
 
         if registers:
             await eureka.register()
@@ -176,7 +159,7 @@ async def test_an_instance_may_opt_out_of_exclusive_addresses(sharing: str) -> N
 
 
 async def test_a_replaced_instance_stays_ended_until_the_upgrade_is_finalized() -> None:
-    async with exclusive(SEPARATE_INSTANCES - 1) as eureka:
+    async with exclusive(schema=SEPARATE_INSTANCES - 1) as eureka:
         await eureka.register()
         answer = await eureka.post(app="CAFE", metadata={"registry.exclusive": "false"})
 
@@ -187,7 +170,6 @@ async def test_a_replaced_instance_stays_ended_until_the_upgrade_is_finalized() 
 @pytest.mark.parametrize("machine", ["web-7", "10.0.0.7"])
 async def test_a_maintenance_reaches_an_instance_by_name_or_ip(machine: str) -> None:
     async with eureka_api() as eureka:
-        agree(eureka)
         await eureka.register(hostName="web-7", ipAddr="10.0.0.7")
         await eureka.api.request("PUT", f"/machines/{machine}/maintenance")
 

@@ -8,6 +8,7 @@ from typing import Any
 import orjson
 from click.testing import CliRunner, Result
 
+from registry.catalog.commands import SCHEMA, SEPARATE_INSTANCES
 from registry.client.credentials import Authorization
 from registry.commands.root import root
 from registry.copying.importing.adapter import ImportEvent
@@ -22,11 +23,10 @@ from tests.support.api.harness import Harness
 # Longer than a look takes, so that the next one is due.
 STEP_S = 2.0
 # The schemas on both sides of the finalize that lets each id be an instance.
-BEFORE, AFTER = 8, 9
+BEFORE, AFTER = SEPARATE_INSTANCES - 1, SCHEMA
 
 
 def agree(api: Harness, schema: int) -> None:
-    api.consensus.write_schema(schema)
     api.cases.machine.agreed(schema)
 
 
@@ -91,7 +91,6 @@ async def rig_of(
         AsyncExitStack() as stack,
     ):
         there.consensus.refound("old")
-        agree(there, AFTER)
         agree(here, schema)
         yield Rig(kind, there, here, stack)
 

@@ -4,8 +4,7 @@ import pytest
 
 from registry.catalog.commands import SetBreaker
 from registry.model import BreakerState, ServiceName
-from tests.integration.page.current import running
-from tests.support.api.harness import Harness
+from tests.support.api.harness import Harness, running
 from tests.support.api.tokens import TOKENS, gate_of
 from tests.support.machine.browser import ALIAS, Page, browsing
 

@@ -18,8 +18,7 @@ def _has(selector: str, *texts: str) -> str:
     return f"[...document.querySelectorAll({selector!r})].some(e => {has_all})"
 
 
-async def _register(harness: Harness, *names: str, schema: int = OUTAGES) -> None:
-    harness.cases.machine.agreed(schema)
+async def _register(harness: Harness, *names: str) -> None:
     for port, name in enumerate(names, 80):
         body = {"name": name, "host": "10.0.0.1", "port": port, "service_id": name}
         assert (await harness.register(body)).status == 200
@@ -108,8 +107,8 @@ async def test_a_service_and_its_dialogs_name_the_callers() -> None:
 
 
 async def test_during_an_upgrade_callers_are_unknown_and_a_drain_works() -> None:
-    async with running() as harness, browsing() as page:
-        await _register(harness, "shop", schema=OUTAGES - 1)
+    async with running(schema=OUTAGES - 1) as harness, browsing() as page:
+        await _register(harness, "shop")
         for address in ("map", "services/shop"):
             await page.open(f"{harness.url}/#/{address}")
             await page.until(_has("main p", "not known", "upgrade is finalized"))

@@ -7,8 +7,7 @@ import pytest
 
 from registry.catalog.policy import DEFAULT
 from registry.routing.policies.document import full
-from tests.integration.page.current import running
-from tests.support.api.harness import Harness
+from tests.support.api.harness import Harness, running
 from tests.support.api.tokens import SHOP, TOKENS, by, gate_of
 from tests.support.machine.browser import Page, browsing
 

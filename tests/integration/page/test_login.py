@@ -6,8 +6,7 @@ from registry.http.access import token_file
 from registry.http.access.gate import Gate
 from registry.http.access.grants import Right
 from registry.http.access.token_file import read
-from tests.integration.page.current import running
-from tests.support.api.harness import Harness
+from tests.support.api.harness import Harness, running
 from tests.support.api.tokens import BILLING, ENTRIES, SHOP, TOKENS, by, gate_of
 from tests.support.machine.browser import Page, browsing
 

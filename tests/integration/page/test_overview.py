@@ -5,8 +5,7 @@ import json
 import pytest
 
 from registry.telemetry.activity import Sample
-from tests.integration.page.current import running
-from tests.support.api.harness import Harness
+from tests.support.api.harness import Harness, running
 from tests.support.machine.browser import Page, browsing
 
 pytestmark = pytest.mark.browser

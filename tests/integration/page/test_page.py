@@ -5,8 +5,7 @@ import asyncio
 import pytest
 
 from registry.texts.visible import visible
-from tests.integration.page.current import running
-from tests.support.api.harness import LOOPBACK, Harness
+from tests.support.api.harness import LOOPBACK, Harness, running
 from tests.support.api.surface import context_of, server_of
 from tests.support.api.use_cases import UseCases
 from tests.support.fakes.clock import LoopClock

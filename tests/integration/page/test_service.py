@@ -7,8 +7,7 @@ import pytest
 from registry.catalog import cause_texts
 from registry.model import CheckState
 from tests.integration.api.named_checks import register, report
-from tests.integration.page.current import running
-from tests.support.api.harness import Harness
+from tests.support.api.harness import Harness, running
 from tests.support.api.tokens import TOKENS, gate_of
 from tests.support.machine.browser import browsing
 

@@ -2,7 +2,6 @@
 
 import pytest
 
-from registry.catalog.snapshot import SCHEMA
 from tests.integration.api.crowds import DB, SLOW, fail, separate, serving
 from tests.support.machine.browser import browsing
 
@@ -16,7 +15,7 @@ def _shows(text: str) -> str:
 
 
 async def test_an_instance_behind_another_shows_its_own_state_and_body() -> None:
-    async with serving(SCHEMA) as harness, browsing() as page:
+    async with serving() as harness, browsing() as page:
         await separate(harness, "pg-master", checks=(DB, SLOW), tags=("master",))
         await separate(
             harness, "pg-replica", annotations=(("consul.id", "pg replica"),)
@@ -38,7 +37,7 @@ async def test_an_instance_behind_another_shows_its_own_state_and_body() -> None
 
 
 async def test_many_come_in_pages_and_the_search_finds_a_clients_id() -> None:
-    async with serving(SCHEMA) as harness, browsing() as page:
+    async with serving() as harness, browsing() as page:
         await separate(harness, "a", annotations=(("consul.id", "my target"),))
         await separate(harness, *(f"t-{number:02}" for number in range(59)))
         await page.open(f"{harness.url}/#/services/pg")
@@ -52,7 +51,7 @@ async def test_many_come_in_pages_and_the_search_finds_a_clients_id() -> None:
 
 
 async def test_the_filter_and_the_history_tell_roles_at_one_address_apart() -> None:
-    async with serving(SCHEMA) as harness, browsing() as page:
+    async with serving() as harness, browsing() as page:
         for role in ("master", "replica"):
             await separate(harness, f"pg-{role}", tags=(role,))
         await separate(harness, "other", name="cache")

@@ -3,7 +3,7 @@
 from contextlib import AbstractAsyncContextManager
 from typing import Any
 
-from registry.catalog.commands import SEPARATE_INSTANCES
+from registry.catalog.commands import SCHEMA
 from registry.config.settings import Config
 from registry.protocols.consul.frontend import ConsulFrontend
 from registry.protocols.consul.reading.query_cache import Bounds
@@ -11,10 +11,9 @@ from tests.support.api.harness import Harness
 from tests.support.api.protocols import running_protocol
 
 
-def finalize(api: Harness, schema: int = SEPARATE_INSTANCES) -> None:
-    """Let the members agree on a schema; by default, on that with machines."""
-    api.consensus.write_schema(schema)
-    api.cases.machine.agreed(schema)
+def finalize(api: Harness) -> None:
+    """Upgrade a replica that began with an older schema to today's."""
+    api.cases.machine.agreed(SCHEMA)
 
 
 def running_consul(

@@ -13,6 +13,7 @@ import orjson
 from aiohttp import ClientSession, ClientTimeout
 from multidict import CIMultiDict
 
+from registry.catalog.commands import SCHEMA
 from registry.config.settings import Config
 from registry.http.access.gate import Gate
 from registry.http.connections.request_queue import SHARES, Priority
@@ -22,6 +23,7 @@ from registry.protocols.frontend import Context, Frontend
 from registry.services.registration import Settings
 from tests.support.api.surface import context_of, server_of
 from tests.support.api.use_cases import UseCases
+from tests.support.fakes.catalog import AgreedMachine
 from tests.support.fakes.clock import LoopClock
 
 LOOPBACK = "127.0.0.1"
@@ -137,6 +139,7 @@ def prepare_for_protocols(cases: UseCases, context: Context) -> None:
 @asynccontextmanager
 async def running(
     *,
+    schema: int = SCHEMA,
     request_deadline_s: float | None = None,
     stop_within_s: float = 5.0,
     body_within_s: float = 10.0,
@@ -158,7 +161,7 @@ async def running(
 
     ``parts`` returns further parts of the context.
     """
-    cases = UseCases(clock=LoopClock(), settings=settings, gathers=True)
+    cases = UseCases(LoopClock(), AgreedMachine(schema=schema), settings, gathers=True)
     context = context_of(
         cases,
         config,

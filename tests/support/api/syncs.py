@@ -2,14 +2,12 @@
 
 from contextlib import asynccontextmanager
 
-from registry.catalog.commands import SYNCS
 from registry.client.credentials import Authorization
 from registry.copying.sync.reconciler import Reconciler
 from registry.copying.sync.source import Source
 from registry.copying.sync.source_listing import SourceListing, Wanted
 from registry.copying.sync.target_registry import TargetRegistry
 from registry.protocols.consul.frontend import ConsulFrontend
-from tests.support.api.consul import finalize
 from tests.support.api.harness import running
 from tests.support.api.tokens import TOKENS
 from tests.support.oracles import catalog_invariants
@@ -76,7 +74,6 @@ class Bed:
 @asynccontextmanager
 async def registry(**options):
     async with running(protocols=[ConsulFrontend], **options) as api:
-        finalize(api, SYNCS)
         bed = Bed(api)
         try:
             yield bed

@@ -6,8 +6,7 @@ from math import inf
 from random import Random
 from typing import Any
 
-from registry.catalog.commands import AnyCommand, Renew
-from registry.catalog.machine import CatalogMachine
+from registry.catalog.commands import SCHEMA, AnyCommand, Renew
 from registry.catalog.outcomes import Code, Outcome
 from registry.health.leases.heartbeats import HeartbeatBatcher
 from registry.health.networks import NetworkRules
@@ -36,6 +35,7 @@ from registry.services.watch import Watch
 from registry.services.why import Why
 from registry.telemetry.activity import Activity
 from registry.telemetry.metrics import Metrics
+from tests.support.fakes.catalog import AgreedMachine
 from tests.support.fakes.clock import FakeClock
 from tests.support.fakes.consensus import FakeConsensus
 from tests.support.fakes.context import replica_context
@@ -72,7 +72,7 @@ class UseCases:
     def __init__(
         self,
         clock: Clock | None = None,
-        machine: CatalogMachine | None = None,
+        machine: AgreedMachine | None = None,
         settings: Settings | None = None,
         *,
         gathers: bool = False,
@@ -81,7 +81,7 @@ class UseCases:
         numbers = itertools.count(1)
         self.fake_clock = FakeClock()
         self.clock: Clock = clock or self.fake_clock
-        self.machine = machine or CatalogMachine()
+        self.machine = machine or AgreedMachine()
         self.consensus = FakeConsensus(self.machine, self.clock)
         self.metrics = Metrics(self.consensus.view, self.machine.catalog)
         self.activity = Activity(self.metrics, self.clock)
@@ -113,7 +113,7 @@ class UseCases:
         self.troubles: tuple[str, ...] = ()
         self.vitals = Vitals(
             version="1.2.3",
-            schema=4,
+            schema=SCHEMA,
             is_open=False,
             at_ms=1_700_000_000_000,
             disk_free_bytes=2**30,

@@ -12,7 +12,7 @@ from dataclasses import replace
 
 from cluster.ledger import Ledger
 from cluster.storage.snapshot_file import SavedMeta, encoded
-from registry.catalog.machine import CatalogMachine
+from registry.catalog.commands import SCHEMA
 from registry.errors import (
     NoLeader,
     OutcomeUnknown,
@@ -31,6 +31,7 @@ from registry.ports import (
     Roster,
     Withdrawn,
 )
+from tests.support.fakes.catalog import AgreedMachine
 
 WELL = Condition("1.0.0", 0.001)
 SLOW = Condition("1.0.0", 0.25, ("disk_low",))
@@ -50,6 +51,7 @@ LEADING = ClusterView(
     stopping=False,
     waiting_for="",
     degraded=(),
+    written_schema=SCHEMA,
     members=(
         MemberView("a", "http://a.invalid:8100", True, 0, 0.0),
         MemberView("b", "http://b.invalid:8100", True, 0, 0.2, condition=SLOW),
@@ -61,7 +63,7 @@ LEADING = ClusterView(
 class FakeConsensus:
     """Applies each proposal at once, unless told otherwise by one of the switches."""
 
-    def __init__(self, machine: CatalogMachine, clock: Clock) -> None:
+    def __init__(self, machine: AgreedMachine, clock: Clock) -> None:
         self._machine = machine
         self._clock = clock
         self._index = 0
@@ -136,10 +138,6 @@ class FakeConsensus:
     def degrade(self, *codes: str) -> None:
         """Report trouble of the cluster's own."""
         self._view = replace(self._view, degraded=codes)
-
-    def write_schema(self, schema: int) -> None:
-        """Let the members have agreed on a schema."""
-        self._view = replace(self._view, written_schema=schema)
 
     def stand_alone(self, url: str) -> None:
         """Be the only member, at this address, for commands that ask all members."""
@@ -224,8 +222,8 @@ class FakeConsensus:
             raise UpgradePending(
                 f"{min(known, key=known.__getitem__)} must be upgraded"
             )
-        self._view = replace(self._view, written_schema=max(known.values()))
-        return self._view.written_schema
+        self._machine.agreed(max(known.values()))
+        return self._machine.agreed_schema
 
     def upgraded(self, *node_ids: str) -> None:
         """Have these members know schema 4, and the others 3, which is written."""
@@ -233,7 +231,8 @@ class FakeConsensus:
             replace(m, connected=True, schema=3 + (m.node_id in node_ids))
             for m in self._view.members
         )
-        self._view = replace(self._view, members=members, written_schema=3)
+        self._view = replace(self._view, members=members)
+        self._machine.agreed(3)
 
     async def barrier(self, *, deadline_s: float) -> int:
         """Return the index, or fail as switched."""
@@ -275,8 +274,8 @@ class FakeConsensus:
 
     async def save(self, at_ms: int) -> AsyncIterator[bytes]:
         """Return the state as a replica does."""
-        ledger = Ledger(self._machine)
-        ledger.index = self._index
+        ledger = Ledger(self._machine, SCHEMA)
+        ledger.index, ledger.min_schema = self._index, self._machine.agreed_schema
         view = self._view
         meta = SavedMeta(
             self._index, view.term, view.cluster_id, 1, ("a",), saved_at_ms=at_ms
@@ -286,12 +285,13 @@ class FakeConsensus:
             await self.after_piece()
 
     def view(self) -> ClusterView:
-        """Return what was switched on, at the present index."""
+        """Return what was switched on, at the catalog's index and schema."""
         return replace(
             self._view,
             applied_index=self._index,
             commit_index=self._index,
             last_index=self._index,
+            written_schema=self._machine.agreed_schema,
         )
 
     async def elect(self) -> None:

@@ -7,7 +7,7 @@ from typing import Any
 
 import orjson
 
-from tests.support.api.consul import finalize, running_consul
+from tests.support.api.consul import running_consul
 from tests.support.api.harness import Answer, Harness
 
 TTL = {"TTL": "30s", "Status": "passing"}
@@ -67,5 +67,4 @@ def index_of(answer: Answer) -> int:
 @asynccontextmanager
 async def reader(**options: Any) -> AsyncIterator[Reader]:
     async with running_consul(**options) as api:
-        finalize(api)
         yield Reader(api)

@@ -11,6 +11,7 @@ import pytest
 from msgspec.structs import replace
 
 from registry.catalog.commands import (
+    SCHEMA,
     SEPARATE_INSTANCES,
     Register,
     ReportCheck,
@@ -73,15 +74,13 @@ QUERIES = (
 class History:
     """One catalog. Its caches stand for replicas that are asked at other times."""
 
-    def __init__(self, seed: int, *, separates: bool = False) -> None:
+    def __init__(self, seed: int, schema: int = SCHEMA) -> None:
         self.random = Random(seed)
         self.other_names = ["db"]
-        self.driver = CatalogDriver()
+        self.driver = CatalogDriver(schema=schema)
         self.driver.index = 1
         self.catalog, self.clock = self.driver.catalog, FakeClock()
         machine = self.driver.machine
-        if separates:
-            machine.agreed(SEPARATE_INSTANCES)
         consensus = FakeConsensus(machine, self.clock)
         self.discovery = Discovery(consensus=consensus, machine=machine)
 
@@ -186,7 +185,7 @@ def content(answer: QueryResult) -> bytes:
 @pytest.mark.parametrize("seed", range(examples(8)))
 @pytest.mark.slow
 async def test_the_index_misses_no_change_and_invents_none(seed: int) -> None:
-    history = History(seed, separates=seed % 2 == 1)
+    history = History(seed, SCHEMA if seed % 2 else SEPARATE_INSTANCES - 1)
     history.other_names.append("DB")
     always, rarely, restored = history.cache(), history.cache(), history.cache()
     known = {query: await ask(always, query) for query in QUERIES}
@@ -221,15 +220,19 @@ async def test_an_instance_has_a_critical_check_unless_it_is_listed(seed: int) -
             (FILTERED, part),
         ):
             instances = history.discovery.service("web", wanted).instances
-            listed = {instance.registration.service_id for instance in instances}
+            listed = {key_of(instance.registration) for instance in instances}
             for entry in orjson.loads(b"".join((await ask(cache, query)).pieces)):
                 outputs = critical_outputs(entry)
-                assert bool(outputs) != (entry["Service"]["ID"] in listed)
+                # Our list has each address once; Consul's has each of its instances.
+                instance = history.driver.instance(entry["Service"]["ID"])
+                key = instance_key(instance.registration)
+                is_listed = key[:3] in listed and instance.status is Status.HEALTHY
+                assert bool(outputs) != is_listed
                 if outputs:
-                    key = (ServiceName("web"), entry["Service"]["Address"], 80)
                     shown = entry_at(history.catalog, key)
                     assert shown is not None
-                    cause, is_named = cause_of(shown), bool(shown.instance.results)
+                    cause = cause_of(shown)
+                    is_named = bool(instance.results) or ": machine " in cause
                     assert cause in outputs or (
                         is_named and cause.startswith(OF_CHECKS)
                     )
@@ -237,6 +240,22 @@ async def test_an_instance_has_a_critical_check_unless_it_is_listed(seed: int) -
 
 def critical_outputs(entry: dict[str, Any]) -> list[str]:
     return [c["Output"] for c in entry["Checks"] if c["Status"] == "critical"]
+
+
+@pytest.mark.xfail(reason="listeners hear of a restore before the schema is set again")
+async def test_a_watcher_follows_all_spellings_after_a_snapshot() -> None:
+    history = History(0)
+    driver, cache = history.driver, history.cache()
+    driver.register("web-1")
+    driver.register("Web-2", "Web", port=2)
+    with cache.using(WHOLE) as web:
+        watcher = cache.change(web, (await cache.answer(web)).index)
+        list(driver.machine.restore(iter(driver.snapshot())))
+        await asyncio.wait([watcher], timeout=0.05)
+        assert not watcher.done()
+        driver.deregister("Web-2")
+
+        await asyncio.wait_for(watcher, 2.0)
 
 
 async def test_a_snapshot_wakes_only_the_watchers_of_what_it_changes() -> None:

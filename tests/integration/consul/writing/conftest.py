@@ -9,5 +9,5 @@ from tests.integration.consul.writing.machines import Consul
 def both_schemas(
     request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Run a test with the schema of version 0.2.0, and with the next one."""
+    """Run a test with the last schema without separate instances, and with today's."""
     monkeypatch.setattr(Consul, "is_finalized", request.param)

@@ -10,10 +10,10 @@ import pytest
 from aiohttp import ClientSession, ClientTimeout, TCPConnector
 from multidict import CIMultiDict
 
-from registry.catalog.commands import SEPARATE_INSTANCES
+from registry.catalog.commands import SCHEMA, SEPARATE_INSTANCES
 from registry.catalog.views import Catalog
 from registry.model import Instance, Registration
-from tests.support.api.consul import finalize, running_consul
+from tests.support.api.consul import running_consul
 from tests.support.api.harness import Answer, Harness
 
 A, B, C = "127.0.0.1", "127.0.0.2", "127.0.0.3"
@@ -114,7 +114,7 @@ class Consul:
 async def consul_api(
     *, is_finalized: bool | None = None, **options: Any
 ) -> AsyncIterator[Consul]:
-    async with running_consul(**options) as api:
-        is_new = Consul.is_finalized if is_finalized is None else is_finalized
-        finalize(api, SEPARATE_INSTANCES if is_new else SEPARATE_INSTANCES - 1)
+    is_new = Consul.is_finalized if is_finalized is None else is_finalized
+    schema = SCHEMA if is_new else SEPARATE_INSTANCES - 1
+    async with running_consul(schema=schema, **options) as api:
         yield Consul(api)

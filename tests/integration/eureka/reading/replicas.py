@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 import orjson
 
-from registry.catalog.commands import Register, needing
+from registry.catalog.commands import SCHEMA, Register, needing
 from registry.model import ServiceId, ServiceName
 from registry.pacer import Pacer
 from registry.protocols.eureka.reading import lists
@@ -36,8 +36,8 @@ class Replica:
 
 
 class Cluster:
-    def __init__(self) -> None:
-        self.driver, self.clock = CatalogDriver(), FakeClock()
+    def __init__(self, schema: int = SCHEMA) -> None:
+        self.driver, self.clock = CatalogDriver(schema=schema), FakeClock()
         self.driver.index = 1
         machine = self.driver.machine
         self.catalog, self.machine = machine.catalog, machine
@@ -67,8 +67,8 @@ class Cluster:
 
 
 @asynccontextmanager
-async def cluster() -> AsyncIterator[Cluster]:
-    made = Cluster()
+async def cluster(schema: int = SCHEMA) -> AsyncIterator[Cluster]:
+    made = Cluster(schema)
     try:
         yield made
     finally:

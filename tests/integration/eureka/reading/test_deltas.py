@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from registry.catalog.commands import SEPARATE_INSTANCES, Separate, Separation
+from registry.catalog.commands import SCHEMA, SEPARATE_INSTANCES, Separate, Separation
 from registry.errors import Overloaded
 from registry.protocols.eureka.reading import answers, mirror
 from registry.protocols.eureka.reading.mirror import DELTA_S, By, term_of
@@ -128,13 +128,13 @@ def announce(world: Cluster, own: str, app: str = "WEB") -> None:
 
 
 async def test_split_by_id_deletes_no_instance() -> None:
-    async with cluster() as world:
+    async with cluster(SEPARATE_INSTANCES - 1) as world:
         for own in "ab":
             announce(world, own)
         replica = await following(world)
         assert actions(await replica.read(WHOLE)) == ["ADDED b route"]
 
-        world.machine.agreed(SEPARATE_INSTANCES)
+        world.machine.agreed(SCHEMA)
         found = filter(None, map(world.catalog.registration, "ab"))
         items = [Separation(each.service_id, each.generation, ()) for each in found]
         world.driver.apply(Separate(items=tuple(items), at_ms=0))
@@ -152,7 +152,6 @@ async def test_client_that_goes_by_address_keeps_it_while_an_instance_is_there(
         return [each["instanceId"] for each in js.vips["web"]]
 
     async with cluster() as world:
-        world.machine.agreed(SEPARATE_INSTANCES)
         announce(world, "stays", other_app)
         js, replica = JsClient(), await following(world)
         assert await known() == ["stays"]
@@ -166,7 +165,6 @@ async def test_client_that_goes_by_address_keeps_it_while_an_instance_is_there(
 
 async def test_change_at_a_crowded_address_touches_only_that_instance() -> None:
     async with cluster() as world:
-        world.machine.agreed(SEPARATE_INSTANCES)
         for number in range(300):
             announce(world, str(number))
         replica = await following(world)

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from registry.catalog.commands import SEPARATE_INSTANCES, Separate, Separation
+from registry.catalog.commands import SCHEMA, SEPARATE_INSTANCES, Separate, Separation
 from registry.catalog.records import key_of
 from registry.model import BreakerState, Status
 from registry.protocols.eureka.reading.answers import Query
@@ -75,7 +75,7 @@ def register(world: Cluster, random: Random, own: str) -> None:
 
 def split_one(world: Cluster, random: Random) -> None:
     """Do a part of what follows `upgrade finalize`."""
-    world.machine.agreed(SEPARATE_INSTANCES)
+    world.machine.agreed(SCHEMA)
     found = world.catalog.registration(f"id-{random.randrange(8)}")
     if found is not None and found.annotations:
         item = Separation(found.service_id, found.generation, ())
@@ -139,7 +139,7 @@ async def test_clients_that_switch_replicas_always_have_the_full_list(
     js_delta = replace(JS_DELTA, readable=readable)
     java, python, js = JavaClient(), PythonClient(), JsClient()
     by_delta_alone = 0
-    async with cluster() as world:
+    async with cluster(SEPARATE_INSTANCES - 1) as world:
         replicas = [world.replica(), world.replica()]
         for replica in replicas:
             await replica.read(WHOLE)

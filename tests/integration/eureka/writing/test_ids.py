@@ -1,25 +1,16 @@
 """A client finds its instance under the id that Eureka's servers would give it."""
 
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from typing import Any
 
 import pytest
 
+from registry.catalog.commands import SEPARATE_INSTANCES
 from tests.integration.eureka.reading.asking import read
-from tests.integration.eureka.writing import client
-from tests.integration.eureka.writing.client import APP, Eureka
+from tests.integration.eureka.writing.client import APP, Eureka, eureka_api
 from tests.integration.eureka.writing.fields import AMAZON, IDS, NO_ID
 from tests.support.api.consul import finalize
 
 IN_METADATA: dict[str, Any] = {"metadata": {"instanceId": "1"}}
-
-
-@asynccontextmanager
-async def eureka_api() -> AsyncIterator[Eureka]:
-    async with client.eureka_api() as eureka:
-        finalize(eureka.api)
-        yield eureka
 
 
 async def heartbeats(eureka: Eureka, *ids: str) -> list[int]:
@@ -61,7 +52,7 @@ async def test_host_name_finds_no_other_application_or_named_instance() -> None:
 
 
 async def test_the_id_changes_after_the_finalize_and_keeps_its_override() -> None:
-    async with client.eureka_api() as eureka:
+    async with eureka_api(schema=SEPARATE_INSTANCES - 1) as eureka:
         await eureka.register(**NO_ID, **IN_METADATA)
         await eureka.api.request("PUT", f"{APP}/web/status?value=OUT_OF_SERVICE")
         for its_id in ("web", "web:1"):

@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from registry.catalog.commands import SEPARATE_INSTANCES
 from registry.protocols.consul.frontend import ConsulFrontend
 from registry.protocols.eureka.conventions import CAUSE_HEADER
 from registry.protocols.eureka.frontend import EurekaFrontend
@@ -28,7 +29,6 @@ BY_ID = (
 
 
 async def register(eureka: Eureka, run: int, token: str = "ops", **fields: Any) -> None:
-    finalize(eureka.api)
     sent = NO_ID | {"metadata": {"instanceId": run}} | fields
     await eureka.register(by(token), **sent)
 
@@ -114,9 +114,10 @@ async def test_two_runs_at_one_address_are_one_only_for_drains_and_breakers() ->
 
 
 async def test_the_short_id_outlives_the_registration_that_had_it() -> None:
-    async with eureka_api() as eureka:
+    async with eureka_api(schema=SEPARATE_INSTANCES - 1) as eureka:
         await eureka.register(**NO_ID, metadata={"instanceId": 1})
         assert (await send(eureka, BY_ID[0], SHORT)).json["service_id"] == SHORT
+        finalize(eureka.api)
         await register(eureka, 1)
 
         assert (await send(eureka, BY_ID[0], SHORT)).json["service_id"] == FIRST

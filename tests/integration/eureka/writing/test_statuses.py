@@ -6,8 +6,9 @@ import pytest
 
 from registry.catalog.commands import Key, SetStatus
 from registry.catalog.machine import Listener
+from registry.catalog.outcomes import Code
 from registry.errors import NoLeader
-from registry.model import Status
+from registry.model import CheckState, Finding, Status
 from tests.integration.eureka.writing.client import (
     INSTANCE,
     OUR_ID,
@@ -22,17 +23,21 @@ OVERRIDE = "/status?value=OUT_OF_SERVICE"
 
 
 async def probe(eureka: Eureka, status: Status) -> None:
-    generation = eureka.instance.registration.generation
-    await eureka.api.cases.propose(
+    registration = eureka.instance.registration
+    state = CheckState.PASSING if status is Status.HEALTHY else CheckState.FAILING
+    probed = [check for check in registration.checks if not check.is_reported]
+    applied = await eureka.api.cases.propose(
         SetStatus(
             service_id=OUR_ID,
-            generation=generation,
+            generation=registration.generation,
             status=status,
             cause="probed",
             at_ms=1,
             by_check=True,
+            findings=tuple(Finding(check.id, state) for check in probed),
         )
     )
+    assert applied.outcome.code in (Code.OK, Code.UNCHANGED)
 
 
 @pytest.mark.parametrize(

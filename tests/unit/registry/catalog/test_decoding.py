@@ -4,8 +4,8 @@ import msgspec
 import pytest
 
 from registry.catalog.commands import SCHEMA, Deregister, UnknownCommandError
-from registry.catalog.machine import CatalogMachine
 from registry.model import ServiceId
+from tests.support.fakes.catalog import AgreedMachine
 
 COMMAND = {"type": "deregister", "schema": SCHEMA, "service_id": "a", "at_ms": 1}
 
@@ -22,7 +22,7 @@ def test_a_command_of_a_newer_version_stops_the_replica(
     newer: dict[str, object],
 ) -> None:
     with pytest.raises(UnknownCommandError):
-        CatalogMachine().apply(256, msgspec.msgpack.encode(newer))
+        AgreedMachine().apply(256, msgspec.msgpack.encode(newer))
 
 
 @pytest.mark.parametrize(
@@ -36,14 +36,14 @@ def test_a_command_of_a_newer_version_stops_the_replica(
 )
 def test_a_malformed_command_does_not_stop_the_replica(malformed: bytes) -> None:
     with pytest.raises(msgspec.DecodeError):
-        CatalogMachine().apply(256, malformed)
+        AgreedMachine().apply(256, malformed)
 
 
 def test_unknown_fields_are_ignored() -> None:
     extra = {**COMMAND, "reason": "scaled down"}
     plain = msgspec.msgpack.encode(Deregister(service_id=ServiceId("a"), at_ms=1))
 
-    machine = CatalogMachine()
+    machine = AgreedMachine()
     assert machine.apply(256, msgspec.msgpack.encode(extra)) == machine.apply(
         257, plain
     )

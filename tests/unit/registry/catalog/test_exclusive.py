@@ -2,11 +2,16 @@
 
 import time
 
-from registry.catalog.commands import SEPARATE_INSTANCES, Renew
+import pytest
+
+from registry.catalog.commands import SCHEMA, SEPARATE_INSTANCES, Renew
 from registry.catalog.limits import Limits
 from registry.catalog.outcomes import Code
 from registry.model import ServiceName, Status
 from tests.support.catalog_driver import CatalogDriver
+from tests.support.releases import SCHEMAS
+
+BOTH_RULES = pytest.mark.parametrize("schema", [SCHEMAS["0.1.0"], SCHEMA])
 
 
 def names(log: CatalogDriver) -> tuple[str, ...]:
@@ -49,7 +54,7 @@ def test_an_exclusive_registration_takes_the_address_from_others() -> None:
 
 
 def test_before_schema_9_a_heartbeat_does_not_revive_a_replaced_registration() -> None:
-    log = CatalogDriver()
+    log = CatalogDriver(schema=SEPARATE_INSTANCES - 1)
     log.register("a", name="web")
     log.register("b", name="api", exclusive=True)
 
@@ -58,8 +63,18 @@ def test_before_schema_9_a_heartbeat_does_not_revive_a_replaced_registration() -
     assert log.catalog.gone("a") is None
 
 
-def test_a_heartbeat_does_not_take_back_an_exclusive_address() -> None:
+def test_a_heartbeat_revives_an_expired_registration_at_an_exclusive_address() -> None:
     log = CatalogDriver()
+    log.register("a", name="web")
+    log.expire("a")
+    log.register("b", name="api", exclusive=True)
+
+    assert log.renew("a") == (Code.REVIVED,)
+    assert names(log) == ("api", "web")
+
+
+def test_before_schema_9_a_heartbeat_does_not_take_back_an_exclusive_address() -> None:
+    log = CatalogDriver(schema=SEPARATE_INSTANCES - 1)
     log.register("a", name="web")
     log.expire("a")
     log.register("b", name="api", exclusive=True)
@@ -70,8 +85,9 @@ def test_a_heartbeat_does_not_take_back_an_exclusive_address() -> None:
     assert log.renew("a") == (Code.REVIVED,)
 
 
-def test_a_registration_after_the_exclusive_one_can_be_revived() -> None:
-    log = CatalogDriver()
+@BOTH_RULES
+def test_a_registration_after_the_exclusive_one_can_be_revived(schema: int) -> None:
+    log = CatalogDriver(schema=schema)
     log.register("b", name="api", exclusive=True)
     log.register("a", name="web")
     log.expire("a")
@@ -79,8 +95,9 @@ def test_a_registration_after_the_exclusive_one_can_be_revived() -> None:
     assert log.renew("a") == (Code.REVIVED,)
 
 
-def test_addresses_are_equal_in_every_spelling() -> None:
-    log = CatalogDriver()
+@BOTH_RULES
+def test_addresses_are_equal_in_every_spelling(schema: int) -> None:
+    log = CatalogDriver(schema=schema)
     for service_id, host in (("a", "[::1]"), ("b", "Web-1")):
         log.register(service_id, name="web", host=host)
     log.register("c", name="api", host="::1", exclusive=True)
@@ -91,14 +108,18 @@ def test_addresses_are_equal_in_every_spelling() -> None:
     assert log.catalog.shared_addresses == 0
 
 
-def test_an_exclusive_registration_ends_a_limited_number_of_others() -> None:
-    log = CatalogDriver(Limits(cleared=3))
+@BOTH_RULES
+def test_an_exclusive_registration_ends_a_limited_number_of_others(schema: int) -> None:
+    log = CatalogDriver(Limits(cleared=3), schema)
     for number in range(5):
         log.register(f"s{number}", name=f"svc-{number}")
     log.register("x", name="api", exclusive=True)
     assert names(log) == ("svc-3", "svc-4", "api")
 
     log.register("x", name="api", exclusive=True)
+    if schema >= SEPARATE_INSTANCES:  # Only a new id ends more.
+        assert names(log) == ("svc-3", "svc-4", "api")
+        log.register("y", name="api", exclusive=True)
     assert names(log) == ("api",)
 
 
@@ -142,7 +163,7 @@ def test_a_refused_exclusive_registration_ends_no_others() -> None:
 
 
 def test_a_heartbeat_revives_a_replaced_registration_and_both_stay() -> None:
-    log = CatalogDriver(schema=SEPARATE_INSTANCES)
+    log = CatalogDriver()
     log.register("a", name="web", exclusive=True)
     log.register("b", name="api", exclusive=True)
     by_check = Renew(schema=2, service_ids=("a",), at_ms=0, by_check=True)
@@ -156,7 +177,7 @@ def test_a_heartbeat_revives_a_replaced_registration_and_both_stay() -> None:
 
 
 def test_a_registration_that_shares_its_address_neither_ends_nor_is_ended() -> None:
-    log = CatalogDriver(schema=SEPARATE_INSTANCES)
+    log = CatalogDriver()
     log.register("a", name="web", exclusive=True)
     log.register("b", name="api", exclusive=True, shares_address=True)
     assert names(log) == ("web", "api")
@@ -166,7 +187,7 @@ def test_a_registration_that_shares_its_address_neither_ends_nor_is_ended() -> N
 
 
 def test_two_services_that_keep_registering_do_not_end_each_other_for_ever() -> None:
-    log = CatalogDriver(schema=SEPARATE_INSTANCES)
+    log = CatalogDriver()
     for service_id, name in (("a", "web"), ("b", "api")) * 2:
         log.register(service_id, name=name, exclusive=True)
 

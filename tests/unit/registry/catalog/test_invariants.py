@@ -5,7 +5,6 @@ from collections.abc import Callable
 import msgspec
 import pytest
 
-from registry.catalog.commands import SEPARATE_INSTANCES
 from registry.catalog.policy import Policy
 from registry.catalog.records import ServiceView, key_of
 from registry.catalog.state import State
@@ -18,7 +17,7 @@ CROWDED = (ServiceName("web"), "web-4", 8500)
 
 def sound() -> State:
     """Return a state with at least one record of each kind."""
-    log = CatalogDriver(schema=SEPARATE_INSTANCES)
+    log = CatalogDriver()
     log.register("a")
     log.register("b")
     log.register("c", name="api")

@@ -3,20 +3,19 @@
 import pytest
 
 from registry.catalog.commands import (
-    SEPARATE_INSTANCES,
     ReportCheck,
     SetMaintenance,
 )
-from registry.catalog.machine import CatalogMachine
 from registry.model import REPORTED_KIND, CheckState, Finding, NamedCheck, Status
 from tests.support.catalog_driver import CatalogDriver
+from tests.support.fakes.catalog import AgreedMachine
 
 DISK = NamedCheck(REPORTED_KIND, id="disk", initial_state=CheckState.PASSING)
 
 
 @pytest.fixture
 def log():
-    log = CatalogDriver(schema=SEPARATE_INSTANCES)
+    log = CatalogDriver()
     log.register("by-host", host="10.0.0.7")
     log.register("by-name", host="172.17.0.2", machine=("Node-7",), is_separate=True)
     log.register("elsewhere", host="10.0.0.8")
@@ -89,7 +88,7 @@ def test_a_record_is_no_service(log):
 def test_a_snapshot_keeps_records_and_their_effect(log):
     record(log)
     report(log, CheckState.FAILING)
-    restored = CatalogMachine()
+    restored = AgreedMachine()
     list(restored.restore(iter(log.machine.snapshot())))
 
     assert off(restored.catalog) == off(log.catalog) != {}

@@ -7,6 +7,7 @@ from hypothesis import given, settings
 from registry.addresses import canonical_host
 from registry.catalog.commands import (
     ADDRESSES_BY_VALUE,
+    SCHEMA,
     AnyCommand,
     Drain,
     Key,
@@ -23,10 +24,13 @@ from registry.catalog.records import is_forced_open
 from registry.model import BreakerState, ServiceName, Status
 from tests.support.catalog_driver import CHECK, T0_MS, CatalogDriver
 from tests.support.examples import examples
+from tests.support.fakes.catalog import AgreedMachine
 from tests.support.oracles import catalog_invariants
 from tests.support.oracles.pair import Pair, Step
 from tests.unit.registry.catalog.histories import LIMITS, histories
 
+# The last schema that compares addresses as texts.
+BY_TEXT = ADDRESSES_BY_VALUE - 1
 WEB = ServiceName("web")
 ONE: Key = (WEB, "fd00::a", 8500)
 OTHER: Key = (WEB, "fd00:0::A", 8500)
@@ -34,7 +38,7 @@ OTHER: Key = (WEB, "fd00:0::A", 8500)
 
 def agree(log: CatalogDriver) -> None:
     """Let the upgrade be finalized."""
-    log.machine.agreed(ADDRESSES_BY_VALUE)
+    log.machine.agreed(SCHEMA)
 
 
 def merge(log: CatalogDriver) -> tuple[Code, ...]:
@@ -52,7 +56,7 @@ def keys_of(log: CatalogDriver) -> list[Key]:
 
 
 def test_before_the_upgrade_two_spellings_are_two_instances() -> None:
-    log = CatalogDriver()
+    log = CatalogDriver(schema=BY_TEXT)
     log.register("a", host=ONE[1])
     log.register("b", host=OTHER[1])
 
@@ -64,7 +68,6 @@ def test_before_the_upgrade_two_spellings_are_two_instances() -> None:
 
 def test_after_the_upgrade_every_spelling_is_the_same_instance() -> None:
     log = CatalogDriver()
-    agree(log)
     spellings = ("fd00::a", "FD00::A", "[fd00::a]", "fd00:0:0::a")
     for number, host in enumerate(spellings):
         log.register(f"id-{number}", host=host)
@@ -76,7 +79,6 @@ def test_after_the_upgrade_every_spelling_is_the_same_instance() -> None:
 
 def test_commands_about_an_instance_find_it_in_any_spelling() -> None:
     log = CatalogDriver()
-    agree(log)
     log.register("a", host=ONE[1])
 
     assert log.drain(OTHER) is Code.OK
@@ -91,9 +93,14 @@ def test_commands_about_an_instance_find_it_in_any_spelling() -> None:
     assert log.instance("a").is_cut_off
 
 
-def test_an_exclusive_registration_takes_the_address_in_any_spelling() -> None:
-    log = CatalogDriver()
-    agree(log)
+@pytest.mark.parametrize(
+    ("schema", "renewal"),
+    [(ADDRESSES_BY_VALUE, Code.UNKNOWN_SERVICE_ID), (SCHEMA, Code.REVIVED)],
+)
+def test_an_exclusive_registration_takes_the_address_in_any_spelling(
+    schema: int, renewal: Code
+) -> None:
+    log = CatalogDriver(schema=schema)
     log.register("a", name="web", host="::ffff:10.0.0.7")
     log.expire("a")
     log.register("b", name="db", host="10.0.0.7")
@@ -103,11 +110,11 @@ def test_an_exclusive_registration_takes_the_address_in_any_spelling() -> None:
     gone = log.catalog.gone("b")
     assert gone is not None
     assert gone.cause == "replaced: 10.0.0.7:8500 belongs to api now"
-    assert log.renew("a") == (Code.UNKNOWN_SERVICE_ID,)
+    assert log.renew("a") == (renewal,)
 
 
 def test_an_instance_moves_with_all_that_belongs_to_it() -> None:
-    log = CatalogDriver()
+    log = CatalogDriver(schema=BY_TEXT)
     log.register("a", host=OTHER[1])
     log.register("b", host=OTHER[1])
     log.set_breaker(OTHER, BreakerState.FORCED_OPEN)
@@ -126,7 +133,7 @@ def test_an_instance_moves_with_all_that_belongs_to_it() -> None:
 
 
 def test_registrations_of_both_spellings_keep_their_ids_and_leases() -> None:
-    log = CatalogDriver()
+    log = CatalogDriver(schema=BY_TEXT)
     log.register("a", host=OTHER[1])
     log.register("b", host=ONE[1])
     log.register("c", host=OTHER[1])
@@ -147,7 +154,7 @@ def test_registrations_of_both_spellings_keep_their_ids_and_leases() -> None:
 
 def test_a_healthy_instance_stays_in_the_list() -> None:
     for sick, well in ((ONE, OTHER), (OTHER, ONE)):
-        log = CatalogDriver()
+        log = CatalogDriver(schema=BY_TEXT)
         log.register("well", host=well[1])
         log.register("sick", host=sick[1])
         log.set_status("sick", Status.UNHEALTHY)
@@ -158,7 +165,7 @@ def test_a_healthy_instance_stays_in_the_list() -> None:
 
 def test_an_instance_that_is_cut_off_joins_one_that_is_not() -> None:
     for cut_off in (ONE, OTHER):
-        log = CatalogDriver()
+        log = CatalogDriver(schema=BY_TEXT)
         for service_id, host in (("a", ONE[1]), ("b", OTHER[1]), ("c", "10.0.0.1")):
             log.register(service_id, host=host)
         assert log.set_breaker(cut_off, BreakerState.OPEN) is Code.OK
@@ -175,7 +182,7 @@ def test_an_instance_that_is_cut_off_joins_one_that_is_not() -> None:
 
 def test_what_an_operator_ordered_for_one_spelling_holds_for_the_address() -> None:
     for ordered in (ONE, OTHER):
-        log = CatalogDriver()
+        log = CatalogDriver(schema=BY_TEXT)
         log.register("a", host=ONE[1])
         log.register("b", host=OTHER[1])
         log.set_breaker(ordered, BreakerState.FORCED_OPEN)
@@ -188,7 +195,7 @@ def test_what_an_operator_ordered_for_one_spelling_holds_for_the_address() -> No
 
 
 def test_a_drain_without_an_instance_moves_too() -> None:
-    log = CatalogDriver()
+    log = CatalogDriver(schema=BY_TEXT)
     log.register("a", host=OTHER[1])
     log.drain(OTHER)
     log.deregister("a")
@@ -196,7 +203,7 @@ def test_a_drain_without_an_instance_moves_too() -> None:
     merge(log)
     assert log.instance("b").status is Status.DRAINING
 
-    log = CatalogDriver()
+    log = CatalogDriver(schema=BY_TEXT)
     log.register("a", host=OTHER[1])
     log.drain(OTHER)
     log.deregister("a")
@@ -206,7 +213,7 @@ def test_a_drain_without_an_instance_moves_too() -> None:
 
 
 def test_too_many_registrations_end_as_if_displaced() -> None:
-    log = CatalogDriver(Limits(registrations_per_instance=3))
+    log = CatalogDriver(Limits(registrations_per_instance=3), BY_TEXT)
     for service_id, host in (("a", ONE), ("b", OTHER), ("c", ONE), ("d", OTHER)):
         log.register(service_id, host=host[1], check=CHECK)
     log.expire("c")
@@ -225,7 +232,7 @@ def test_too_many_registrations_end_as_if_displaced() -> None:
 
 
 def test_the_limit_holds_when_two_full_instances_merge() -> None:
-    log = CatalogDriver(Limits(registrations_per_instance=2))
+    log = CatalogDriver(Limits(registrations_per_instance=2), BY_TEXT)
     for service_id, host in (("a", ONE), ("b", OTHER), ("c", ONE), ("d", OTHER)):
         log.register(service_id, host=host[1])
     merge(log)
@@ -242,7 +249,7 @@ def test_the_limit_holds_when_two_full_instances_merge() -> None:
 
 
 def test_a_registration_that_expired_before_is_revived_at_the_one_address() -> None:
-    log = CatalogDriver()
+    log = CatalogDriver(schema=BY_TEXT)
     log.register("a", host=OTHER[1])
     log.expire("a")
     merge(log)
@@ -252,7 +259,7 @@ def test_a_registration_that_expired_before_is_revived_at_the_one_address() -> N
 
 
 def test_readers_see_one_change() -> None:
-    log = CatalogDriver()
+    log = CatalogDriver(schema=BY_TEXT)
     log.register("a", host=OTHER[1])
     merge(log)
 
@@ -268,7 +275,7 @@ def test_readers_see_one_change() -> None:
 
 
 def test_there_is_nothing_to_move_twice() -> None:
-    log = CatalogDriver()
+    log = CatalogDriver(schema=BY_TEXT)
     log.register("a", host=OTHER[1])
     merge(log)
     before = log.snapshot()
@@ -296,9 +303,8 @@ def _clean(command: AnyCommand) -> AnyCommand:
 @given(histories)
 def test_unclean_hosts_have_the_effect_of_clean_ones(history: list[Step]) -> None:
     """The catalog of all spellings, by value, equals that of one spelling, by text."""
-    pair, clean = Pair(), CatalogMachine(LIMITS)
-    unclean = pair.machine = CatalogMachine(LIMITS)
-    unclean.agreed(ADDRESSES_BY_VALUE)
+    pair, clean = Pair(), AgreedMachine(LIMITS, BY_TEXT)
+    unclean = pair.machine = AgreedMachine(LIMITS, ADDRESSES_BY_VALUE)
     for step in history:
         command = pair.fill_in(step)
         pair.position += 1 if pair.position % 3 else 256
@@ -317,15 +323,15 @@ def test_unclean_hosts_have_the_effect_of_clean_ones(history: list[Step]) -> Non
 def test_an_upgrade_at_any_time_leaves_one_instance_for_each_address(
     past: list[Step], future: list[Step]
 ) -> None:
-    pair = Pair()
+    pair = Pair(BY_TEXT)
     for step in past:
         pair.step(step)
-    twin = CatalogMachine(LIMITS)
+    twin = AgreedMachine(LIMITS)
     for _ in twin.restore(pair.machine.snapshot()):  # type: ignore[arg-type]
         pass
     machines = pair.machine, twin
     for machine in machines:
-        machine.agreed(ADDRESSES_BY_VALUE)
+        machine.agreed(SCHEMA)
     # The leader moves one after the other, between the commands of clients.
     moves = [k for k, _ in machines[0].catalog.drains()] + machines[0].catalog.keys()
     commands = [Respell(keys=(key,), at_ms=1) for key in moves]

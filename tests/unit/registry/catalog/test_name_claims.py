@@ -6,6 +6,7 @@ import pytest
 
 from registry.catalog.commands import (
     GUARDED_NAMES,
+    SCHEMA,
     Deregister,
     Expire,
     Expiry,
@@ -22,9 +23,8 @@ from tests.support.oracles import catalog_invariants
 
 
 class Names:
-    def __init__(self, schema=GUARDED_NAMES, limits=LIMITS):
-        self.driver = CatalogDriver(limits)
-        self.driver.machine.agreed(schema)
+    def __init__(self, schema=SCHEMA, limits=LIMITS):
+        self.driver = CatalogDriver(limits, schema)
         self.catalog = self.driver.catalog
 
     def apply(self, command):
@@ -135,7 +135,7 @@ def test_a_barred_service_holds_no_tag_against_the_first_one():
 def test_eurekas_further_names_count_as_spellings():
     names = Names(GUARDED_NAMES - 1)
     names.add("vip", annotations=(("eureka", '{"app": "SHOP"}'),))
-    names.driver.machine.agreed(GUARDED_NAMES)
+    names.driver.machine.agreed(SCHEMA)
     names.add("Cart")
 
     assert names.add("Shop") == [(SPELLING, "shop")]
@@ -179,7 +179,7 @@ def test_a_service_with_ever_new_tags_does_not_free_the_names_of_others():
 def test_services_that_shared_a_name_before_the_upgrade_keep_sharing_it():
     names = Names(GUARDED_NAMES - 1)
     assert names.add("shop") == names.add("Shop") == []
-    names.driver.machine.agreed(GUARDED_NAMES)
+    names.driver.machine.agreed(SCHEMA)
 
     assert names.add("shop") == names.add("Shop") == []
     assert names.add("SHOP") == [(SPELLING, "Shop")]
@@ -189,7 +189,7 @@ def test_a_heartbeat_revives_a_bar_and_gains_no_name():
     names = Names(GUARDED_NAMES - 1)
     names.add("SHOP")
     names.expire("SHOP")
-    names.driver.machine.agreed(GUARDED_NAMES)
+    names.driver.machine.agreed(SCHEMA)
     names.add("shop")
     names.add("Shop")
     names.expire("Shop")

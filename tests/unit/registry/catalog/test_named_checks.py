@@ -252,7 +252,7 @@ def test_a_snapshot_needs_schema_7_only_while_it_holds_something_of_it(what):
     def schema():
         return msgspec.msgpack.decode(log.snapshot()[0], type=Header).schema
 
-    log = Log()
+    log = Log(schema=7)
     log.named()
     assert schema() == 2
     if what == "maintenance":

@@ -14,6 +14,7 @@ from registry.catalog.new_instances import is_register, register_new
 from registry.model import Check, NamedCheck, Status
 from tests.formats.catalog_samples import as_released
 from tests.support.catalog_driver import OnEvents
+from tests.support.fakes.catalog import AgreedMachine
 from tests.support.oracles import catalog_invariants
 from tests.support.random_commands import CHECKS, MACHINES
 
@@ -89,10 +90,9 @@ def _about_an_outage(machine: CatalogMachine, random: Random) -> bytes:
     return encode(note)
 
 
-class Replica(CatalogMachine):
+class Replica(AgreedMachine):
     def __init__(self, limits, schema):
-        super().__init__(limits)
-        self.agreed(schema)
+        super().__init__(limits, schema)
         self.heard = []
         self.listen(OnEvents(self.heard.append))
 
@@ -151,7 +151,7 @@ def _new(port: int, **fields) -> c.Register:
 
 @pytest.mark.parametrize("written", [encode, as_released])
 def test_usual_registrations_of_this_and_the_released_version_are_a_batch(written):
-    machine = CatalogMachine()
+    machine = AgreedMachine()
     machine.apply(256, encode(_new(1)))
     usual = (_new(2), _new(3, health_endpoint="/health", metadata={"a": 1}), _new(1))
     entry = [written(command) for command in usual]
@@ -161,7 +161,7 @@ def test_usual_registrations_of_this_and_the_released_version_are_a_batch(writte
 
 
 def test_a_registration_of_a_newer_schema_stops_the_replica():
-    machine = CatalogMachine()
+    machine = AgreedMachine()
     machine.apply(256, encode(_new(1)))
 
     with pytest.raises(c.UnknownCommandError):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from registry.catalog.commands import OUTAGES, Deregister, Dismiss, NoteCallers
+from registry.catalog.commands import OUTAGES, SCHEMA, Deregister, Dismiss, NoteCallers
 from registry.catalog.limits import Limits
 from registry.catalog.outcomes import Code
 from registry.model import BreakerState, Status
@@ -24,7 +24,6 @@ def dismissal(driver):
 
 def restore_as_a_new_cluster(driver):
     list(driver.machine.restore(iter(driver.snapshot())))
-    driver.machine.agreed(OUTAGES)
     driver.index += 1_000
     driver.machine.begin_cluster_at(driver.index)
 
@@ -50,7 +49,7 @@ STEPS = {
     "day": lambda d: d.forget(before=d.position + 1),
     "restore": restore_as_a_new_cluster,
     "old": lambda d: d.machine.agreed(OUTAGES - 1),
-    "finalize": lambda d: d.machine.agreed(OUTAGES),
+    "finalize": lambda d: d.machine.agreed(SCHEMA),
 }
 # The state after these steps, or the reason if the service is down.
 STORIES = {
@@ -96,7 +95,7 @@ STORIES = {
 
 
 def after(story, driver=None):
-    driver = driver or CatalogDriver(schema=OUTAGES)
+    driver = driver or CatalogDriver()
     for step in story.split():
         STEPS[step](driver)
         catalog_invariants.check(driver.machine.state)
@@ -132,7 +131,7 @@ def test_a_late_dismissal_does_not_hide_the_next_outage():
     ("end", "down"), [("deregister", ["web"]), ("expire", ["b", "c"])]
 )
 def test_only_newer_outages_push_an_outage_out(end, down):
-    driver = after("up crash", CatalogDriver(Limits(outages=2), OUTAGES))
+    driver = after("up crash", CatalogDriver(Limits(outages=2)))
 
     for name in "abc":
         driver.register(name, name)

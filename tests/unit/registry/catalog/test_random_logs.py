@@ -10,19 +10,14 @@ import msgspec
 import pytest
 
 from registry.catalog.commands import SCHEMA, Register, Renew
-from registry.catalog.machine import CatalogMachine
 from registry.model import Status
+from tests.support.fakes.catalog import AgreedMachine
 from tests.support.oracles import catalog_invariants
 from tests.support.oracles.catalog_copy import CatalogCopy, announced
 from tests.support.oracles.takeovers import Takeovers
 from tests.support.random_commands import LIMITS, RandomCommands
 
 ENTRIES = 150
-
-
-def restore(machine, chunks, schema):
-    list(machine.restore(iter(chunks)))
-    machine.agreed(schema)
 
 
 def seen(catalog):
@@ -71,7 +66,7 @@ def assert_readers_agree(catalog, state):
 
 def run(seed):
     random = Random(seed)
-    machines = batched, single, restored = [CatalogMachine(LIMITS) for _ in range(3)]
+    machines = batched, single, restored = [AgreedMachine(LIMITS) for _ in range(3)]
     copies = [CatalogCopy(machine) for machine in machines]
     commands = RandomCommands(single, random)
     upgrades = {1: 5, random.randrange(1, 40): 8, random.randrange(1, 70): 10}
@@ -103,7 +98,7 @@ def run(seed):
         chunks = list(single.snapshot())
         assert list(batched.snapshot()) == list(restored.snapshot()) == chunks
         if random.random() < 0.1:
-            restore(restored, chunks, schema)
+            list(restored.restore(iter(chunks)))
             assert list(restored.snapshot()) == chunks
             catalog_invariants.check(restored.state)
         # Seldom, as reading brings the times of heartbeats up to date.

@@ -3,17 +3,17 @@
 import pytest
 
 from registry.catalog.commands import (
-    SEPARATE_INSTANCES,
+    SCHEMA,
     Separate,
     Separation,
     SetMaintenance,
     SetStatus,
     Undrain,
 )
-from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code
 from registry.model import BreakerState, CheckState, Finding, NamedCheck, Status
 from tests.support.catalog_driver import KEY, T0_MS, CatalogDriver
+from tests.support.fakes.catalog import AgreedMachine
 
 PROBE = NamedCheck(id="probe")
 MARK = (("consul.origin", "10.0.0.9"),)
@@ -21,7 +21,7 @@ MARK = (("consul.origin", "10.0.0.9"),)
 
 @pytest.fixture
 def log():
-    return CatalogDriver(schema=SEPARATE_INSTANCES)
+    return CatalogDriver()
 
 
 def ids(instances):
@@ -140,7 +140,7 @@ def test_after_the_split_only_the_newest_keeps_its_status_and_results():
     for service_id in ("never-probed", "newest"):
         log.register(service_id, checks=(PROBE,), annotations=MARK)
     fail(log, "newest")
-    log.machine.agreed(SEPARATE_INSTANCES)
+    log.machine.agreed(SCHEMA)
     split = ("plain", "never-probed", "newest")
     items = tuple(Separation(each, log.generation(each)) for each in split)
 
@@ -163,7 +163,7 @@ def test_a_snapshot_keeps_instances_and_their_order(log):
     log.register("b", is_separate=True)
     log.register("shared")
     log.deregister("a")
-    restored = CatalogMachine()
+    restored = AgreedMachine()
     list(restored.restore(iter(log.machine.snapshot())))
 
     assert restored.catalog.service("web") == log.catalog.service("web")
@@ -185,7 +185,7 @@ def test_the_split_does_not_keep_the_verdict_of_a_registration_that_has_left():
         log.register(service_id, checks=(PROBE,), annotations=MARK)
     fail(log, "left")
     log.deregister("left")
-    log.machine.agreed(SEPARATE_INSTANCES)
+    log.machine.agreed(SCHEMA)
     log.apply(Separate(items=(Separation("stays", log.generation("stays")),), at_ms=0))
 
     assert status(log, "stays") is Status.STARTING
@@ -217,7 +217,7 @@ def test_a_late_verdict_does_not_overrule_newer_results(log, now, late, bodies):
     assert (log.catalog.instance("a"), log.catalog.bodies("a")) == (before, ())
 
 
-@pytest.mark.parametrize("schema", [8, SEPARATE_INSTANCES])
+@pytest.mark.parametrize("schema", [8, SCHEMA])
 def test_since_schema_9_an_instance_is_healthy_since_its_return(schema):
     log = CatalogDriver(schema=schema)
     log.register("a")

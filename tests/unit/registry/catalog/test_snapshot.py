@@ -5,7 +5,7 @@ from collections.abc import Iterable
 import msgspec
 import pytest
 
-from registry.catalog.commands import Register
+from registry.catalog.commands import GUARDED_NAMES, Register
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code
 from registry.catalog.policy import Policy
@@ -19,6 +19,7 @@ from registry.catalog.snapshot import (
 )
 from registry.model import BreakerState, ServiceId, ServiceName, Status
 from tests.support.catalog_driver import CHECK, KEY, T0_MS, CatalogDriver
+from tests.support.fakes.catalog import AgreedMachine
 from tests.support.oracles import catalog_invariants
 
 CUT_OFF = (ServiceName("web"), "web-3", 8500)
@@ -26,7 +27,7 @@ CUT_OFF = (ServiceName("web"), "web-3", 8500)
 
 def restored(chunks: Iterable[bytes]) -> CatalogMachine:
     """Return a machine that has restored these chunks."""
-    machine = CatalogMachine()
+    machine = AgreedMachine()
     for _ in machine.restore(iter(chunks)):
         pass
     return machine
@@ -76,7 +77,7 @@ def test_a_restored_machine_has_the_same_state() -> None:
 
 
 def test_a_snapshot_has_the_lowest_schema_that_can_hold_it() -> None:
-    log = CatalogDriver()
+    log = CatalogDriver(schema=3)
     log.register("a")
     assert schema_of(log) == 2
     log.set_breaker(KEY, BreakerState.MONITOR)
@@ -87,6 +88,14 @@ def test_a_snapshot_has_the_lowest_schema_that_can_hold_it() -> None:
     assert schema_of(log) == 3
     log.set_policy("web", None)
     assert schema_of(log) == 2
+
+
+def test_a_snapshot_with_an_ended_service_needs_the_schema_of_its_claim() -> None:
+    log = CatalogDriver()
+    log.register("a")
+    log.deregister("a")
+
+    assert schema_of(log) >= GUARDED_NAMES
 
 
 def schema_of(log: CatalogDriver) -> int:

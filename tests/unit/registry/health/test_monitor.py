@@ -3,7 +3,7 @@
 import asyncio
 import itertools
 
-from registry.catalog.commands import SEPARATE_INSTANCES, SetStatus
+from registry.catalog.commands import SetStatus
 from registry.errors import NoLeader
 from registry.health.plan import CheckSettings
 from registry.model import Check, ServiceId, Status
@@ -144,7 +144,6 @@ async def test_one_status_change_per_instance_is_in_flight() -> None:
 @virtually
 async def test_instance_that_fails_for_long_keeps_its_cause_and_is_back_soon() -> None:
     world = World()
-    world.machine.agreed(SEPARATE_INSTANCES)
     world.prober.answers[80] = REFUSED
     async with world.leading():
         await world.register()

@@ -6,7 +6,6 @@ from dataclasses import replace
 import pytest
 
 from registry.catalog.commands import (
-    SEPARATE_INSTANCES,
     Register,
     Suspect,
     Suspicion,
@@ -282,7 +281,6 @@ async def test_a_passing_named_check_does_not_undo_a_failing_health_endpoint():
 @virtually
 async def test_separate_registrations_at_one_address_are_each_checked():
     world = World()
-    world.machine.agreed(SEPARATE_INSTANCES)
     world.prober.answers[82] = BROKEN
     async with world.leading():
         await register(world, every(1.0, 81, failures=1), is_separate=True)
@@ -297,7 +295,6 @@ async def test_separate_registrations_at_one_address_are_each_checked():
 @virtually
 async def test_the_body_of_a_failure_is_kept_and_replaced_once_a_minute(check):
     world = World()
-    world.machine.agreed(SEPARATE_INSTANCES)
     bodies, check_id = world.machine.catalog.bodies, "" if check else "at-80"
     async with world.leading():
         await register(world, *([] if check else [every(1.0, failures=1)]), check=check)
@@ -319,7 +316,6 @@ async def test_the_body_of_a_failure_is_kept_and_replaced_once_a_minute(check):
 @virtually
 async def test_a_failing_probe_of_a_machine_takes_its_instances_off():
     world = World(others=("b", "c"))
-    world.machine.agreed(SEPARATE_INSTANCES)
     record = Register(
         "", HOST, 0, tags=("*",), checks=(every(2.0, 22, failures=1),),
         is_separate=True, machine=("m1", HOST), service_id="machine/1", at_ms=0,

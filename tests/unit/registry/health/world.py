@@ -14,13 +14,13 @@ from registry.catalog.commands import (
     Expiry,
     Register,
 )
-from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Outcome
 from registry.health.monitor import HealthMonitor
 from registry.health.plan import CheckSettings
 from registry.health.second_opinion import OpinionGiver
 from registry.model import Check, Instance, ServiceId, ServiceName, Status
 from registry.ports import Applied, ClusterView, MemberView, ProbeResult, Target
+from tests.support.fakes.catalog import AgreedMachine
 from tests.support.fakes.clock import START_WALL_MS
 from tests.support.fakes.consensus import FakeConsensus
 from tests.support.fakes.context import replica_context
@@ -123,7 +123,7 @@ class World:
     ) -> None:
         self.settings = settings or CheckSettings()
         self.clock = VirtualClock()
-        self.machine = CatalogMachine()
+        self.machine = AgreedMachine()
         self.consensus = FakeConsensus(self.machine, self.clock)
         self.observer = Observer()
         self.context = replica_context(

@@ -1,10 +1,10 @@
 """Commands of background tasks get a deadline from the replica's clock."""
 
 from registry.catalog.commands import Forget
-from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code
 from registry.ports import Applied
 from registry.replication.context import DEADLINE_S
+from tests.support.fakes.catalog import AgreedMachine
 from tests.support.fakes.clock import FakeClock
 from tests.support.fakes.consensus import FakeConsensus
 from tests.support.fakes.context import replica_context
@@ -12,7 +12,7 @@ from tests.support.fakes.observer import IgnoringObserver
 
 
 async def test_a_command_has_the_usual_deadline_or_its_own() -> None:
-    machine, clock, left_s = CatalogMachine(), FakeClock(), list[float]()
+    machine, clock, left_s = AgreedMachine(), FakeClock(), list[float]()
 
     class Timed(FakeConsensus):
         async def propose(

@@ -5,12 +5,12 @@ import asyncio
 import msgspec
 import pytest
 
-from registry.catalog.commands import ADDRESSES_BY_VALUE, Register
-from registry.catalog.machine import CatalogMachine
+from registry.catalog.commands import ADDRESSES_BY_VALUE, SCHEMA, Register
 from registry.errors import NoLeader
 from registry.model import ServiceId, ServiceName
 from registry.replication import respelling
 from registry.replication.respelling import KEYS_AT_ONCE, Respelling
+from tests.support.fakes.catalog import AgreedMachine
 from tests.support.fakes.clock import FakeClock
 from tests.support.fakes.consensus import FakeConsensus
 from tests.support.fakes.context import replica_context
@@ -22,7 +22,7 @@ async def test_instances_converge_once_the_upgrade_is_finalized(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(respelling, "LOOK_EACH_S", 0.001)
-    machine, clock = CatalogMachine(), FakeClock()
+    machine, clock = AgreedMachine(schema=ADDRESSES_BY_VALUE - 1), FakeClock()
     consensus = FakeConsensus(machine, clock)
     context = replica_context(machine, consensus, clock, IgnoringObserver())
     count = KEYS_AT_ONCE + 1
@@ -43,7 +43,7 @@ async def test_instances_converge_once_the_upgrade_is_finalized(
 
     # A command that fails is repeated.
     consensus.refuses = NoLeader
-    machine.agreed(ADDRESSES_BY_VALUE)
+    machine.agreed(SCHEMA)
     await asyncio.sleep(0.01)
     assert machine.catalog.instances == 2 * count
     consensus.refuses = None

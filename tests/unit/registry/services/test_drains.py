@@ -3,11 +3,11 @@
 import pytest
 
 from registry.catalog.limits import Limits
-from registry.catalog.machine import CatalogMachine
 from registry.errors import NotDrained, OutcomeUnknown, TooManyDrains, UnknownServiceId
 from registry.model import ServiceId, Status
 from registry.services.drains import KEYS_AT_ONCE, DrainRequest
 from tests.support.api.use_cases import UseCases
+from tests.support.fakes.catalog import AgreedMachine
 
 MOVE = DrainRequest("moving the rack", 60.0)
 
@@ -71,7 +71,7 @@ async def test_a_host_is_drained_whole_in_bounded_commands() -> None:
 
 
 async def test_more_drains_than_may_be_are_refused_by_their_own_code() -> None:
-    cases = UseCases(machine=CatalogMachine(Limits(drains=1)))
+    cases = UseCases(machine=AgreedMachine(Limits(drains=1)))
     first, second = [await cases.register(port=port) for port in (1, 2)]
     await cases.drains.drain(first, MOVE, deadline_s=cases.now_s)
 

@@ -5,7 +5,6 @@ import pytest
 from structlog.testing import capture_logs
 
 from registry.catalog.limits import Limits
-from registry.catalog.machine import CatalogMachine
 from registry.errors import (
     AddressDenied,
     InvalidField,
@@ -21,6 +20,7 @@ from registry.errors import (
 from registry.model import Check, RegistrationRequest, ServiceId, ServiceName, Status
 from registry.services.registration import SHARED_WARNING_S, Settings
 from tests.support.api.use_cases import DENIED_HOST, UseCases
+from tests.support.fakes.catalog import AgreedMachine
 
 WEB = RegistrationRequest(name=ServiceName("web"), host="10.0.0.1", port=80)
 
@@ -77,7 +77,7 @@ async def test_an_id_of_another_service_is_refused() -> None:
 async def test_a_full_catalog_is_told_by_its_own_code(
     limits: Limits, error: type[Exception]
 ) -> None:
-    cases = UseCases(machine=CatalogMachine(limits))
+    cases = UseCases(machine=AgreedMachine(limits))
     await cases.register("web")
 
     with pytest.raises(error):

@@ -4,12 +4,12 @@ import asyncio
 
 import pytest
 
-from registry.catalog.machine import CatalogMachine
 from registry.errors import IndexUnknownHistory, NoLeader
 from registry.model import Status
 from registry.services.drains import DrainRequest
 from registry.services.watch import MAX_WOKEN, Watch
 from tests.support.api.use_cases import UseCases
+from tests.support.fakes.catalog import AgreedMachine
 from tests.support.fakes.clock import LoopClock
 from tests.support.simulation.virtual import virtually
 
@@ -139,7 +139,7 @@ async def test_changes_before_the_floor_are_not_known() -> None:
 async def test_an_installed_snapshot_clears_the_remembered_changes() -> None:
     cases = UseCases()
     await cases.register("web")
-    follower = CatalogMachine()
+    follower = AgreedMachine()
     watch = Watch(follower, cases.consensus, cases.clock)
     for _ in follower.restore(iter(cases.machine.snapshot())):
         pass

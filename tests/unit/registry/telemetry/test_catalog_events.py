@@ -14,7 +14,6 @@ from structlog.testing import capture_logs
 from registry.catalog import event_log
 from registry.catalog.commands import Register
 from registry.catalog.event_log import NEVER_SHIPPED, CatalogEvent
-from registry.catalog.machine import CatalogMachine
 from registry.catalog.policy import Policy
 from registry.errors import UpgradePending
 from registry.model import BreakerState, ServiceId, ServiceName
@@ -26,6 +25,7 @@ from registry.telemetry.catalog_events import (
     write_event,
 )
 from tests.support.catalog_driver import KEY, T0_MS, CatalogDriver, OnEvents
+from tests.support.fakes.catalog import AgreedMachine
 from tests.support.fakes.clock import START_WALL_MS, LoopClock
 from tests.support.fakes.consensus import FakeConsensus
 from tests.support.fakes.context import replica_context
@@ -37,7 +37,7 @@ class World:
     """A catalog of one replica, and a log that is safe while ``is_safe``."""
 
     def __init__(self, *, ships: bool = True) -> None:
-        self.machine = CatalogMachine()
+        self.machine = AgreedMachine()
         clock = LoopClock()
         self.consensus = FakeConsensus(self.machine, clock)
         self.context = replica_context(

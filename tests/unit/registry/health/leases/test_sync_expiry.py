@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from registry.catalog.commands import SYNC_RIGHTS, Register, SyncReport
+from registry.catalog.commands import Register, SyncReport
 from registry.errors import SyncNameTaken
 from registry.model import Copy
 from registry.services.syncs import BARRED_S, SyncWriter
@@ -17,7 +17,6 @@ CAUGHT_UP = SimpleNamespace(reach=lambda *_, deadline_s: asyncio.sleep(0))
 
 
 def writer(world, client, *services):
-    world.consensus.write_schema(SYNC_RIGHTS)
     return SyncWriter(
         world.context,
         CAUGHT_UP,

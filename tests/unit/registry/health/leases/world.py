@@ -13,6 +13,7 @@ from registry.health.leases.expiry import LeaseExpiry
 from registry.health.plan import CheckSettings
 from registry.model import Check, ServiceId, ServiceName
 from registry.ports import Applied
+from tests.support.fakes.catalog import AgreedMachine
 from tests.support.fakes.consensus import FakeConsensus
 from tests.support.fakes.context import replica_context
 from tests.unit.registry.health.world import Observer, VirtualClock
@@ -72,7 +73,7 @@ class World:
         self.clock = VirtualClock()
         self.lease_clock = LeaseClock()
         self.apply_times = ApplyTimes()
-        self.machine = CatalogMachine()
+        self.machine = AgreedMachine()
         self.catalog = self.machine.catalog
         self.consensus = TimingConsensus(
             self.machine, self.clock, self.lease_clock, self.apply_times

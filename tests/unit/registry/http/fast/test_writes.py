@@ -5,7 +5,6 @@ import asyncio
 import orjson
 import pytest
 
-from registry.catalog.commands import SEPARATE_INSTANCES
 from registry.errors import NoLeader, UpgradePending
 from registry.http.connections.request_queue import SHARES, Priority
 from registry.http.connections.turn_queue import Share
@@ -206,8 +205,6 @@ async def test_an_address_without_a_machine_gets_a_warning():
 
 async def test_registrations_of_different_protocols_share_an_entry():
     cases = UseCases()
-    cases.consensus.write_schema(SEPARATE_INSTANCES)
-    cases.machine.agreed(SEPARATE_INSTANCES)
     writes = _writes(cases)
     ours = Client(writes, checks=[{"id": "up", "kind": "reported"}])
     consuls = Client(writes, b"/v1/agent/service/register", Name="db", Port=1)

@@ -20,7 +20,7 @@ async def test_a_host_follows_the_catalog_without_a_name_server(host: str) -> No
     async with bed.running():
         bed.add(host, 8080)
         await until(lambda: bed.found(WEB) == "NODATA")
-        assert "catalog" in bed.hosts.failure_of(host)
+        assert "catalog" in bed.hosts.failure_of(host.lower())  # As it is stored.
 
         target = bed.add(ONE, name="Db", tags=("blue",))
         await until(lambda: bed.found(WEB, "SRV") == ["1 1 8080 0a000001.addr.consul."])

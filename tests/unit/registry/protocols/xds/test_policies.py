@@ -3,7 +3,6 @@
 import pytest
 
 from registry.balancing import NAMES
-from registry.catalog.commands import SEPARATE_INSTANCES
 from registry.config.settings import Config, LoadBalancingConfig
 from registry.protocols.xds.resources import Client, Document, Kind
 from tests.unit.registry.protocols.xds.bed import Bed, running_bed
@@ -146,7 +145,6 @@ async def test_a_request_that_may_have_had_an_effect_is_not_retried() -> None:
 
 async def test_the_protocol_does_not_depend_on_which_instance_speaks() -> None:
     async with running_bed() as bed:
-        bed.driver.machine.agreed(SEPARATE_INSTANCES)
         bed.add("shop", 1, is_separate=True)
         bed.add("shop", 1, service_id="newer", tags=("grpc",), is_separate=True)
 

@@ -19,12 +19,12 @@ from registry.catalog.commands import (
     SetBreaker,
     SetPolicy,
 )
-from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Outcome
 from registry.catalog.policy import BreakerSettings, Policy
 from registry.model import Breaker, BreakerState, ServiceId, ServiceName
 from registry.ports import Applied, ClusterView, MemberView
 from registry.routing.breakers.outlier_detection import OutlierDetection
+from tests.support.fakes.catalog import AgreedMachine
 from tests.support.fakes.clock import START_WALL_MS
 from tests.support.fakes.consensus import FakeConsensus
 from tests.support.fakes.context import replica_context
@@ -64,7 +64,7 @@ class World:
         random: Callable[[], float] = lambda: 0.0,
     ) -> None:
         self.clock = CountingClock()
-        self.machine = CatalogMachine()
+        self.machine = AgreedMachine()
         self.catalog = self.machine.catalog
         self.consensus = FakeConsensus(self.machine, self.clock)
         self.observer = Recorder()

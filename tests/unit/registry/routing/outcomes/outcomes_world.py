@@ -18,7 +18,6 @@ from registry.catalog.commands import (
     SetPolicy,
     decode,
 )
-from registry.catalog.machine import CatalogMachine
 from registry.catalog.policy import BreakerSettings, Policy
 from registry.model import BreakerState, ServiceId, ServiceName
 from registry.ports import Clock
@@ -26,6 +25,7 @@ from registry.routing.outcomes.counting import CONNECT_ERROR, ERROR, OK
 from registry.routing.outcomes.gatherer import OutcomeGatherer
 from registry.routing.outcomes.reports import Report, ReportAnswer, Reports
 from registry.routing.picks.leases import PickLease, PickLeases
+from tests.support.fakes.catalog import AgreedMachine
 from tests.support.fakes.clock import FakeClock
 from tests.support.fakes.consensus import FakeConsensus
 from tests.support.fakes.context import replica_context
@@ -59,7 +59,7 @@ class World:
     ) -> None:
         self.fake_clock = FakeClock()
         self.clock: Clock = clock or self.fake_clock
-        self.machine = CatalogMachine()
+        self.machine = AgreedMachine()
         self.catalog = self.machine.catalog
         self.consensus = FakeConsensus(self.machine, self.clock)
         self.observer = Recorder()

@@ -3,7 +3,6 @@
 import pytest
 
 from registry.catalog.limits import Limits
-from registry.catalog.machine import CatalogMachine
 from registry.catalog.policy import BreakerSettings, Policy
 from registry.errors import (
     InvalidPolicy,
@@ -15,6 +14,7 @@ from registry.errors import (
 from registry.model import ServiceName
 from registry.routing.policies.policies import NONE, Policies, parsed
 from tests.support.api.use_cases import UseCases
+from tests.support.fakes.catalog import AgreedMachine
 
 WEB, API = ServiceName("web"), ServiceName("api")
 FAST = Policy(breaker=BreakerSettings(open_ms=1_000))
@@ -63,7 +63,7 @@ async def test_deleting_a_missing_policy_is_not_an_error() -> None:
 
 
 async def test_too_many_policies_are_refused() -> None:
-    cases = UseCases(machine=CatalogMachine(Limits(policies=1)))
+    cases = UseCases(machine=AgreedMachine(Limits(policies=1)))
     of = policies(cases)
     await of.put(WEB, FAST, deadline_s=cases.now_s)
 

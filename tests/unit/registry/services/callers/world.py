@@ -3,12 +3,12 @@
 from dataclasses import replace
 from functools import partial
 
-from registry.catalog.commands import SCHEMA, Deregister, Register
+from registry.catalog.commands import Deregister, Register
 from registry.catalog.limits import Limits
-from registry.catalog.machine import CatalogMachine
 from registry.services.callers.lookups import READ, Lookups
 from registry.services.callers.reporter import CallerReporter
 from registry.services.callers.traffic import TrafficMeter
+from tests.support.fakes.catalog import AgreedMachine
 from tests.support.fakes.clock import FakeClock
 from tests.support.fakes.consensus import LEADING, FakeConsensus
 from tests.support.fakes.context import replica_context
@@ -35,8 +35,7 @@ class Replica:
 
 class World:
     def __init__(self, **limits):
-        self.clock, self.machine = FakeClock(), CatalogMachine(Limits(**limits))
-        self.machine.agreed(SCHEMA)
+        self.clock, self.machine = FakeClock(), AgreedMachine(Limits(**limits))
         self.catalog = self.machine.catalog
         self.consensus = FakeConsensus(self.machine, self.clock)
         self.replicas = self.a, self.b, self.c = [Replica(self, n) for n in "abc"]

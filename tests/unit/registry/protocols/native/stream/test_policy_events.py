@@ -4,7 +4,6 @@ import asyncio
 
 import orjson
 
-from registry.catalog.commands import SEPARATE_INSTANCES
 from registry.catalog.policy import Balancing, BreakerSettings, Policy, Route, Subset
 from registry.protocols.native.stream.event_source import MAX_OTHERS, PIECE_BYTES
 from tests.support.oracles.event_picture import EventPicture
@@ -107,7 +106,6 @@ async def test_ages_grow_until_the_slow_start_is_over():
 @virtually
 async def test_others_has_the_best_instance_of_each_subset_and_zone():
     replica = Replica()
-    replica.log.machine.agreed(SEPARATE_INSTANCES)
     for name, version, weight in ("a21", "b21", "c20", "d31", "e11"):
         replica.log.register(
             name, version=version, weight=int(weight), is_separate=True
