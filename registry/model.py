@@ -217,6 +217,28 @@ class InstanceDescription(msgspec.Struct, frozen=True, gc=False):
         return next((name for name in ("eureka", "consul") if name in prefixes), "")
 
     @property
+    def is_machine(self) -> bool:
+        """True if it describes a machine, and no instance of a service."""
+        return not self.name
+
+    @property
+    def has_single_check(self) -> bool:
+        """True if it has a check without a name, and so without a stored result."""
+        return self.check is not None or bool(self.health_endpoint)
+
+    @property
+    def has_any_check(self) -> bool:
+        """True if it has a check, whether probed or reported."""
+        return bool(self.health_endpoint or self.check or self.checks)
+
+    @property
+    def is_probed(self) -> bool:
+        """True if the registry itself makes one of its checks."""
+        if self.check is not None or self.health_endpoint:
+            return True
+        return bool(self.checks) and not all(c.is_reported for c in self.checks)
+
+    @property
     def has_lenient_check(self) -> bool:
         """See ``Check.is_lenient``."""
         return self.check is not None and self.check.is_lenient

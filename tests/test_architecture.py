@@ -5,11 +5,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.import_rules import OWN, RULES, Module, Rule, circles
+from tests.support import cause_rules, import_rules
+from tests.support.import_rules import OWN, Module, Rule, circles
 
 # In one worker, which parses the project once.
 pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("architecture")]
 
+RULES = (*import_rules.RULES, *cause_rules.RULES)
 TOP = Path(__file__).parent.parent
 
 
@@ -37,6 +39,16 @@ def test_unit_tests_are_in_the_folders_of_the_product() -> None:
 
     assert len(folders) > 20
     assert [f for f in folders if not (TOP / f / "__init__.py").is_file()] == []
+
+
+def test_the_console_decides_nothing_by_the_text_of_a_cause() -> None:
+    assets = TOP / "registry/console/assets"
+    scripts = [*assets.glob("*.js"), *assets.glob("page/*.js")]
+    search = cause_rules.lines_that_search_causes
+
+    assert search('one.cause.startsWith("lease_expired")')
+    assert len(scripts) > 20
+    assert [line for file in scripts for line in search(file.read_text())] == []
 
 
 def test_a_circle_is_found_also_through_a_third_module() -> None:
@@ -119,6 +131,25 @@ PLANTED: dict[str, list[tuple[str, str]]] = {
         ("registry/node/x.py", "asyncio.open_connection(host, 443, ssl=True)"),
         ("registry/commands/x.py", "HttpTransport(headers)"),
     ],
+    "causes_are_read_by_their_kind": [
+        ("registry/health/x.py", "slot.cause.startswith(BEGINNING)"),
+        ("registry/health/x.py", "phrase in instance.cause"),
+        ("registry/health/x.py", "cause == 'registered'"),
+        ("registry/health/x.py", "cause[:8] != ENDED"),
+        ("registry/health/x.py", "PATTERN.match(line.cause)"),
+        ("registry/health/x.py", "text == cause_texts.drained(drain)"),
+        ("registry/health/x.py", "match gone.cause:\n case _: pass"),
+        ("registry/commands/x.py", "str(one.get('cause')).partition(':')"),
+        ("registry/commands/x.py", "'slow' in one['breaker_cause']"),
+        (
+            "registry/catalog/x.py",
+            "from registry.catalog.cause_texts import CRASHED\nx.startswith(CRASHED)",
+        ),
+    ],
+    "causes_are_written_in_one_file": [
+        ("registry/health/x.py", "SetStatus(cause='it is tired')"),
+        ("registry/health/x.py", "cause = f'check_failed: {output}'"),
+    ],
     "no_file_imports_a_test": [
         ("tests/e2e/test_a.py", "from tests.e2e.test_b import cluster"),
         ("tests/e2e/test_a.py", "from tests.e2e import test_b"),
@@ -146,6 +177,7 @@ def test_every_rule_has_a_planted_violation() -> None:
 
 
 ALLOWED = [
+    ("registry/health/x.py", "kind_of(slot.cause) in SAID or slot.cause != cause"),
     ("registry/catalog/x.py", "import msgspec\nfrom sys import intern"),
     ("registry/catalog/x.py", "import sys\nsys.intern('x')"),
     ("registry/catalog/x.py", "from registry.model import Status"),

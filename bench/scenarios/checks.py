@@ -20,6 +20,7 @@ from registry.health.plan import CheckSettings
 from registry.node import garbage
 from registry.node.node import LoopClock
 from registry.ports import Applied, ClusterView, ProbeResult, Target
+from tests.support.fakes.catalog import AgreedMachine
 from tests.support.fakes.consensus import LEADING
 from tests.support.fakes.context import replica_context
 
@@ -126,7 +127,7 @@ async def _check(
     count: int, seconds: float, watch: Stopwatch
 ) -> tuple[float, float, float]:
     """Return per cent of a core, checks a second, the longest callback in ms."""
-    machine, prober, observer = CatalogMachine(), _Prober(), Deaf()
+    machine, prober, observer = AgreedMachine(), _Prober(), Deaf()
     consensus = AtOnce(machine)
     for number in range(count):
         await consensus.propose(

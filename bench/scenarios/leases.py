@@ -24,6 +24,7 @@ from registry.health.leases.expiry import LeaseExpiry
 from registry.health.plan import CheckSettings
 from registry.node import garbage
 from registry.node.node import LoopClock
+from tests.support.fakes.catalog import AgreedMachine
 from tests.support.fakes.context import replica_context
 
 WORKLOAD = (
@@ -89,7 +90,7 @@ class _Leader:
     def __init__(self) -> None:
         self.clock = LoopClock(asyncio.get_running_loop())
         self.lease_clock, self.apply_times = LeaseClock(), ApplyTimes()
-        self.machine, observer = CatalogMachine(), Deaf()
+        self.machine, observer = AgreedMachine(), Deaf()
         self.consensus = AtOnce(self.machine)
         self.expiry = LeaseExpiry(
             replica_context(self.machine, self.consensus, self.clock, observer),

@@ -1,18 +1,19 @@
-"""The causes that the catalog itself gives. Pure.
+"""Every cause that the log and snapshots store. Pure.
 
-They are stored in snapshots, and some decisions compare them. So they never change.
+A text never changes: replicas of several versions must store the same one, and users'
+programs compare it. A new cause also needs its kind in ``cause_kinds``.
 """
 
+from enum import StrEnum
+
 from registry.catalog.limits import MAX_CAUSE_LENGTH
-from registry.model import CheckResult, Drain
+from registry.model import CheckResult, Drain, Status
 
 REGISTERED = "registered"
 REVIVED = "revived by heartbeat"
 DEREGISTERED = "deregistered"
 BY_REQUEST = "by request"
 DISPLACED = "displaced: too many registrations behind the address"
-# The beginning of the cause of an end by an exclusive registration.
-REPLACED = "replaced: "
 SEPARATED = "an instance of its own since schema 9"
 ELSEWHERE = "registered elsewhere"
 SPELLINGS_MERGED = "merged with another spelling of its address"
@@ -21,29 +22,128 @@ GAVE_WAY = "deregistered: the instance has registered itself, and needs no copy"
 POLICY_SET = "policy set"
 POLICY_REPLACED = "policy replaced"
 POLICY_REMOVED = "policy removed"
-# The beginning of the causes in a service's own reports.
-REPORTED = "reported "
 CHECK_PASSED = "check_passed"
-# The beginnings of causes that name a check.
+NOT_CHECKED = "no longer checked"
+# The instance is listed again, although its lenient check still fails.
+SENDS_HEARTBEATS = "it sends heartbeats, which outrank its check"
+UNDRAINED = "undrained"
+TIME_IS_OVER = "drained: time limit reached"
+MAINTENANCE_OVER = "maintenance is over"
+
+# Beginnings, which the functions below complete.
+REPORTED = "reported "
 CHECK_FAILED = "check_failed"
 WARNING = "warning"
 WAITING = "waiting"
-MAINTENANCE_OVER = "maintenance is over"
+FLAPPING = "flapping"
+UNREACHABLE = "unreachable from "
+DRAINED = "drained"
+MAINTENANCE = "drained: maintenance"
+CRASHED = "crashed: "
+REPLACED = "replaced: "
+RESPELLED = "the same address as "
+# It is also the whole cause of the tombstones in a snapshot of schema 1.
+EXPIRED = "lease_expired"
+EXPIRED_WITH_CHECK = "lease_expired: no heartbeat or passing check"
+SYNC_EXPIRED = "lease_expired: no report of the sync"
+SYNC_LOST_RIGHT = "lease_expired: the token of the sync"
+FAILING_TOO_LONG = "deregistered: failing for"
+UNHEALTHY_TOO_LONG = "deregistered: unhealthy for"
+LEFT_SOURCE = "deregistered: the source of the sync"
+SYNC_REMOVED = "deregistered: the sync"
+
 # Between the cause of an expiry and the cause that it replaces.
 BEFORE = "; before: "
-CRASHED = "crashed: "
-_LOSSES = (
-    "lease_expired",
-    "deregistered: failing for",
-    "deregistered: unhealthy for",
-    CRASHED,
-    REPLACED,
+
+# What syncs send about a copy that is unhealthy, but has not failed.
+POD_STARTS = "the pod is not ready yet"
+CONTAINER_STARTS = "docker's health check has not passed yet"
+CONTAINER_ENDS = "the container is being killed"
+
+
+class BreakerCause(StrEnum):
+    """The causes of a breaker's transitions, as templates for ``format``."""
+
+    CONNECT_ERRORS = "{count} connect errors in a row"
+    ERRORS = "{count} errors in a row"
+    FAILURE_RATE = "{rate} % of {calls} calls failed; the limit is {limit} %"
+    SLOW_RATE = "{rate} % of {calls} calls were slow; the limit is {limit} %"
+    WAITED = "the waiting time ended after {after_s:.1f} s"
+    TIME_LIMIT = "the time limit ended after {after_s:.1f} s"
+    CHECK_PASSED = "a health check passed after {after_s:.1f} s"
+    TRIALS_FAILED = "{count} of {calls} trial calls failed"
+    TRIALS_SLOW = "{rate} % of {calls} trial calls were slow; the limit is {limit} %"
+    TRIALS_PASSED = "{count} of {count} trial calls passed"
+    TOO_FEW_TRIALS = "{count} of {needed} trial calls passed; waiting for more"
+    UNTRIED = "no caller has tried this instance yet; waiting for a trial call"
+    NEVER_TRIED = "no caller has tried this instance in {rounds} rounds"
+    MODE = "the policy's mode is {mode}"
+    # An operator's orders; see ``with_reason``.
+    FORCED_OPEN = "forced open"
+    FORCED_CLOSED = "forced closed"
+    RESET = "reset"
+    # It is shown for an instance without the record of a breaker.
+    NEVER_OPEN = "it never was open"
+
+
+# Versions up to 0.2 have stored these.
+FORMER_BREAKER_CAUSES = (
+    "failure_rate {rate} % >= {limit} % of {calls} calls",
+    "slow {rate} % >= {limit} % of {calls} calls",
+    "open for {after_s} s",
+    "monitor for {after_s} s",
+    "time limit reached, {state} for {after_s} s",
+    "a health check passed, {state} for {after_s} s",
+    "{count} of {needed} trial calls passed; dealt anew",
+    "no trial call was made; dealt anew",
+    "{rounds} deals of trial calls in a row were not used",
 )
 
 
-def is_loss(cause: str) -> bool:
-    """True if an instance that ends with this cause has not ended in order."""
-    return cause.startswith(_LOSSES)
+def with_reason(cause: str, reason: str) -> str:
+    """Return a cause with the words of an operator or a service, if there are any."""
+    return f"{cause}: {reason}" if reason else str(cause)
+
+
+def reported(status: Status, note: str) -> str:
+    """Return the cause of a status that a service has sent with its heartbeat."""
+    return with_reason(f"{REPORTED}{status.value} by heartbeat", note)[
+        :MAX_CAUSE_LENGTH
+    ]
+
+
+def check_failed(output: str) -> str:
+    """Return the cause of an instance whose probe fails."""
+    return f"{CHECK_FAILED}: {output}"
+
+
+def check_failed_often(output: str, failures: int, needed: int) -> str:
+    """Return the same with the number of failures in a row."""
+    return check_failed(f"{output} ({failures} of {needed})")
+
+
+def check_failed_elsewhere(output: str) -> str:
+    """Return the same for a probe that the leader itself could not make."""
+    return check_failed(f"seen by the other replicas (here: {output})")
+
+
+def with_check_id(check_id: str, output: str) -> str:
+    """Return the output of a probe with the id of its check, one among several."""
+    return f"{check_id[: MAX_CAUSE_LENGTH // 2]}: {output}"
+
+
+def flapping(changes: int, within_s: float, must_pass_s: float) -> str:
+    """Return the cause of an instance that passes, but has changed too often."""
+    return (
+        f"{FLAPPING}: {changes} changes in {within_s:g} s;"
+        f" must pass for {must_pass_s:g} s"
+    )
+
+
+def unreachable(replicas: tuple[str, ...], output: str) -> str:
+    """Return the cause of an instance whose probe fails at a minority."""
+    only = " only" if len(replicas) == 1 else ""
+    return f"{UNREACHABLE}{', '.join(replicas)}{only}: {output}"
 
 
 def crashed(how: str) -> str:
@@ -53,13 +153,12 @@ def crashed(how: str) -> str:
 
 def drained(drain: Drain) -> str:
     """Return the cause of an instance that is drained."""
-    return f"drained: {drain.reason}" if drain.reason else "drained"
+    return with_reason(DRAINED, drain.reason)
 
 
 def in_maintenance(maintenance: Drain) -> str:
     """Return the cause of an instance whose service has taken it off the list."""
-    reason = maintenance.reason
-    return f"drained: maintenance: {reason}" if reason else "drained: maintenance"
+    return with_reason(MAINTENANCE, maintenance.reason)
 
 
 def of_check(beginning: str, result: CheckResult) -> str:
@@ -79,7 +178,7 @@ def of_machine(name: str, cause: str) -> str:
 
 def failed_too_long(check_id: str, after_s: float) -> str:
     """Return the cause of the end of a registration whose named check fails."""
-    return f"deregistered: failing for {after_s:g} s: {check_id}"[:MAX_CAUSE_LENGTH]
+    return f"{FAILING_TOO_LONG} {after_s:g} s: {check_id}"[:MAX_CAUSE_LENGTH]
 
 
 def replaced(address: str, name: str) -> str:
@@ -89,18 +188,18 @@ def replaced(address: str, name: str) -> str:
 
 def respelled(host: str) -> str:
     """Return the cause of an instance that is listed under another spelling now."""
-    return f"the same address as {host}"[:MAX_CAUSE_LENGTH]
+    return f"{RESPELLED}{host}"[:MAX_CAUSE_LENGTH]
 
 
 def expired(after_s: float, *, has_check: bool) -> str:
     """Return the cause of an expiry."""
-    check = " or passing check" if has_check else ""
-    return f"lease_expired: no heartbeat{check} for {after_s:g} s"
+    beginning = EXPIRED_WITH_CHECK if has_check else f"{EXPIRED}: no heartbeat"
+    return f"{beginning} for {after_s:g} s"
 
 
 def expired_again(after_s: float) -> str:
     """Return the cause of the end of an instance that was kept after its expiry."""
-    return f"deregistered: unhealthy for {after_s:g} s"
+    return f"{UNHEALTHY_TOO_LONG} {after_s:g} s"
 
 
 def with_former(cause: str, former: str) -> str:
@@ -108,29 +207,26 @@ def with_former(cause: str, former: str) -> str:
     return f"{cause}{BEFORE}{former}"[:MAX_CAUSE_LENGTH]
 
 
-def by_source(trouble: str) -> str:
+def by_source(problem: str) -> str:
     """Return the cause of a copy that its source finds unhealthy."""
-    return f"{REPORTED}unhealthy by its source: {trouble}"[:MAX_CAUSE_LENGTH]
+    return f"{REPORTED}unhealthy by its source: {problem}"[:MAX_CAUSE_LENGTH]
 
 
 def left_source(sync: str) -> str:
     """Return the cause of the end of a copy by its sync."""
-    return f"deregistered: the source of the sync {sync} no longer has it"
+    return f"{LEFT_SOURCE} {sync} no longer has it"
 
 
 def sync_expired(sync: str, ttl_s: float) -> str:
     """Return the cause of the end of a copy whose sync is silent."""
-    return f"lease_expired: no report of the sync {sync} for {ttl_s:g} s"
+    return f"{SYNC_EXPIRED} {sync} for {ttl_s:g} s"
 
 
 def sync_lost_right(sync: str, ttl_s: float) -> str:
     """Return the cause of the end of a copy that its sync may no longer renew."""
-    return (
-        f"lease_expired: the token of the sync {sync} has had no right to register it"
-        f" for {ttl_s:g} s"
-    )
+    return f"{SYNC_LOST_RIGHT} {sync} has had no right to register it for {ttl_s:g} s"
 
 
 def sync_removed(sync: str) -> str:
     """Return the cause of the end of a copy whose sync an operator has removed."""
-    return f"deregistered: the sync {sync} was removed"
+    return f"{SYNC_REMOVED} {sync} was removed"

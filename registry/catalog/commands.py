@@ -37,7 +37,12 @@ BRINGS = {
     12: "no token takes over a name, or erases a tombstone, of another token's service;"
     " copies end with their lease when a sync's token loses their service",
 }
-# From this schema on, the catalog compares addresses by value.
+# The schemas that commands and stored records need. What the catalog does once a schema
+# is agreed stands in ``rules``.
+OWN_CHECKS = 2
+BREAKERS_AND_POLICIES = 3
+SHIPPED_EVENTS = 4
+LIMITED_DEREGISTER = 5
 ADDRESSES_BY_VALUE = 6
 NAMED_CHECKS = 7
 LENIENT_CHECKS = 8
@@ -45,7 +50,6 @@ SEPARATE_INSTANCES = 9
 SYNCS = 10
 OUTAGES = 11
 GUARDED_NAMES = 12
-# The copies of a sync have a lease only within the rights of its token.
 SYNC_RIGHTS = 12
 # The newest schema that this version writes and understands.
 SCHEMA = max(BRINGS)
@@ -215,7 +219,7 @@ class Expiry(msgspec.Struct, frozen=True, gc=False, array_like=True):
 class Expire(Command, frozen=True, gc=False, tag="expire", kw_only=True):
     """Leases that ran out, as the leader saw them; refused one by one if newer."""
 
-    schema: int = 2
+    schema: int = OWN_CHECKS
     items: tuple[Expiry, ...]
     at_ms: int
 
@@ -232,7 +236,7 @@ class Suspicion(msgspec.Struct, frozen=True, gc=False, array_like=True):
 class Suspect(Command, frozen=True, gc=False, tag="suspect", kw_only=True):
     """The leader asks every other replica for its opinion. Changes nothing."""
 
-    schema: int = 2
+    schema: int = OWN_CHECKS
     items: tuple[Suspicion, ...]
     # The replica that asks.
     replica: str
@@ -253,7 +257,7 @@ class Verdict(msgspec.Struct, frozen=True, gc=False, array_like=True):
 class Opinion(Command, frozen=True, gc=False, tag="opinion", kw_only=True):
     """A replica's answer to a Suspect. Changes nothing."""
 
-    schema: int = 2
+    schema: int = OWN_CHECKS
     items: tuple[Verdict, ...]
     # The replica that answers.
     replica: str
@@ -265,7 +269,7 @@ class Opinion(Command, frozen=True, gc=False, tag="opinion", kw_only=True):
 class Drain(Command, frozen=True, gc=False, tag="drain", kw_only=True):
     """Take instances out of the list, keep them known. Each has its own outcome."""
 
-    schema: int = 2
+    schema: int = OWN_CHECKS
     keys: tuple[Key, ...]
     reason: str
     at_ms: int
@@ -276,7 +280,7 @@ class Drain(Command, frozen=True, gc=False, tag="drain", kw_only=True):
 class Undrain(Command, frozen=True, gc=False, tag="undrain", kw_only=True):
     """End drains. Each has its own outcome."""
 
-    schema: int = 2
+    schema: int = OWN_CHECKS
     keys: tuple[Key, ...]
     cause: str
     at_ms: int
@@ -292,7 +296,7 @@ class Forget(Command, frozen=True, gc=False, tag="forget", kw_only=True):
     position: a limited number at a time. Since schema 11 also callers and outages.
     """
 
-    schema: int = 2
+    schema: int = OWN_CHECKS
     before: int
     at_ms: int
 
@@ -336,7 +340,7 @@ class PickReport(msgspec.Struct, frozen=True, gc=False, array_like=True):
 class Outcomes(Command, frozen=True, gc=False, tag="outcomes", kw_only=True):
     """How calls went, as one replica saw it. Input for the breakers; no change."""
 
-    schema: int = 3
+    schema: int = BREAKERS_AND_POLICIES
     replica: str
     items: tuple[Heard, ...] = ()
     picks: tuple[PickReport, ...] = ()
@@ -351,7 +355,7 @@ class SetBreaker(Command, frozen=True, gc=False, tag="set_breaker", kw_only=True
     policy's ``max_ejection_pct`` or ``min_healthy`` would be broken.
     """
 
-    schema: int = 3
+    schema: int = BREAKERS_AND_POLICIES
     key: Key
     generation: int
     epoch: int
@@ -367,7 +371,7 @@ class SetBreaker(Command, frozen=True, gc=False, tag="set_breaker", kw_only=True
 class SetPolicy(Command, frozen=True, gc=False, tag="set_policy", kw_only=True):
     """Give a service a policy, or take it away. The service need not exist."""
 
-    schema: int = 3
+    schema: int = BREAKERS_AND_POLICIES
     name: ServiceName
     # None: back to the defaults.
     policy: Policy | None
@@ -382,7 +386,7 @@ class Shipped(Command, frozen=True, gc=False, tag="shipped", kw_only=True):
     The first one, with 0, begins log shipping: from then on the catalog keeps events.
     """
 
-    schema: int = 4
+    schema: int = SHIPPED_EVENTS
     upto: int
     at_ms: int
 
@@ -507,7 +511,7 @@ class Dependency(
     address: str
     ways: tuple[str, ...]
     seen_ms: int
-    # The replica whose pulse covers it; empty: none.
+    # The replica that keeps reporting this caller as active, if any.
     steady_at: str = ""
     # No service had this name when it was written.
     is_unknown: bool = False
@@ -641,22 +645,22 @@ def needing(command: AnyCommand) -> int:
     if type(command) is Register:
         if command.copy is not None:
             return SYNCS
-        if not command.name:  # It describes a machine.
+        if command.is_machine:
             return SEPARATE_INSTANCES
         if command.check is not None and command.check.is_lenient:
             return LENIENT_CHECKS
         if command.checks or command.annotations or command.expected != -1:
             return NAMED_CHECKS
-        is_plain = command.initial_status is _HEALTHY
-        return 1 if is_plain and command.check is None and not command.exclusive else 2
+        is_plain = command.initial_status is _HEALTHY and command.check is None
+        return 1 if is_plain and not command.exclusive else OWN_CHECKS
     if type(command) is Renew:
-        return 2 if command.by_check else 1
+        return OWN_CHECKS if command.by_check else 1
     if type(command) is SetStatus:
         if command.findings:
             return NAMED_CHECKS
-        return 2 if command.by_check or command.by_service else 1
+        return OWN_CHECKS if command.by_check or command.by_service else 1
     if type(command) is Deregister:
-        return 5 if command.name else 1
+        return LIMITED_DEREGISTER if command.name else 1
     if type(command) is ReportSync:
         if command.report.unrenewed or command.expected == SAME_CLIENT:
             return SYNC_RIGHTS

@@ -23,7 +23,13 @@ from registry.catalog import (
     named_checks,
     sync_handlers,
 )
+from registry.catalog.cause_kinds import (
+    SAID,
+    CauseKind,
+    kind_of,
+)
 from registry.catalog.commands import (
+    OWN_CHECKS,
     UNUSED_ID,
     CheckExpiry,
     Deregister,
@@ -61,9 +67,10 @@ from registry.catalog.records import (
     key_of,
 )
 from registry.catalog.state import State
-from registry.catalog.tombstones import EXPIRED, Gone, gone_of
+from registry.catalog.tombstones import Gone, gone_of
 from registry.model import (
     CUT_OFF,
+    NO_SERVICE,
     Breaker,
     BreakerState,
     CheckState,
@@ -111,7 +118,7 @@ def register(
             return Outcome(obstacle)
     elif claim is not None and claim.registration.name != command.name:
         return Outcome(Code.SERVICE_ID_TAKEN)
-    if command.expected == UNUSED_ID and state.separates:
+    if command.expected == UNUSED_ID and state.rules.unused_ids:
         if claim is not None or service_id in state.ended.entries:
             return Outcome(Code.STALE_GENERATION)
     elif command.expected not in (-1, known.registration.generation if known else 0):
@@ -122,7 +129,7 @@ def register(
         return Outcome(full)
     when = When(position, command.at_ms)
     registration = _registration_of(state, position, command)
-    if command.rights is not None and state.guards_names:
+    if command.rights is not None and state.rules.guarded_names:
         registration = _within_rights(state, registration, command.rights)
     if command.keeps_bars and known and known.registration.bars:
         bars = dict.fromkeys((*known.registration.bars, *registration.bars))
@@ -152,19 +159,24 @@ def register(
 
 
 def _registration_of(state: State, position: int, command: Register) -> Registration:
-    ttl_s = command.ttl_seconds
-    if not state.separates:
-        command = replace(
-            command, is_separate=False, shares_address=False, machine=(), origin=""
-        )
+    ttl_s, rules = command.ttl_seconds, state.rules
+    if not rules.separate_instances:
+        command = replace(command, is_separate=False)
+    if not rules.address_sharing:
+        command = replace(command, shares_address=False)
+    if not rules.machines:
+        command = replace(command, machine=())
+    if not rules.check_bodies:
+        command = replace(command, origin="")
+    # The version that wrote schema 1 did not keep it, nor did its snapshots (I1).
+    keeps_status = command.schema >= OWN_CHECKS
     return Registration(
         *shared_description(command),
         service_id=command.service_id,
         generation=position,
         registered_at_ms=command.at_ms,
         ttl_seconds=ttl_s and shared_seconds(ttl_s),
-        # The version that wrote schema 1 did not keep it, nor did its snapshots (I1).
-        initial_status=Status.HEALTHY if command.schema < 2 else command.initial_status,
+        initial_status=command.initial_status if keeps_status else Status.HEALTHY,
         exclusive=command.exclusive and not command.shares_address,
     )
 
@@ -196,23 +208,27 @@ def _placed(state: State, registration: Registration, when: When) -> Registratio
     Since schema 9 a registration with annotations is separate, as only protocols that
     go by ids have them. It may be older, and revived after ``Separate`` is done.
     """
-    if registration.annotations and not registration.is_separate and state.separates:
+    if (
+        registration.annotations
+        and not registration.is_separate
+        and state.rules.separate_instances
+    ):
         registration = replace(registration, is_separate=True)
-    if not state.by_value:
+    if not state.rules.addresses_by_value:
         return registration
     key = key_of(registration)
     target = merging.canonical(key)
     if target is key:
         return registration
     merging.respell(state, key, when)
-    # It may have been displaced there, by others that are newer.
+    # Merging may have evicted this id; remove its tombstone.
     state.ended.forget(registration.service_id)
     return replace(registration, host=target[1])
 
 
 def _stored(state: State, key: Key) -> Key:
     """Return the key of the instance or drain that a command means."""
-    if not state.by_value or key in state.slots or key in state.drains:
+    if not state.rules.addresses_by_value or key in state.slots or key in state.drains:
         return key
     return merging.canonical(key)
 
@@ -223,7 +239,7 @@ def _at(
     """Yield the instances at an address, by the agreed schema's rule for hosts."""
     keys = state.addresses.at(host, port)
     ordered = reversed(keys) if is_newest_first else iter(keys)
-    if state.by_value:
+    if state.rules.addresses_by_value:
         return ordered
     meant = former_canonical_host(host)
     return (key for key in ordered if former_canonical_host(key[1]) == meant)
@@ -243,7 +259,7 @@ def _full_for(
     limits = state.limits
     if former is None and len(state.leases) >= limits.registrations:
         return Code.TOO_MANY_REGISTRATIONS
-    is_new_service = bool(name) and name not in state.services
+    is_new_service = name != NO_SERVICE and name not in state.services
     if is_new_service and len(state.services) >= limits.services:
         return Code.TOO_MANY_SERVICES
     growth = size_bytes - (0 if former is None else former.size_bytes)
@@ -261,12 +277,12 @@ def _was_here(state: State, claim: Lease | Gone | None, new: Registration) -> bo
     """
     if (
         claim is None
-        or not state.separates
+        or not state.rules.address_sharing
         or key_of(claim.registration) != key_of(new)
     ):
         return False
     if isinstance(claim, Gone):
-        return claim.cause.startswith(cause_texts.REPLACED)
+        return kind_of(claim.cause) is CauseKind.REPLACED
     return claim.registration.exclusive
 
 
@@ -277,14 +293,16 @@ def _clear_address(state: State, owner: Registration, when: When) -> None:
     Since schema 9 a heartbeat revives them: then one process has both names.
     """
     name, host, port = key_of(owner)
-    address = host_port(host, port) if state.by_value else f"{host}:{port}"
+    address = (
+        host_port(host, port) if state.rules.addresses_by_value else f"{host}:{port}"
+    )
     cause = cause_texts.replaced(address, name)
     keys = (key for key in _at(state, host, port) if key[0] != name)
     slots = (slot for key in keys for slot in state.slots_at(key))
     found = ((state.leases[i].registration, s.status) for s in slots for i in s.ids)
     looked_at = islice(found, MAX_LOOKED_AT_TO_CLEAR)
     claims = [claim for claim in looked_at if not claim[0].shares_address]
-    tombstones = state.gone if state.separates else state.ended
+    tombstones = state.gone if state.rules.address_sharing else state.ended
     for registration, status in claims[: state.limits.cleared]:
         service_id = registration.service_id
         maintenance = state.maintenance.get(service_id)
@@ -314,7 +332,7 @@ def deregister(state: State, position: int, command: Deregister) -> Outcome:
     if command.name and registration.name != command.name:
         return Outcome(Code.UNKNOWN_SERVICE_ID)
     cause, logged = cause_texts.DEREGISTERED, cause_texts.BY_REQUEST
-    if command.crashed and state.knows_outages:
+    if command.crashed and state.rules.crashes:
         cause = logged = cause_texts.crashed(command.crashed)
     state.log_event(event_log.DEREGISTERED, registration, when, logged)
     if lease is not None:
@@ -355,10 +373,14 @@ def set_status(state: State, position: int, command: SetStatus) -> Outcome:
     is_same = slot.status is status and not _has_new_cause(slot, command)
     is_proof_of_life = by_check and status is Status.HEALTHY
     when = When(position, command.at_ms)
-    if by_check and state.separates and _is_overtaken(state, lease, command, when):
+    if (
+        by_check
+        and state.rules.refuses_late_verdicts
+        and _is_overtaken(state, lease, command, when)
+    ):
         return Outcome(Code.STALE_GENERATION)
     has_news = by_check and _take_findings(state, registration, command, when)
-    if state.separates and (by_check or status is Status.HEALTHY):
+    if state.rules.check_bodies and (by_check or status is Status.HEALTHY):
         _keep_bodies(state, command)
     if is_same and not (is_proof_of_life and lease.expired):
         if not has_news:
@@ -394,8 +416,8 @@ def _is_overtaken(state: State, lease: Lease, command: SetStatus, when: When) ->
     if command.status is Status.HEALTHY:
         return bool(failing)
     # A single check has no result, and a flapping one is held although it passes.
-    has_single = registration.check is not None or bool(registration.health_endpoint)
-    is_failure = command.cause.startswith(cause_texts.CHECK_FAILED)
+    has_single = registration.has_single_check
+    is_failure = kind_of(command.cause) is CauseKind.CHECK_FAILED
     is_waiting = command.status is Status.STARTING
     return (is_failure or is_waiting) and not failing and not has_single
 
@@ -424,7 +446,7 @@ def _take_findings(
 def _has_new_cause(slot: Slot, command: SetStatus) -> bool:
     """True if the command's cause must replace that of the same status."""
     if command.by_service:  # A second report of the service changes nothing.
-        return not slot.cause.startswith(cause_texts.REPORTED)
+        return kind_of(slot.cause) not in SAID
     return command.by_check and slot.cause != command.cause
 
 
@@ -501,14 +523,18 @@ def _set_result(
     results = state.results.entries[registration.service_id]
     former = results[place]
     result = named_checks.next_result(former, now, output, when)
+    is_same = output == former.output
+    if state.rules.any_note_fails and named_checks.awaits_report(result):
+        result = named_checks.as_own_note(result)
+        is_same = is_same and not named_checks.awaits_report(former)
     results = (*results[:place], result, *results[place + 1 :])
     state.results.update(registration.service_id, results)
-    if now is former.state and (output == former.output or now is CheckState.PASSING):
+    if now is former.state and (is_same or now is CheckState.PASSING):
         state.quiet_outputs += output != former.output
-        if registration.name:
-            state.note_renewal(registration)
-        else:
+        if registration.is_machine:
             state.put_slot(state.slot_of(registration))
+        else:
+            state.note_renewal(registration)
     else:
         state.show(state.slot_of(registration), when)
 
@@ -556,9 +582,9 @@ def _revive(state: State, service_id: ServiceId, when: When) -> Code:
     former = kept or gone
     if former is None:
         return Code.UNKNOWN_SERVICE_ID
-    if not state.separates and _is_replaced(state, former.registration):
+    if not state.rules.address_sharing and _is_replaced(state, former.registration):
         return Code.UNKNOWN_SERVICE_ID
-    if state.guards_names and state.claims.would_compete(former.registration):
+    if state.rules.guarded_names and state.claims.would_compete(former.registration):
         return Code.UNKNOWN_SERVICE_ID  # Only a Register tells the rights of its token.
     full = _full_for(state, former.registration.name, former.size_bytes, kept)
     if full is not None:
@@ -569,7 +595,7 @@ def _revive(state: State, service_id: ServiceId, when: When) -> Code:
     if slot is not None and any(not state.leases[i].expired for i in slot.ids):
         # Others kept the instance listed, and a heartbeat says nothing of its health.
         status, cause = slot.status, slot.cause
-    elif registration.probed is not None:
+    elif registration.is_probed:
         status, cause = registration.initial_status, cause_texts.REVIVED
         if slot is not None and _keeps(slot.status, status):
             status, cause = slot.status, slot.cause
@@ -604,7 +630,7 @@ def expire(state: State, position: int, command: Expire) -> Outcome:
     """End each lease that was not renewed since the leader saw it."""
     when = When(position, command.at_ms)
     # Schema 1 removed registrations with a check, too, and must still do so (I1).
-    keeps_checked = command.schema >= 2
+    keeps_checked = command.schema >= OWN_CHECKS
     codes = [
         _expire(state, item, when, keeps_checked=keeps_checked)
         for item in command.items
@@ -625,7 +651,7 @@ def _expire(state: State, item: Expiry, when: When, *, keeps_checked: bool) -> C
     cause = _cause_of_expiry(lease, item.after_s)
     others = (state.leases[i] for i in slot.ids if i != item.service_id)
     is_last = not lease.expired and all(other.expired for other in others)
-    if keeps_checked and registration.probed and is_last:
+    if keeps_checked and registration.is_probed and is_last:
         # Kept as unhealthy, because its check may pass again. The new renewed_at makes
         # a second Expire stale if its leader had not seen this one.
         state.leases[item.service_id] = Lease(
@@ -635,7 +661,7 @@ def _expire(state: State, item: Expiry, when: When, *, keeps_checked: bool) -> C
             # The first cause explains why there was no passing check.
             cause = cause_texts.with_former(cause, slot.cause)
         state.log_event(event_log.EXPIRED, registration, when, cause)
-        if state.separates and _fails_its_check(slot):
+        if state.rules.failure_outlasts_expiry and _fails_its_check(slot):
             state.show(slot, when)  # The cause and its time still tell what is wrong.
         else:
             state.set_status(slot, Status.UNHEALTHY, cause, when)
@@ -645,20 +671,22 @@ def _expire(state: State, item: Expiry, when: When, *, keeps_checked: bool) -> C
     gone = gone_of(lease, slot.status, cause, when)
     if not keeps_checked:
         # Equal to what is read from a snapshot of schema 1.
-        gone = replace(gone, position=registration.generation, cause=EXPIRED)
+        gone = replace(
+            gone, position=registration.generation, cause=cause_texts.EXPIRED
+        )
     state.gone.remember(gone)
     return Code.OK
 
 
 def _fails_its_check(slot: Slot) -> bool:
-    is_reported = slot.cause.startswith(cause_texts.REPORTED)
+    is_reported = kind_of(slot.cause) in SAID
     return slot.status is Status.UNHEALTHY and not is_reported
 
 
 def _cause_of_expiry(lease: Lease, after_s: float) -> str:
     if lease.expired:
         return cause_texts.expired_again(after_s)
-    has_check = lease.registration.probed is not None
+    has_check = lease.registration.is_probed
     return cause_texts.expired(after_s, has_check=has_check)
 
 
@@ -724,7 +752,7 @@ def _undrain(state: State, key: Key, command: Undrain, when: When) -> Code:
     key = _stored(state, key)
     record = state.drains.get(key)
     slots = [] if command.drained_at else state.slots_at(key)
-    if command.service_id and state.separates:
+    if command.service_id and state.rules.separate_instances:
         slots = [slot for slot in slots if command.service_id in slot.ids]
     in_maintenance = [i for slot in slots for i in slot.ids if i in state.maintenance]
     if record is None and not in_maintenance:
@@ -802,9 +830,9 @@ def _has_own_status(state: State, lease: Lease) -> bool:
         return False
     if lease.expired:
         return slot.status is Status.UNHEALTHY
-    if slot.cause.startswith(cause_texts.REPORTED):
+    if kind_of(slot.cause) in SAID:
         return len(slot.ids) == 1
-    if registration.check is not None or registration.health_endpoint:
+    if registration.has_single_check:
         return True  # These checks have no result to compare the status with.
     results = state.results.entries.get(service_id, ())
     failing = named_checks.failing_probes(registration, results)

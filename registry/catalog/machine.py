@@ -54,6 +54,7 @@ from registry.catalog.event_log import CatalogEvent, EventLog
 from registry.catalog.limits import LIMITS, Limits
 from registry.catalog.new_instances import is_register, register_new
 from registry.catalog.outcomes import Code, Outcome
+from registry.catalog.rules import rules_of
 from registry.catalog.state import State
 from registry.catalog.views import Catalog
 from registry.model import ServiceName, Status
@@ -297,7 +298,7 @@ class CatalogMachine:
 
     def agreed(self, schema: int) -> None:
         """Follow the rules of a schema from the next command on."""
-        self._state.schema = schema
+        self._state.rules = rules_of(schema)
 
     def snapshot(self) -> Iterable[bytes]:
         """Copy the state now. The chunks may be encoded later, in any thread."""
@@ -314,6 +315,9 @@ class CatalogMachine:
             reader.take(chunk)
             yield
         restored = reader.finish()
+        # Listeners read the catalog before ``agreed`` is called again.
+        if restored.rules.schema < self._state.rules.schema:
+            restored.rules = self._state.rules
         restored.events.logs_registrations = self._state.events.logs_registrations
         self._replaced.append(self._state)
         if len(self._replaced) > _MAX_REPLACED:

@@ -28,7 +28,13 @@ from typing import TypeVar
 import msgspec
 
 from registry.catalog.limits import Limits
-from registry.model import Bar, InstanceDescription, Registration, ServiceName
+from registry.model import (
+    NO_SERVICE,
+    Bar,
+    InstanceDescription,
+    Registration,
+    ServiceName,
+)
 
 K = TypeVar("K")
 # A service's name, and either a tag in lower case, SPELLING, WHOLE or WITH_PORT.
@@ -279,7 +285,7 @@ def _wanted_by(described: InstanceDescription) -> tuple[Claim, ...]:
 
 @lru_cache(_CACHED)
 def _wanted(name: ServiceName, tags: tuple[str, ...], words: str) -> tuple[Claim, ...]:
-    if not name:  # The record of a machine.
+    if name == NO_SERVICE:
         return ()
     own = [SPELLING, WHOLE] if "." in name else [SPELLING]
     own += [WITH_PORT] if PORT.search(name) else []

@@ -12,7 +12,13 @@ Invariant: a registration has one result for each of its named checks, in their 
 
 from collections.abc import Iterable
 
+from msgspec.structs import asdict, astuple, replace
+
 from registry.catalog import cause_texts
+from registry.catalog.cause_kinds import (
+    CauseKind,
+    kind_of,
+)
 from registry.catalog.records import Slot, When
 from registry.model import (
     CheckResult,
@@ -29,6 +35,35 @@ Results = tuple[CheckResult, ...]
 # Outputs that the catalog itself gives. They are stored, so they never change.
 NOT_REPORTED = "no report yet"
 NOT_PROBED = "not probed yet"
+
+
+class MarkedResult(CheckResult, frozen=True, gc=False):
+    """A service's own report whose note happens to be ``NOT_REPORTED``. Schema 12.
+
+    Other results lack the field, so they are stored as older versions read them.
+    """
+
+    is_own_note: bool = False
+
+
+def awaits_report(result: CheckResult) -> bool:
+    """True if the result of a reported check only stands in for its first report."""
+    return result.output == NOT_REPORTED and type(result) is not MarkedResult
+
+
+def awaits_probe(result: CheckResult) -> bool:
+    """True if the result of a probed check only stands in for its first probe."""
+    return result.output == NOT_PROBED
+
+
+def is_overdue(check: NamedCheck, result: CheckResult) -> bool:
+    """True if a reported check fails because its TTL is over."""
+    return result.output == no_report_for(check.ttl_seconds)
+
+
+def as_own_note(result: CheckResult) -> CheckResult:
+    """Return a service's report in a form that is not taken for a missing one."""
+    return MarkedResult(**asdict(result), is_own_note=True)
 
 
 def no_report_for(ttl_seconds: float) -> str:
@@ -69,7 +104,7 @@ def failing_probes(registration: Registration, results: Results) -> list[CheckRe
 def status_by_results(failing: list[CheckResult]) -> tuple[Status, str]:
     """Return the status and cause of an instance with these ``failing_probes``."""
     for result in failing:
-        if result.output != NOT_PROBED:
+        if not awaits_probe(result):
             cause = cause_texts.of_check(cause_texts.CHECK_FAILED, result)
             return Status.UNHEALTHY, cause
     return Status.STARTING if failing else Status.HEALTHY, cause_texts.REGISTERED
@@ -91,17 +126,18 @@ def first_results(
     by_results = starts_by_results(registration)
     results = []
     for check in registration.checks:
-        state, output, since_ms = CheckState.FAILING, NOT_PROBED, when.at_ms
+        state, output = CheckState.FAILING, NOT_PROBED
         if not check.is_reported and not by_results:
             if status is Status.HEALTHY:
                 state, output = CheckState.PASSING, ""
         elif (result := kept.get((check.id, check.is_reported))) is not None:
-            state, output, since_ms = result.state, result.output, result.since_ms
+            results.append(replace(result, check_id=check.id, position=when.position))
+            continue
         elif check.initial_state is not CheckState.FAILING:
             state, output = check.initial_state, ""
         elif check.is_reported:
             output = NOT_REPORTED
-        results.append(CheckResult(check.id, state, output, when.position, since_ms))
+        results.append(CheckResult(check.id, state, output, when.position, when.at_ms))
     return tuple(results)
 
 
@@ -135,7 +171,7 @@ def with_findings(
 
 def is_news(finding: Finding, result: CheckResult) -> bool:
     """True if a finding is worth a command: another output alone is not."""
-    return finding.state is not result.state or result.output == NOT_PROBED
+    return finding.state is not result.state or awaits_probe(result)
 
 
 def shown_status(
@@ -149,13 +185,13 @@ def shown_status(
     for place, result in enumerate(results):
         is_reported = registration.checks[place].is_reported
         if is_reported and result.state is CheckState.FAILING:
-            if result.output != NOT_REPORTED:
+            if not awaits_report(result):
                 cause = cause_texts.of_check(cause_texts.CHECK_FAILED, result)
                 return Status.UNHEALTHY, cause, result.since_ms
             waiting = waiting or result
         elif result.state is CheckState.WARNING:
             warning = warning or result
-        elif is_reported and cause == cause_texts.REGISTERED:
+        elif is_reported and kind_of(cause) is CauseKind.REGISTERED:
             cause = cause_texts.CHECK_PASSED
         if result.since_ms > since_ms:
             since_ms = result.since_ms
@@ -194,6 +230,13 @@ class CheckResults:
         self.entries[service_id] = results
         for result in results:
             self._owners.setdefault(result.check_id, {})[service_id] = None
+
+    def load(self, service_id: ServiceId, stored: Iterable[MarkedResult]) -> None:
+        """Add the results from a snapshot, which are all decoded with the mark."""
+        results = [
+            r if r.is_own_note else CheckResult(*astuple(r)[:-1]) for r in stored
+        ]
+        self.add(service_id, tuple(results))
 
     def update(self, service_id: ServiceId, results: Results) -> None:
         """Replace the results of a registration by others of the same checks."""

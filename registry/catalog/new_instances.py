@@ -16,7 +16,7 @@ import msgspec
 from registry.addresses import canonical_host
 from registry.catalog import outcomes
 from registry.catalog.cause_texts import REGISTERED
-from registry.catalog.commands import SCHEMA, UNUSED_ID, Key
+from registry.catalog.commands import OWN_CHECKS, SCHEMA, UNUSED_ID, Key
 from registry.catalog.indexes import host_value
 from registry.catalog.interning import (
     decoded_metadata,
@@ -104,8 +104,9 @@ def register_new(
     room = state.limits.registrations - len(leases)
     room_bytes = state.limits.bytes - state.bytes
     healthy, index = Status.HEALTHY, position >> POSITION_BITS
-    blocked, separates = state.machines.blocking.entries, state.separates
-    claims, guards_names = state.claims, state.guards_names
+    blocked, rules = state.machines.blocking.entries, state.rules
+    separates, keeps_origin = rules.separate_instances, rules.check_bodies
+    claims, guards_names = state.claims, rules.guarded_names
     position += first
     keys: list[Key] = []
     transitions: list[tuple[ServiceName, Transition]] = []
@@ -155,12 +156,12 @@ def register_new(
             sent.annotations,
             sent.is_separate,
             machine=sent.machine and tuple(map(shared_host, sent.machine)),
-            origin=shared_host(sent.origin) if sent.origin and separates else "",
+            origin=shared_host(sent.origin) if sent.origin and keeps_origin else "",
             service_id=service_id,
             generation=position,
             registered_at_ms=at_ms,
             ttl_seconds=ttl_s and shared_seconds(ttl_s),
-            initial_status=healthy if sent.schema < 2 else status,
+            initial_status=healthy if sent.schema < OWN_CHECKS else status,
         )
         rights = sent.rights
         if guards_names and rights is not None and claims.bars(registration, rights):

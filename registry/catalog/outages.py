@@ -20,15 +20,15 @@ import msgspec
 from msgspec.structs import replace
 
 from registry.addresses import host_port
-from registry.catalog.cause_texts import CRASHED, by_source, is_loss
+from registry.catalog.cause_kinds import (
+    BY_SOURCE,
+    IN_TRANSITION,
+    LOSSES,
+    CauseKind,
+    kind_of,
+)
 from registry.catalog.records import Service
 from registry.model import ServiceName, Status, Transition
-
-# The troubles of copies that are no failures. Syncs send them, so they never change.
-POD_STARTS = "the pod is not ready yet"
-CONTAINER_STARTS = "docker's health check has not passed yet"
-CONTAINER_ENDS = "the container is being killed"
-_HARMLESS = frozenset(map(by_source, (POD_STARTS, CONTAINER_STARTS, CONTAINER_ENDS)))
 
 
 class ServiceState(StrEnum):
@@ -149,15 +149,15 @@ class Outages:
 
 
 def _fails(status: str, cause: str) -> bool:
-    return status == Status.UNHEALTHY and cause not in _HARMLESS
+    return status == Status.UNHEALTHY and kind_of(cause) not in IN_TRANSITION
 
 
 def _after(line: Transition, former: Outage | None, service: Service) -> Outage | None:
     """Return the new record of a service that lists nothing; None: no change."""
-    new, reason = idle_since(line), None
+    new, reason, kind = idle_since(line), None, kind_of(line.cause)
     # A copy that fails to start changes only its cause.
-    is_news = line.after != line.before or line.cause.startswith(by_source(""))
-    if not line.after and is_loss(line.cause):
+    is_news = line.after != line.before or kind in BY_SOURCE
+    if not line.after and kind in LOSSES:
         reason = Reason.ENDED
     elif is_news and _fails(line.after, line.cause):
         reason = Reason.FAILING
@@ -176,7 +176,7 @@ def _after(line: Transition, former: Outage | None, service: Service) -> Outage 
         new = replace(former, cause=new.cause, address=new.address)
     elif service.shown:
         return None
-    elif line.cause.startswith(CRASHED):
+    elif kind is CauseKind.CRASHED:
         new = replace(former, cause=new.cause, address=new.address)
     elif reason is Reason.ENDED or former.was_missed:
         # The first cause says more than "unhealthy for too long".

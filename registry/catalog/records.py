@@ -114,7 +114,7 @@ class Crowd:
         return None if former is None else former[1]
 
     def speaker(self) -> tuple[Slot, Instance]:
-        """Return the instance that readers see who have each address once."""
+        """Return the instance that represents this address in lists."""
         while True:
             rank = self._ranks[0]
             member = self.members.get(rank[-1])
@@ -261,6 +261,11 @@ class Service(msgspec.Struct, gc=False):
     def lists_any(self) -> bool:
         """True if a caller without a filter gets an instance."""
         return self.healthy > self.cut_off or self.ejected > 0
+
+
+def is_machine(key: InstanceKey) -> bool:
+    """True for the key of a machine's record, which belongs to no service."""
+    return not key[0]
 
 
 def key_of(registration: Registration) -> Key:

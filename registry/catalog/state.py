@@ -40,9 +40,12 @@ from typing import Any
 from msgspec.structs import replace
 
 from registry.catalog.callers import Callers
+from registry.catalog.cause_kinds import (
+    CauseKind,
+    kind_of,
+)
 from registry.catalog.cause_texts import (
     ALL_EXPIRED,
-    CHECK_FAILED,
     DISPLACED,
     ELSEWHERE,
     GAVE_WAY,
@@ -51,10 +54,6 @@ from registry.catalog.cause_texts import (
     in_maintenance,
 )
 from registry.catalog.commands import (
-    ADDRESSES_BY_VALUE,
-    GUARDED_NAMES,
-    OUTAGES,
-    SEPARATE_INSTANCES,
     InstanceKey,
     Key,
 )
@@ -90,8 +89,10 @@ from registry.catalog.records import (
     Slot,
     When,
     instance_key,
+    is_machine,
     key_of,
 )
+from registry.catalog.rules import rules_of
 from registry.catalog.syncs import Syncs
 from registry.catalog.tombstones import GoneList, gone_of
 from registry.model import (
@@ -120,8 +121,8 @@ class State:
 
     def __init__(self, limits: Limits) -> None:
         self.limits = limits
-        # The schema that all replicas have agreed on.
-        self.schema = 0
+        # The rules of the schema that all replicas have agreed on.
+        self.rules = rules_of(0)
         # The log index up to which everything is applied.
         self.index = 0
         # The log index of the last removal of a service.
@@ -160,26 +161,6 @@ class State:
         self.quiet_outputs = 0
         self.names = SortedNames()
 
-    @property
-    def by_value(self) -> bool:
-        """True if only canonical hosts are added. ``merging`` moves the others."""
-        return self.schema >= ADDRESSES_BY_VALUE
-
-    @property
-    def separates(self) -> bool:
-        """True if the rules of schema 9 hold."""
-        return self.schema >= SEPARATE_INSTANCES
-
-    @property
-    def knows_outages(self) -> bool:
-        """True if the rules of schema 11 hold."""
-        return self.schema >= OUTAGES
-
-    @property
-    def guards_names(self) -> bool:
-        """True if no token takes over another token's names or tombstones."""
-        return self.schema >= GUARDED_NAMES
-
     def begin_cluster_at(self, index: int) -> None:
         """Mark every service as changed at ``index``; see ``CatalogMachine``."""
         self.index = self.removal_index = index
@@ -215,7 +196,7 @@ class State:
     def instance(self, key: InstanceKey) -> Instance | None:
         """Return an instance as readers see it, with the time of its last renewal."""
         slot = self.slot(key)
-        if slot is None or not key[0]:
+        if slot is None or is_machine(key):
             return None
         service = self.services[key[0]]
         self._show_renewals_of(service, slot)
@@ -379,7 +360,10 @@ class State:
             return status, cause
         were_failing = [result.check_id for result in failing_probes(before, found)]
         is_same = were_failing == [result.check_id for result in failing]
-        if status is Status.UNHEALTHY and not slot.cause.startswith(CHECK_FAILED):
+        if (
+            status is Status.UNHEALTHY
+            and kind_of(slot.cause) is not CauseKind.CHECK_FAILED
+        ):
             is_same = False
         return status, slot.cause if is_same else cause
 
@@ -400,7 +384,7 @@ class State:
             status, cause, since_ms = Status.HEALTHY, SEPARATED, when.at_ms
             if lease.expired:
                 status, cause = Status.UNHEALTHY, ALL_EXPIRED
-            elif registration.probed is not None:
+            elif registration.is_probed:
                 status = Status.STARTING
             if results := self.results.entries.get(service_id):
                 known = zip(former.checks, results, strict=True)
@@ -414,7 +398,7 @@ class State:
         self._leave(former, when, "")
 
     def _claims_at(self, when: When) -> int:
-        return when.position if self.schema >= GUARDED_NAMES else 0
+        return when.position if self.rules.guarded_names else 0
 
     def _pop_lease(self, service_id: ServiceId, when: When) -> Lease:
         lease = self.leases.pop(service_id)
@@ -485,7 +469,7 @@ class State:
         they see now.
         """
         key, instance = slot.key, self._derived(slot)
-        if not key[0]:
+        if is_machine(key):
             return self.machines.put(slot, instance), instance
         service, speaker = self.services[key[0]], self.slots.get(key)
         crowd = service.crowds.get(key) if service.crowds else None
@@ -515,7 +499,7 @@ class State:
         if registration.checks:
             results = self.results.entries[registration.service_id]
             status, cause, since_ms = shown_status(slot, registration, results)
-        if self.machines.blocking.entries and key[0]:
+        if self.machines.blocking.entries and not is_machine(key):
             verdict = self.machines.verdict(registration, status)
             status, cause, since_ms = verdict or (status, cause, since_ms)
         if self.maintenance and (own := self.maintenance.get(registration.service_id)):
@@ -553,7 +537,7 @@ class State:
         new to readers, so the history shows only how the two differ.
         """
         key = slot.key
-        if not key[0]:
+        if is_machine(key):
             self._show_machine(slot, when, *self.put_slot(slot))
             return
         index = when.index
@@ -564,7 +548,7 @@ class State:
         before, after = self.put_slot(slot)
         was_off = before is not None and before.status is not Status.HEALTHY
         is_back = was_off and after.status is Status.HEALTHY
-        if is_back and self.separates and after.since_ms < when.at_ms:
+        if is_back and self.rules.since_follows_return and after.since_ms < when.at_ms:
             # A drain or its machine has kept it off the list until now.
             _, after = self.put_slot(replace(slot, since_ms=when.at_ms))
         self.announce(slot)
@@ -581,7 +565,7 @@ class State:
 
     def follow_outage(self, service: Service, line: Transition) -> None:
         """Begin, change or end the outage of a service after a transition."""
-        if self.schema >= OUTAGES:
+        if self.rules.outages:
             self.outages.follow(service, line)
 
     def announce(self, slot: Slot) -> None:
@@ -606,7 +590,7 @@ class State:
         self, what: str, registration: Registration, when: When, cause: str = ""
     ) -> None:
         """Add an event about a service's registration to the event log."""
-        if not registration.name:
+        if registration.is_machine:
             return
         service_id, host = registration.service_id, registration.host
         position, at_ms, port = when.position, when.at_ms, registration.port
@@ -636,7 +620,7 @@ class State:
         Without a ``cause`` the history does not show it.
         """
         key = slot.key
-        if not key[0]:
+        if is_machine(key):
             self._show_machine(
                 slot, when, self.machines.remove(slot.instance_key), None
             )

@@ -46,7 +46,7 @@ def end_copies(state: State, position: int, command: EndCopies) -> Outcome:
         return Outcome(Code.NOT_THE_HOLDER)
     advance(state, name, command.fence)
     when, cause = When(position, command.at_ms), cause_texts.left_source(name)
-    if command.crashed and state.knows_outages:
+    if command.crashed and state.rules.crashes:
         cause = cause_texts.crashed(command.crashed)
     for service_id in command.service_ids:
         if service_id in state.syncs.copies_of(name):
@@ -119,7 +119,7 @@ def first_status(
     if command.copy.trouble:
         return Status.UNHEALTHY, cause_texts.by_source(command.copy.trouble)
     former = None if slot is None else state.leases[command.service_id].registration
-    if slot and former and former.probed and _checks(former) == _checks(command):
+    if slot and former and former.is_probed and _checks(former) == _checks(command):
         return slot.status, slot.cause
     return None
 

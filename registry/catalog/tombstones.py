@@ -11,13 +11,14 @@ from collections import OrderedDict
 import msgspec
 from msgspec.structs import replace
 
-from registry.catalog.cause_texts import REPLACED
+from registry.catalog.cause_kinds import (
+    CauseKind,
+    kind_of,
+)
+from registry.catalog.cause_texts import EXPIRED
 from registry.catalog.indexes import STANDS_FOR, Substitutes, stands_for
 from registry.catalog.records import Lease, When
 from registry.model import Drain, Registration, ServiceId, Status
-
-# The cause of the tombstones in a snapshot of schema 1, which had none.
-EXPIRED = "lease_expired"
 
 
 class Gone(
@@ -49,7 +50,7 @@ def gone_of(lease: Lease, status: Status, cause: str, when: When) -> Gone:
 
 
 def _reviving_checks(gone: Gone) -> list[str]:
-    if not gone.cause.startswith(REPLACED):
+    if kind_of(gone.cause) is not CauseKind.REPLACED:
         return []
     return [check.id for check in gone.registration.checks if check.is_reported]
 
@@ -107,7 +108,7 @@ class GoneList:
 
     def remember(self, gone: Gone) -> None:
         """Add the newest tombstone, and remove the oldest if there are too many."""
-        if not gone.registration.name:
+        if gone.registration.is_machine:
             return  # A record of a machine leaves none.
         self.forget(gone.registration.service_id)
         self.add(gone)

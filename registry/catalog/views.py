@@ -41,8 +41,10 @@ from registry.catalog.records import (
     Slot,
     instance_key,
     is_forced_open,
+    is_machine,
     view_of,
 )
+from registry.catalog.rules import SchemaRules
 from registry.catalog.state import Bodies, State
 from registry.catalog.sync_handlers import obstacle
 from registry.catalog.syncs import Syncs
@@ -114,14 +116,9 @@ class Catalog:
         return self._state.index
 
     @property
-    def compares_by_value(self) -> bool:
-        """True if all spellings of an address are one instance (schema 6)."""
-        return self._state.by_value
-
-    @property
-    def separates(self) -> bool:
-        """True if separate instances, machines and bodies are stored (schema 9)."""
-        return self._state.separates
+    def rules(self) -> SchemaRules:
+        """The rules of the schema that is agreed at ``index``."""
+        return self._state.rules
 
     @property
     def instances(self) -> int:
@@ -303,7 +300,7 @@ class Catalog:
         slot = self.slot(key)
         if slot is None or slot.status is not Status.HEALTHY:
             return False
-        return self._state.leases[slot.ids[-1]].registration.probed is None
+        return not self._state.leases[slot.ids[-1]].registration.is_probed
 
     def keys(self) -> list[Key]:
         """Return the addresses of all services; a copy."""
@@ -339,6 +336,10 @@ class Catalog:
         """How many records of machines there are."""
         return len(self._state.machines.slots)
 
+    def instance_or_machine(self, key: InstanceKey) -> Instance | None:
+        """Return the instance, or the record of a machine, that has this key."""
+        return self.machine_record(key) if is_machine(key) else self.instance_at(key)
+
     def machine_record(self, key: InstanceKey) -> Instance | None:
         """Return the record of a machine with this key."""
         return self._state.machines.shown.get(key)
@@ -357,11 +358,6 @@ class Catalog:
     def syncs(self) -> Syncs:
         """The syncs and their copies. Read-only, and valid until the next entry."""
         return self._state.syncs
-
-    @property
-    def knows_outages(self) -> bool:
-        """True if outages and callers are stored (schema 11)."""
-        return self._state.knows_outages
 
     @property
     def outages(self) -> Outages:

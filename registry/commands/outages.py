@@ -11,13 +11,14 @@ from typing import TypeVar
 import msgspec
 from msgspec import Struct
 
+from registry.catalog.cause_wording import without_codes
 from registry.client.asking.addresses import path_of
 from registry.client.asking.reasons import NOT_A_REGISTRY
 from registry.commands.answer import JsonAnswer
 from registry.commands.failures import CommandFailed, Unavailable
 from registry.commands.output import plain, say
 from registry.commands.replicas import ask
-from registry.texts.wording import ago, cause_text
+from registry.texts.wording import ago
 
 # These reads only add to what a command says, so they must not hold it up for long.
 READ_TIMEOUT_S = 3.0
@@ -70,11 +71,12 @@ class Outage(Struct, frozen=True):
     def lines(self, *, is_dismissed: bool = False) -> list[str]:
         """Say since when, why, and which callers it hits; the callers come last."""
         since = f"since {self.since} ({plain(ago(self.since))})"
+        cause = without_codes(self.cause) or "nothing is listed"
         where = f"{self.address}: " if self.address else ""
         missed = ", but callers have asked for it" if self.reason == "missed" else ""
         return [
             f"{self.service_name} is down {since}{', and dismissed' * is_dismissed}",
-            f"  cause: {where}{cause_text(self.cause) or 'nothing is listed'}{missed}",
+            f"  cause: {where}{cause}{missed}",
             f"  callers: {caller_names(self.callers, self.caller_count)}",
         ]
 

@@ -12,6 +12,7 @@ from functools import partial
 import click
 import msgspec
 
+from registry.catalog.cause_wording import cause_text
 from registry.client.asking.addresses import path_of
 from registry.commands.failures import CommandFailed
 from registry.commands.known_names import service_names
@@ -39,7 +40,7 @@ from registry.commands.output import (
 from registry.commands.replicas import ask, ask_pages, parse_urls, target_options
 from registry.labels import LABEL_NAMES, PLAIN_NAMES
 from registry.model import CUT_OFF, Status
-from registry.texts.wording import ago, cause_text, state_text
+from registry.texts.wording import ago, state_text
 
 SERVICE_COLUMNS = ("service", "instances", "healthy")
 INSTANCE_COLUMNS = (

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 import click
 
+from registry.catalog.cause_wording import cause_text
 from registry.client.asking.addresses import path_of
 from registry.commands.all_replicas import ask_each, member_places
 from registry.commands.answer import objects_in
@@ -14,7 +15,6 @@ from registry.commands.output import address_of, is_terminal, plain, print_resul
 from registry.commands.replicas import parse_urls, target_options
 from registry.model import CUT_OFF, REPORTED_KIND
 from registry.services.client_troubles import CLUSTER_REPLACED, CODES
-from registry.texts.wording import cause_text
 
 MAX_LINES = 60
 MAX_QUERY_CHARS = 512

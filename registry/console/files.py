@@ -9,9 +9,12 @@ import hashlib
 from importlib import resources
 from pathlib import PurePath
 
+import orjson
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
+from registry.catalog.cause_texts import BEFORE
+from registry.catalog.cause_wording import REWORDINGS
 from registry.errors import NotFound
 from registry.http.answers import is_unchanged
 
@@ -31,6 +34,10 @@ FILES = {
 # Folders whose files are at /page/NAME: the views, and the libraries that they use.
 FOLDERS = ("page", "libraries")
 _TYPES = {".js": "text/javascript", ".css": "text/css", ".txt": "text/plain"}
+# The wording of causes goes into this script. With a file of its own, the page would
+# not load through a load balancer while older replicas lack that file.
+_WORDS = "/page/words.js"
+_WORDING_PLACEHOLDER = b"{ /* wording of causes */ }"
 
 
 class Console:
@@ -46,6 +53,9 @@ class Console:
         for file in (file for name in FOLDERS for file in (assets / name).iterdir()):
             if (kind := _TYPES.get(PurePath(file.name).suffix)) is not None:
                 self._files[f"/page/{file.name}"] = file.read_bytes(), kind
+        script, kind = self._files[_WORDS]
+        wording = orjson.dumps({"rewordings": REWORDINGS, "before": BEFORE})
+        self._files[_WORDS] = script.replace(_WORDING_PLACEHOLDER, wording), kind
 
     def handlers(self) -> dict[str, Handler]:
         """Return the handler of each operation."""

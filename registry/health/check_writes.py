@@ -6,7 +6,11 @@ Each class is a queue that belongs to one leadership.
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 
-from registry.catalog.cause_texts import CHECK_FAILED
+from registry.catalog import cause_texts
+from registry.catalog.cause_kinds import (
+    FOUND_UNHEALTHY,
+    kind_of,
+)
 from registry.catalog.commands import InstanceKey, Renew, SetStatus
 from registry.catalog.limits import MAX_CAUSE_LENGTH
 from registry.catalog.named_checks import failing_probes, is_news
@@ -21,7 +25,6 @@ from registry.health.running_check import (
     combined,
     stored_verdict,
 )
-from registry.health.thresholds import FLAPPING
 from registry.model import Registration, Status
 from registry.replication.context import ReplicaContext
 from registry.replication.work_queue import WorkQueue
@@ -33,7 +36,6 @@ MAX_IDS = 200
 MAX_RENEWALS = 16
 MAX_STATUS_CHANGES = 256
 RETRY_S = 1.0
-NOT_CHECKED = "no longer checked"
 
 
 class CheckRenewals:
@@ -168,7 +170,9 @@ class StatusChanges:
         stored = {result.check_id: result for result in catalog.results(service_id)}
         found = (c.finding(c.verdict.status) for c in checks if c.verdict is not None)
         findings = [f for f in found if f and is_news(f, stored[f.check_id])]
-        bodies = self._bodies(checks, slot, failing) if catalog.separates else ()
+        bodies = (
+            self._bodies(checks, slot, failing) if catalog.rules.check_bodies else ()
+        )
         is_same = (status, cause) == (slot.status, slot.cause) and not findings
         revives = lease.expired and status is Status.HEALTHY
         if is_same and not revives and bodies == catalog.bodies(service_id):
@@ -229,7 +233,7 @@ class StaleVerdicts:
         if slot is None or not _is_by_check(slot):
             return
         registration = self._context.catalog.newest_lease(slot).registration
-        if registration.probed is not None:
+        if registration.is_probed:
             return  # The instance has a check of its own again.
         if registration.initial_status is slot.status:
             return  # The service itself reports when it has started.
@@ -237,7 +241,7 @@ class StaleVerdicts:
             service_id=registration.service_id,
             generation=registration.generation,
             status=Status.HEALTHY,
-            cause=NOT_CHECKED,
+            cause=cause_texts.NOT_CHECKED,
             at_ms=self._context.clock.wall_ms(),
         )
         try:
@@ -250,5 +254,5 @@ class StaleVerdicts:
 def _is_by_check(slot: Slot) -> bool:
     if slot.status is Status.STARTING:
         return True  # Unless the remaining registration itself began as starting.
-    is_found = slot.cause.startswith((CHECK_FAILED, FLAPPING))
+    is_found = kind_of(slot.cause) in FOUND_UNHEALTHY
     return is_found and slot.status is Status.UNHEALTHY

@@ -14,9 +14,6 @@ from registry.health.running_check import RunningCheck
 from registry.model import ServiceId
 from registry.ports import Clock
 
-# The cause of an instance that is listed again although its check still fails.
-SENDS_HEARTBEATS = "it sends heartbeats, which outrank its check"
-
 
 @dataclass(slots=True)
 class _Known:

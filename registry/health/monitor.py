@@ -29,7 +29,15 @@ from itertools import islice
 import structlog
 
 from registry.addresses import host_port
-from registry.catalog.cause_texts import CHECK_FAILED, CHECK_PASSED
+from registry.catalog import cause_texts
+from registry.catalog.cause_kinds import (
+    FOUND_UNHEALTHY,
+    SAID_UNHEALTHY,
+    CauseKind,
+    is_unreachable_from,
+    kind_of,
+)
+from registry.catalog.cause_texts import CHECK_PASSED, with_check_id
 from registry.catalog.commands import InstanceKey, Key, Opinion, Renew, Suspect
 from registry.catalog.machine import Listener
 from registry.catalog.named_checks import is_news
@@ -40,19 +48,17 @@ from registry.health.check_writes import (
     StatusChanges,
     failing_of,
 )
-from registry.health.lenient_checks import SENDS_HEARTBEATS, LenientChecks
+from registry.health.lenient_checks import LenientChecks
 from registry.health.plan import CheckSettings, Plan, plans_of
 from registry.health.running_check import (
-    REPORTED_UNHEALTHY,
     RunningCheck,
     Verdict,
-    named,
     stored_verdict,
 )
 from registry.health.scheduler import MAX_AT_ONCE, Scheduler
 from registry.health.second_opinion import SecondOpinion
 from registry.health.supervise import supervise
-from registry.health.thresholds import FLAPPING, SOON_S, Action, Judgement, Step
+from registry.health.thresholds import SOON_S, Action, Judgement, Step
 from registry.model import Status
 from registry.ports import (
     PartlyReachable,
@@ -72,7 +78,6 @@ LATE_S = 5.0
 # As in COMPLAINTS of ``registry.services.advice``.
 CHECKS_LATE = "checks_late"
 CHECKS_INCONCLUSIVE = "checks_inconclusive"
-UNREACHABLE = "unreachable from "
 # A failing check stores another body at most so often: many bodies hold the time.
 BODY_EACH_S = 60.0
 
@@ -340,7 +345,7 @@ class Leadership:
             self._seen(checked)
         checked.result = result if plan.check_id or not result.passed else None
         if plan.check_id and len(self._checks[checked.key]) > 1:
-            result = replace(result, cause=named(plan.check_id, result.cause))
+            result = replace(result, cause=with_check_id(plan.check_id, result.cause))
         step = checked.judgement.observe(result, now_s)
         self._enter(checked, started_s + self._delay_s(checked, step) - now_s)
         if result.passed:
@@ -383,8 +388,8 @@ class Leadership:
         """Let a failed probe count for nothing, and take back what earlier ones did."""
         self._seen(checked)
         self._enter(checked, started_s + checked.plan.interval_s - self._clock.now_s())
-        if slot.cause.startswith((CHECK_FAILED, FLAPPING)):
-            self._verdicts.put(checked, Status.HEALTHY, SENDS_HEARTBEATS)
+        if kind_of(slot.cause) in FOUND_UNHEALTHY:
+            self._verdicts.put(checked, Status.HEALTHY, cause_texts.SENDS_HEARTBEATS)
 
     def _store_news(self, checked: RunningCheck, slot: Slot, found: Status) -> None:
         """Store what leaves a check's status as it is: a warning, or another body.
@@ -409,7 +414,7 @@ class Leadership:
             self._verdicts.put(checked, status, cause)
 
     def _stored(self, checked: RunningCheck, slot: Slot) -> Verdict:
-        """The judgement follows the catalog a moment later, so it may not know this."""
+        """Read the verdict from the catalog; the monitor's copy can lag."""
         own = self._catalog.newest_lease(slot).registration
         failing = failing_of(self._catalog, own)
         return stored_verdict(checked.plan.check_id, slot, failing)
@@ -438,16 +443,17 @@ class Leadership:
         return not self._verdicts.is_pending(checked)
 
     def _passed(self, checked: RunningCheck, slot: Slot, step: Step) -> None:
-        if slot.cause.startswith(REPORTED_UNHEALTHY):
+        kind = kind_of(slot.cause)
+        if kind in SAID_UNHEALTHY:
             if step.action is Action.PASS and checked.plan.check_id:
                 # Only its result is stored.
                 self._verdicts.put(checked, Status.HEALTHY, step.cause)
         elif step.action is Action.PASS:
             self._verdicts.put(checked, Status.HEALTHY, step.cause)
         elif step.action is Action.HOLD:
-            if not slot.cause.startswith(FLAPPING):
+            if kind is not CauseKind.FLAPPING:
                 self._verdicts.put(checked, Status.UNHEALTHY, step.cause)
-        elif slot.cause.startswith(UNREACHABLE) and not self._is_partly(checked.key):
+        elif kind is CauseKind.PARTLY_REACHABLE and not self._is_partly(checked.key):
             self._verdicts.put(checked, slot.status, CHECK_PASSED)
         elif self._is_unexplained(checked, slot):
             self._verdicts.put(checked, Status.HEALTHY, CHECK_PASSED)
@@ -459,7 +465,7 @@ class Leadership:
         """
         if slot.status is Status.HEALTHY or not checked.plan.check_id:
             return False
-        if slot.cause.startswith(FLAPPING) or checked.judgement.is_expired:
+        if kind_of(slot.cause) is CauseKind.FLAPPING or checked.judgement.is_expired:
             return False
         own = self._catalog.newest_lease(slot).registration
         return not failing_of(self._catalog, own)
@@ -476,7 +482,7 @@ class Leadership:
             return
         status = self._stored(checked, slot).status
         is_unhealthy = status is Status.UNHEALTHY
-        if is_unhealthy and (dead or slot.cause.startswith(REPORTED_UNHEALTHY)):
+        if is_unhealthy and (dead or kind_of(slot.cause) in SAID_UNHEALTHY):
             return
         if dead:
             self.partly.pop(checked, None)
@@ -490,13 +496,11 @@ class Leadership:
         self.lenient.passed(checked)
         if result is None or not checked.fails_here:
             return  # Then there is no cause to show for the replicas that failed.
-        only = " only" if len(failed) == 1 else ""
-        unreachable = f"{UNREACHABLE}{', '.join(failed)}{only}: "
         name, host, port = checked.key[:3]
-        cause = unreachable + result.cause
+        cause = cause_texts.unreachable(failed, result.cause)
         self.partly[checked] = PartlyReachable(name or "machine", host, port, cause)
         # A check that was not healthy has passed now: most replicas reached it.
-        if status is not Status.HEALTHY or not slot.cause.startswith(unreachable):
+        if status is not Status.HEALTHY or not is_unreachable_from(slot.cause, failed):
             self._verdicts.put(checked, Status.HEALTHY, cause)
 
     def undecided(self, checked: RunningCheck) -> None:

@@ -10,16 +10,19 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from registry.catalog import cause_texts
+from registry.catalog.cause_kinds import (
+    SAID_UNHEALTHY,
+    kind_of,
+    names_check,
+)
 from registry.catalog.commands import InstanceKey
-from registry.catalog.limits import MAX_CAUSE_LENGTH, MAX_OUTPUT_LENGTH
-from registry.catalog.named_checks import NOT_PROBED
+from registry.catalog.limits import MAX_OUTPUT_LENGTH
+from registry.catalog.named_checks import awaits_probe
 from registry.catalog.records import Lease, Slot
 from registry.health.plan import Plan
 from registry.health.thresholds import Judgement
 from registry.model import CheckResult, CheckState, Finding, ServiceId, Status
 from registry.ports import ProbeResult
-
-REPORTED_UNHEALTHY = "reported unhealthy"
 
 # The results of an instance's probed checks that fail or have not passed yet, by id.
 Failing = Mapping[str, CheckResult]
@@ -98,7 +101,7 @@ def stored_verdict(check_id: str, slot: Slot, failing: Failing) -> Verdict:
 def combined(checks: Sequence[RunningCheck], slot: Slot, failing: Failing) -> Verdict:
     """Return the status of an instance, after the verdicts that wait in its checks."""
     now = Verdict(slot.status, slot.cause)
-    if slot.cause.startswith(REPORTED_UNHEALTHY):
+    if kind_of(slot.cause) in SAID_UNHEALTHY:
         return now  # The service's own report outranks its checks.
     new = [check.verdict for check in checks if check.verdict is not None]
     if slot.status is not Status.HEALTHY:
@@ -117,9 +120,9 @@ def _unchanged(check: RunningCheck, slot: Slot, failing: Failing) -> Verdict:
     judgement, result = check.judgement, check.result
     if judgement.passes >= check.plan.successes:
         return Verdict(Status.HEALTHY, cause_texts.CHECK_PASSED)
-    is_of_other = any(_names(slot.cause, other) for other in failing)
+    is_of_other = any(names_check(slot.cause, other) for other in failing)
     if is_of_other and result is not None:
-        return Verdict(slot.status, f"{cause_texts.CHECK_FAILED}: {result.cause}")
+        return Verdict(slot.status, cause_texts.check_failed(result.cause))
     return Verdict(slot.status, slot.cause)
 
 
@@ -127,19 +130,9 @@ def _stored(check_id: str, slot: Slot, failing: Failing) -> Verdict:
     result = failing.get(check_id)
     if result is None:
         return Verdict(Status.HEALTHY, cause_texts.CHECK_PASSED)
-    if result.output == NOT_PROBED:
+    if awaits_probe(result):
         return Verdict(Status.STARTING, cause_texts.REGISTERED)
-    if _names(slot.cause, check_id):
+    if names_check(slot.cause, check_id):
         return Verdict(Status.UNHEALTHY, slot.cause)
     cause = cause_texts.of_check(cause_texts.CHECK_FAILED, result)
     return Verdict(Status.UNHEALTHY, cause)
-
-
-def named(check_id: str, cause: str) -> str:
-    """Return the cause of a probe with the id of its check, one among several."""
-    return f"{check_id[: MAX_CAUSE_LENGTH // 2]}: {cause}"
-
-
-def _names(cause: str, check_id: str) -> bool:
-    beginning = f"{cause_texts.CHECK_FAILED}: {named(check_id, '')}"
-    return cause.startswith(beginning)

@@ -35,7 +35,7 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Protocol
 
-from registry.catalog.cause_texts import CHECK_FAILED, CHECK_PASSED
+from registry.catalog import cause_texts
 from registry.health.plan import Plan
 from registry.model import Status
 
@@ -52,8 +52,6 @@ ASKED_AGAIN_S = 300.0
 FLAPPING_CHANGES = 5
 FLAPPING_INTERVALS = 5
 _REMEMBERED_CHANGES = 16
-
-FLAPPING = "flapping"
 
 
 class Result(Protocol):
@@ -249,10 +247,9 @@ class Judgement:
             or changes < FLAPPING_CHANGES
             or passing_s >= interval_s
         ):
-            return Step(Action.PASS, CHECK_PASSED, interval_s, is_first)
-        cause = (
-            f"{FLAPPING}: {changes} changes in {FLAPPING_INTERVALS * interval_s:g} s; "
-            f"must pass for {interval_s:g} s"
+            return Step(Action.PASS, cause_texts.CHECK_PASSED, interval_s, is_first)
+        cause = cause_texts.flapping(
+            changes, FLAPPING_INTERVALS * interval_s, interval_s
         )
         delay_s = max(self.soon_s, min(passing_s, interval_s - passing_s))
         return Step(Action.HOLD, cause, delay_s)
@@ -261,7 +258,7 @@ class Judgement:
         delay_s = min(OURS_PACE_S, self._plan.interval_s)
         if self.status is Status.UNHEALTHY or not is_ending:
             return Step(Action.NOTHING, "", delay_s)
-        cause = f"{CHECK_FAILED}: seen by the other replicas (here: {result.cause})"
+        cause = cause_texts.check_failed_elsewhere(result.cause)
         return Step(Action.SUSPECT, cause, delay_s)
 
     def _failed(self, result: Result, now_s: float, *, is_ending: bool) -> Step:
@@ -276,14 +273,14 @@ class Judgement:
             if now_s < self._asked_s + ASKED_AGAIN_S:
                 return Step(Action.NOTHING, "", delay_s)
             self._asked_s = now_s
-            return Step(Action.SUSPECT, f"{CHECK_FAILED}: {result.cause}", delay_s)
+            return Step(Action.SUSPECT, cause_texts.check_failed(result.cause), delay_s)
         is_enough = self.failures >= plan.failures
         is_quick = is_warm or (result.is_unreachable and not is_enough)
         delay_s = self.soon_s if is_quick else plan.interval_s
         if not is_ending and not (is_enough and self._asks(now_s)):
             return Step(Action.NOTHING, "", delay_s)
         failures = min(self.failures, plan.failures)
-        cause = f"{CHECK_FAILED}: {result.cause} ({failures} of {plan.failures})"
+        cause = cause_texts.check_failed_often(result.cause, failures, plan.failures)
         return Step(Action.SUSPECT, cause, delay_s)
 
     def _asks(self, now_s: float) -> bool:

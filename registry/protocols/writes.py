@@ -107,23 +107,23 @@ class BaseWriter:
     """Carries out one request with our own use cases, and raises like ``Registrar``.
 
     Create it after the body has arrived, because the request's deadline begins then.
-    Subclasses check the client's rights before they call these methods.
+    Callers check the client's rights before they call these methods.
     """
 
     def __init__(self, context: Context, rights: Rights, warn: Warn) -> None:
-        self._context = context
-        self._catalog = context.catalog
-        self._registrar = context.registrar
-        self._scope = Scope(context.catalog, rights.covers)
-        self._rights = rights
-        self._warn = warn
-        self._deadline_s = context.deadline_s()
+        self.context = context
+        self.catalog = context.catalog
+        self.registrar = context.registrar
+        self.scope = Scope(context.catalog, rights.covers)
+        self.rights = rights
+        self.warn = warn
+        self.deadline_s = context.deadline_s()
 
-    async def _catch_up(self) -> None:
+    async def catch_up(self) -> None:
         """Wait until this replica has applied every acknowledged write."""
-        await self._context.discovery.reach(CONSISTENT, deadline_s=self._deadline_s)
+        await self.context.discovery.reach(CONSISTENT, deadline_s=self.deadline_s)
 
-    async def _register(
+    async def store(
         self,
         request: RegistrationRequest,
         *,
@@ -133,13 +133,13 @@ class BaseWriter:
         """``is_change``: the client has sent only a part of the registration."""
         # Only a client with the right for all services may end others at its address.
         # Services without a port share no address.
-        rights = self._rights.if_narrow()
+        rights = self.rights.if_narrow()
         may_replace = may_replace and request.port != 0 and rights is None
-        before = self._catalog.registration(request.service_id or "")
+        before = self.catalog.registration(request.service_id or "")
         if is_change and before and before.bars:
             # An operator's change does not vouch for the registration.
             request = replace(request, keeps_bars=True)
-        confined = self._rights.confined(request)
+        confined = self.rights.confined(request)
         if (
             before
             and before.origin != confined.origin
@@ -147,23 +147,23 @@ class BaseWriter:
         ):
             # Another client may have aimed that probe at this one's private pages.
             confined = replace(confined, origin="")
-        service_id, _ = await self._registrar.register(
+        service_id, _ = await self.registrar.register(
             confined,
-            deadline_s=self._deadline_s,
+            deadline_s=self.deadline_s,
             may_replace=may_replace,
             rights=rights,
         )
-        for text in barred_warnings(self._catalog.registration(service_id)):
-            self._warn(text)
+        for text in barred_warnings(self.catalog.registration(service_id)):
+            self.warn(text)
 
-    async def _end(self, ending: Registration) -> None:
-        await self._registrar.deregister(
-            ending.service_id, name=ending.name, deadline_s=self._deadline_s
+    async def end(self, ending: Registration) -> None:
+        await self.registrar.deregister(
+            ending.service_id, name=ending.name, deadline_s=self.deadline_s
         )
 
-    async def _end_if_there(self, ending: Registration) -> None:
+    async def end_if_there(self, ending: Registration) -> None:
         with suppress(UnknownServiceId):
-            await self._end(ending)
+            await self.end(ending)
 
 
 def _keeps_probe(request: RegistrationRequest, before: Registration) -> bool:
@@ -171,7 +171,7 @@ def _keeps_probe(request: RegistrationRequest, before: Registration) -> bool:
 
     Such a check is the stored object itself. One that was sent again is only equal.
     """
-    if request.health_endpoint or request.check is not None:
+    if request.has_single_check:
         return True  # Only our own API sends these.
     stored = {id(check) for check in before.checks if check.kind == "http"}
     return any(id(check) in stored for check in request.checks)

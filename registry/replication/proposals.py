@@ -11,6 +11,7 @@ import msgspec
 
 from registry.catalog.commands import SCHEMA, AnyCommand, needing
 from registry.catalog.outcomes import Code, Outcome, decode
+from registry.catalog.rules import SchemaRules, rules_of
 from registry.errors import RegistryError
 from registry.ports import LEFT_OUT, Applied, Clock, Consensus, Withdrawn
 from registry.replication.readiness import is_leader_silent
@@ -54,10 +55,10 @@ class Proposals:
         """True if this replica hears a leader."""
         return not is_leader_silent(self._consensus.view())
 
-    def agreed_schema(self) -> int:
-        """Return the newest schema that commands may have, as far as is known here."""
+    def agreed_rules(self) -> SchemaRules:
+        """Return the rules that a new command will meet; the newest if not known."""
         view = self._consensus.view()
-        return view.written_schema if view.caught_up else SCHEMA
+        return rules_of(view.written_schema if view.caught_up else SCHEMA)
 
     async def propose(
         self, command: AnyCommand, *, deadline_s: float, alone: bool = True

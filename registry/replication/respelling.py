@@ -32,7 +32,7 @@ class Respelling:
 
     async def run(self) -> None:
         """Move what is not canonical once the upgrade is finalized."""
-        while not self._catalog.compares_by_value or not await self._move_all():
+        while not self._catalog.rules.addresses_by_value or not await self._move_all():
             await asyncio.sleep(LOOK_EACH_S)
         await asyncio.Event().wait()  # A duty lasts as long as the leadership.
 

@@ -35,7 +35,9 @@ class Separating:
 
     async def run(self) -> None:
         """Split the registrations once the upgrade is finalized."""
-        while not self._catalog.separates or not await self._separate_all():
+        while (
+            not self._catalog.rules.separate_instances or not await self._separate_all()
+        ):
             await asyncio.sleep(LOOK_EACH_S)
         await asyncio.Event().wait()  # A duty lasts as long as the leadership.
 

@@ -16,6 +16,7 @@ import msgspec
 import structlog
 
 from registry.addresses import canonical_host
+from registry.catalog.cause_texts import UNDRAINED
 from registry.catalog.commands import Drain, Key, Undrain
 from registry.catalog.outcomes import Code
 from registry.catalog.records import key_of
@@ -32,7 +33,6 @@ from registry.services.advice import ADVICE
 
 # The keys in one command: few enough to forward it, and to apply it without a pause.
 KEYS_AT_ONCE = 200
-UNDRAINED = "undrained"
 # How many machines in maintenance an answer names.
 MAX_MACHINES = 5
 

@@ -9,7 +9,11 @@ from typing import Literal
 
 from msgspec import Struct
 
-from registry.catalog.cause_texts import REPLACED, is_loss
+from registry.catalog.cause_kinds import (
+    LOSSES,
+    CauseKind,
+    kind_of,
+)
 from registry.catalog.commands import Key
 from registry.catalog.outages import ServiceState
 from registry.catalog.records import is_forced_open, key_of
@@ -105,8 +109,8 @@ async def _lost(context: ReplicaContext) -> list[Registration]:
         lost.pop(key, None)
         if (
             key[0]
-            and is_loss(gone.cause)
-            and not gone.cause.startswith(REPLACED)
+            and kind_of(gone.cause) in LOSSES
+            and kind_of(gone.cause) is not CauseKind.REPLACED
             and not catalog.count_at(key)
             and catalog.state_of(key[0]) is not ServiceState.DISMISSED
         ):

@@ -1,6 +1,5 @@
 """One replica's answer to `registry why`: what is wrong, and what to try."""
 
-import re
 import shlex
 from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime
@@ -9,9 +8,17 @@ from urllib.parse import urlsplit
 import msgspec
 
 from registry.addresses import host_port, is_loopback
-from registry.catalog import cause_texts
-from registry.catalog.named_checks import NOT_PROBED, NOT_REPORTED, no_report_for
+from registry.catalog import cause_kinds, cause_texts
+from registry.catalog.cause_kinds import (
+    BY_SOURCE,
+    EXPIRIES,
+    CauseKind,
+    kind_of,
+    mentions_check,
+)
+from registry.catalog.named_checks import awaits_probe, awaits_report, is_overdue
 from registry.health.plan import CheckSettings, plan_of, plans_of
+from registry.health.probes.causes import ProbeFailure, failure_in
 from registry.model import (
     BreakerState,
     CheckResult,
@@ -41,30 +48,29 @@ from registry.services.trouble_rules import LAGGING
 from registry.texts.enumerations import listed
 from registry.texts.redaction import redact_url
 
-# Which advice fits an unhealthy instance, by a phrase of its cause. The first match
-# counts. A service's own report comes first, as it ends in the service's free text.
-CAUSES = (
-    (cause_texts.by_source(""), "unhealthy_at_source"),
-    ("reported unhealthy", "reported_unhealthy"),
-    ("unreachable from", "partly_reachable"),
-    ("flapping", "flapping"),
-    ("or passing check", "checked_lease_expired"),
-    ("lease_expired", "lease_expired"),
-    ("denied", "check_denied"),
-    ("to loopback", "check_at_loopback"),
-    ("refused", "check_refused"),
-    ("no route", "check_unreachable"),
-    ("no answer to connect", "check_unreachable"),
-    ("timed out", "check_timed_out"),
-    ("certificate", "check_certificate"),
-    ("name", "check_unknown_host"),
-    ("check_failed", "check_failed"),
-)
-# The same for a named check that is probed, by a phrase of its output.
-OUTPUTS = (("certificate", "check_tls"), ("TLS", "check_tls"), *CAUSES)
-# In the output of a probe that got an answer with the wrong status.
-_BY_STATUS = re.compile(r"(^|: )[1-5]\d\d($| \()")
-_FAILED_TOO_LONG = "deregistered: failing for"
+# The code of the advice for an instance, by the kind of its cause.
+_ADVICE_BY_KIND = {
+    **dict.fromkeys(BY_SOURCE, "unhealthy_at_source"),
+    CauseKind.REPORTED_UNHEALTHY: "reported_unhealthy",
+    CauseKind.PARTLY_REACHABLE: "partly_reachable",
+    CauseKind.FLAPPING: "flapping",
+    CauseKind.LEASE_EXPIRED: "lease_expired",
+}
+# The same for a probe that fails. Other failures get "check_failed".
+_ADVICE_BY_FAILURE = {
+    ProbeFailure.DENIED: "check_denied",
+    ProbeFailure.AT_LOOPBACK: "check_at_loopback",
+    ProbeFailure.REFUSED: "check_refused",
+    ProbeFailure.UNREACHABLE: "check_unreachable",
+    ProbeFailure.TIMED_OUT: "check_timed_out",
+    ProbeFailure.CERTIFICATE: "check_certificate",
+    ProbeFailure.UNKNOWN_HOST: "check_unknown_host",
+}
+# A named check has settings for TLS, which its advice names.
+_ADVICE_FOR_NAMED_CHECK = _ADVICE_BY_FAILURE | {
+    ProbeFailure.CERTIFICATE: "check_tls",
+    ProbeFailure.HANDSHAKE: "check_tls",
+}
 
 # What a breaker means for its instance; "since" and the time follow.
 BREAKERS = {
@@ -81,29 +87,29 @@ MAX_UNROUTED = 5
 MAX_SHARING = 8
 
 
-class Explanation(msgspec.Struct, frozen=True):
-    """Everything that one replica knows about one query."""
+class Explanation(msgspec.Struct):
+    """Everything that one replica knows about one query. ``Why`` fills it in."""
 
     query: str
     # ``service``, ``registration``, ``address``, ``host`` or ``nothing``.
     matched: str
     # Names of the services that match, up to a bound.
     names: tuple[str, ...]
-    total: int
-    healthy: int
-    instances: tuple[Instance, ...]
-    drains: tuple[tuple[ServiceId, Drain], ...]
-    # All registrations of each instance that has several, by the id that it shows.
-    sharing: Mapping[ServiceId, tuple[ServiceId, ...]]
-    # The last transition of each instance that is gone, newest first.
-    gone: tuple[Transition, ...]
-    history: tuple[Transition, ...]
-    # Addresses that several services use, with the names of the services.
-    shared: tuple[tuple[str, tuple[str, ...]], ...]
-    refusals: tuple[Refusal, ...]
-    nearest: tuple[str, ...]
-    findings: tuple[Finding, ...]
     view: ClusterView
+    nearest: tuple[str, ...]
+    total: int = 0
+    healthy: int = 0
+    instances: tuple[Instance, ...] = ()
+    drains: tuple[tuple[ServiceId, Drain], ...] = ()
+    # All registrations of each instance that has several, by the id that it shows.
+    sharing: Mapping[ServiceId, tuple[ServiceId, ...]] = {}
+    # The last transition of each instance that is gone, newest first.
+    gone: tuple[Transition, ...] = ()
+    history: tuple[Transition, ...] = ()
+    # Addresses that several services use, with the names of the services.
+    shared: tuple[tuple[str, tuple[str, ...]], ...] = ()
+    refusals: tuple[Refusal, ...] = ()
+    findings: tuple[Finding, ...] = ()
     # Services that list instances that are cut off, because no others are left.
     panicking: tuple[str, ...] = ()
     # Each warning with the time when it was last seen, newest first.
@@ -214,13 +220,14 @@ def gone_text(end: Transition, where: str, ids: str) -> str:
 
 
 def _gone(end: Transition, known: Explanation) -> Finding:
-    code = "expired" if end.cause.startswith("lease_expired") else "gone"
+    kind = kind_of(end.cause)
+    code = "expired" if kind in EXPIRIES else "gone"
     text = gone_text(end, _where(end, known), _ids(end.service_id, known))
     if (copy := known.copies.get(end.service_id)) is not None:
         return Finding(code, f"{text}; it came from {copy.origin}")
-    if end.cause.startswith(cause_texts.REPLACED) and end.service_id in known.revivable:
+    if kind is CauseKind.REPLACED and end.service_id in known.revivable:
         return Finding(code, text, _advice_on_replaced(known.revivable[end.service_id]))
-    if end.cause.startswith(_FAILED_TOO_LONG):
+    if kind is CauseKind.FAILING_TOO_LONG:
         return Finding(code, text, ADVICE["failed_too_long"])
     return Finding(code, text, ADVICE.get(code, ""))
 
@@ -302,7 +309,7 @@ def _of_instance(
         advice = ADVICE[f"machine_{status.value}"].format(machine=name)
     elif blamed is not None:
         troubled.remove(blamed)
-        if f": {blamed[0].id}" not in instance.cause:
+        if not mentions_check(instance.cause, blamed[0].id, with_output=False):
             text += f"; the check is {blamed[0].id}"
         advice = _advice_on_check(r, *blamed, known, settings)
     elif r.service_id in known.in_maintenance:
@@ -327,20 +334,19 @@ def _troubled_checks(instance: Instance) -> list[tuple[NamedCheck, CheckResult]]
         (check, result)
         for check, result in pairs
         if result.state is not CheckState.PASSING
-        and (check.is_reported or result.output != NOT_PROBED)
+        and (check.is_reported or not awaits_probe(result))
     ]
 
 
 def _is_cause(instance: Instance, check: NamedCheck, result: CheckResult) -> bool:
     """True if the instance's cause is about this check."""
-    beginning = instance.cause.partition(":")[0]
     if check.is_reported or result.state is CheckState.WARNING:
-        return instance.cause == cause_texts.of_check(beginning, result)
+        return cause_kinds.quotes_result(instance.cause, result)
     # The monitor wrote this cause, and names the check only if it probes several.
     plans = plans_of(instance.registration, CheckSettings())
-    if beginning != cause_texts.CHECK_FAILED:
+    if kind_of(instance.cause) is not CauseKind.CHECK_FAILED:
         return False
-    return len(plans) == 1 or f": {check.id}: " in instance.cause
+    return len(plans) == 1 or mentions_check(instance.cause, check.id, with_output=True)
 
 
 def _advice_on_check(
@@ -355,22 +361,21 @@ def _advice_on_check(
     if check.is_reported and not check.ttl_seconds:
         return ADVICE["last_word"]
     if check.is_reported:
-        code = {
-            NOT_REPORTED: "first_report_missing",
-            no_report_for(check.ttl_seconds): "report_missing",
-        }.get(result.output, "reported_failing")
+        code = "report_missing" if is_overdue(check, result) else "reported_failing"
+        code = "first_report_missing" if awaits_report(result) else code
         return ADVICE[code].format(ttl_s=check.ttl_seconds)
-    codes = (code for phrase, code in OUTPUTS if phrase in result.output)
+    failure = failure_in(result.output)
+    code = _ADVICE_FOR_NAMED_CHECK.get(failure, "check_failed")
     target = next((p.target for p in plans_of(r, settings) if p.check is check), None)
-    advice = _filled(next(codes, "check_failed"), r, target, settings)
-    return _about_body(advice, result.output, (r.service_id, check.id), known)
+    advice = _filled(code, r, target, settings)
+    return _about_body(advice, failure, (r.service_id, check.id), known)
 
 
 def _about_body(
-    advice: str, output: str, check: tuple[ServiceId, str], known: Explanation
+    advice: str, failure: ProbeFailure, check: tuple[ServiceId, str], known: Explanation
 ) -> str:
     """Add why no body may be kept, if a check failed by the status of its answer."""
-    if check in known.with_body or not _BY_STATUS.search(output):
+    if check in known.with_body or failure is not ProbeFailure.STATUS:
         return advice
     return f"{advice} {ADVICE['no_body']}"
 
@@ -388,17 +393,22 @@ def _advice_on_cause(
     instance: Instance, known: Explanation, settings: CheckSettings
 ) -> str:
     r = instance.registration
-    cause = instance.cause.partition(cause_texts.BEFORE)[0]
-    code = next((code for phrase, code in CAUSES if phrase in cause), None)
+    kind, failure = kind_of(instance.cause), ProbeFailure.OTHER
+    code = _ADVICE_BY_KIND.get(kind)
+    if kind is CauseKind.CHECK_FAILED:
+        failure = failure_in(cause_kinds.output_in(instance.cause))
+        code = _ADVICE_BY_FAILURE.get(failure, "check_failed")
+    elif cause_kinds.expired_with_check(instance.cause):
+        code = "checked_lease_expired"
     if code is None:
         return ""
     plan = plan_of(r, settings)
     if plan is not None and plan.is_lenient and code.startswith("check"):
         return _advice_on_lenient(r, plan.target)
     advice = _filled(code, r, plan.target if plan else None, settings)
-    if code != "check_failed" or plan is None:
+    if plan is None:
         return advice
-    return _about_body(advice, cause, (r.service_id, plan.check_id), known)
+    return _about_body(advice, failure, (r.service_id, plan.check_id), known)
 
 
 def _advice_on_lenient(r: Registration, own: Target) -> str:
@@ -457,6 +467,7 @@ def is_well(instance: Instance) -> bool:
 def _is_unwell(instance: Instance) -> bool:
     # A healthy instance is worth a finding, too, if some replicas cannot reach it, or
     # if a check warns.
-    return instance.status is not Status.HEALTHY or instance.cause.startswith(
-        ("unreachable from", f"{cause_texts.WARNING}: ")
+    return instance.status is not Status.HEALTHY or kind_of(instance.cause) in (
+        CauseKind.PARTLY_REACHABLE,
+        CauseKind.CHECK_WARNING,
     )

@@ -16,7 +16,7 @@ import msgspec
 from msgspec.structs import replace
 
 from registry.addresses import canonical_host, is_loopback
-from registry.catalog import cause_texts, machines
+from registry.catalog import cause_kinds, machines
 from registry.catalog.indexes import host_value
 from registry.catalog.views import Catalog
 from registry.errors import UnknownServiceId
@@ -72,9 +72,8 @@ class Machine(msgspec.Struct, frozen=True):
     def holds(self, instance: Instance) -> bool:
         """True if the instance has its status and its cause from this machine."""
         return instance.status is not Status.HEALTHY and any(
-            instance.cause
-            == cause_texts.of_machine(each.registration.machine[0], each.cause)
-            for each in (record.shown for record in self.records)
+            cause_kinds.is_from_machine(instance.cause, record.shown)
+            for record in self.records
         )
 
 

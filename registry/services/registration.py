@@ -15,12 +15,12 @@ import msgspec
 import structlog
 
 from registry.addresses import canonical_host
-from registry.catalog import limits
-from registry.catalog.cause_texts import REPORTED
+from registry.catalog import cause_texts, limits
+from registry.catalog.cause_kinds import (
+    SAID,
+    kind_of,
+)
 from registry.catalog.commands import (
-    ADDRESSES_BY_VALUE,
-    LENIENT_CHECKS,
-    SEPARATE_INSTANCES,
     AnyCommand,
     Deregister,
     Fence,
@@ -33,6 +33,7 @@ from registry.catalog.name_claims import covers, rights_that_matter
 from registry.catalog.named_checks import failing_probes, status_by_results
 from registry.catalog.outcomes import Code
 from registry.catalog.records import Slot
+from registry.catalog.rules import SchemaRules
 from registry.catalog.views import Catalog
 from registry.errors import (
     AddressDenied,
@@ -284,9 +285,9 @@ class Registrar:
         self._registrations = CommandGroups(context.proposals, queue)
         self._others = CommandGroups(context.proposals)
 
-    def separates(self) -> bool:
-        """True unless the upgrade to schema 9 is known not to be finalized."""
-        return self._proposals.agreed_schema() >= SEPARATE_INSTANCES
+    def rules(self) -> SchemaRules:
+        """Return the newest rules, unless an upgrade is known not to be finalized."""
+        return self._proposals.agreed_rules()
 
     async def register(
         self,
@@ -362,7 +363,7 @@ class Registrar:
         if request.check is not None and request.check.is_lenient:
             lenient = self._usable(request.check, request.host)
             request = msgspec.structs.replace(request, check=lenient)
-        elif request.check is not None or request.health_endpoint:
+        elif request.has_single_check:
             kind = DEFAULT_KIND if request.check is None else request.check.kind
             self._checks.judge(kind, request.host)
             status = settings.initial_status
@@ -374,7 +375,7 @@ class Registrar:
             at_ms=self._clock.wall_ms(),
             ttl_seconds=settings.ttl_seconds if ttl_s is None else ttl_s,
             initial_status=request.initial_status or status,
-            exclusive=settings.exclusive and may_replace and bool(request.name),
+            exclusive=settings.exclusive and may_replace and not request.is_machine,
             expected=request.expected,
             keeps_bars=request.keeps_bars,
             rights=rights and self._that_matter(rights, request),
@@ -404,10 +405,10 @@ class Registrar:
             self._checks.judge(lenient.kind, host)
         except (AddressDenied, InvalidField):
             return None
-        schema = self._proposals.agreed_schema()
-        if schema >= LENIENT_CHECKS:
+        rules = self.rules()
+        if rules.lenient_checks:
             return lenient
-        if schema >= ADDRESSES_BY_VALUE:
+        if rules.no_strict_stand_in:
             return None
         return msgspec.structs.replace(lenient, is_lenient=False, other=None)
 
@@ -477,7 +478,7 @@ class Registrar:
 
     def _doubt_of(self, service_id: ServiceId, check_id: str) -> str:
         """Return why a heartbeat cannot report this check, or ''."""
-        if not self.separates():
+        if not self.rules().native_named_checks:
             return "check does not count until `registry upgrade finalize` has been run"
         registration = self._catalog.registration(service_id)
         checks = () if registration is None else registration.checks
@@ -548,7 +549,7 @@ class Registrar:
             service_id=service_id,
             generation=registration.generation,
             status=report.status,
-            cause=_reported(report),
+            cause=cause_texts.reported(report.status, report.note),
             at_ms=self._clock.wall_ms(),
             by_service=is_same,
         )
@@ -579,9 +580,9 @@ class Registrar:
 
     def _must_pass_check(self, slot: Slot) -> bool:
         """True if a check found the instance unhealthy: only a check can undo that."""
-        if slot.status is not Status.UNHEALTHY or slot.cause.startswith(REPORTED):
+        if slot.status is not Status.UNHEALTHY or kind_of(slot.cause) in SAID:
             return False
-        return self._catalog.newest_lease(slot).registration.probed is not None
+        return self._catalog.newest_lease(slot).registration.is_probed
 
     async def _propose(
         self,
@@ -616,11 +617,4 @@ def _replaces_cause(report: StatusReport, cause: str) -> bool:
     Otherwise the next check that passes would make the service healthy against its own
     word.
     """
-    return report.status is Status.UNHEALTHY and not cause.startswith(REPORTED)
-
-
-def _reported(report: StatusReport) -> str:
-    cause = f"{REPORTED}{report.status.value} by heartbeat"
-    if report.note:
-        cause += f": {report.note}"
-    return cause[: limits.MAX_CAUSE_LENGTH]
+    return report.status is Status.UNHEALTHY and kind_of(cause) not in SAID

@@ -14,10 +14,13 @@ from enum import StrEnum
 
 from msgspec.structs import replace
 
-from registry.catalog import cause_texts, limits
+from registry.catalog import limits
+from registry.catalog.cause_kinds import (
+    CauseKind,
+    kind_of,
+)
 from registry.catalog.commands import (
     SAME_CLIENT,
-    SYNC_RIGHTS,
     AnyCommand,
     EndCopies,
     EndSync,
@@ -230,11 +233,13 @@ class SyncWriter:
             return False
         if record.term:
             return True
-        cause = cause_texts.sync_expired(self._name, record.report.ttl_seconds)
         had = {
             gone.registration.name
             for gone in self._catalog.gone_lately()
-            if gone.position > record.position and gone.cause == cause
+            if gone.position > record.position
+            and kind_of(gone.cause) is CauseKind.SYNC_EXPIRED
+            and (copy := gone.registration.copy) is not None
+            and copy.sync == self._name
         }
         return bool(had) and not any(map(self._covers, had))
 
@@ -337,7 +342,7 @@ class SyncWriter:
         )
 
     def _knows_rights(self) -> bool:
-        return self._context.proposals.agreed_schema() >= SYNC_RIGHTS
+        return self._context.proposals.agreed_rules().sync_rights
 
     def _demand_not_barred(self, removed: SyncRecord) -> None:
         if removed.report.client == self._client:

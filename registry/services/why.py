@@ -1,20 +1,21 @@
 """Why something is, or is not, in the list: one replica's answer to `registry why`.
 
-It collects what the catalog, the refused writes and the cluster view know about a name,
-an id, an address, a host or a machine; `findings` turns that into text. All of it is of
-one moment, except for the ids of clients and similar names, which take a search.
+``why_match`` finds what a query names. This file collects what the catalog, the refused
+writes and the cluster view know about that, and ``findings`` turns it into text.
 """
 
 import heapq
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from itertools import chain, islice
-from typing import NamedTuple
 
 import msgspec
 
 from registry.addresses import canonical_host, host_port, split_host_port
-from registry.catalog import cause_texts
+from registry.catalog.cause_kinds import (
+    LOSSES,
+    kind_of,
+)
 from registry.catalog.commands import Key
 from registry.catalog.records import key_of
 from registry.catalog.tombstones import Gone
@@ -36,10 +37,11 @@ from registry.services.barred_names import barred_findings
 from registry.services.client_troubles import ENDED_BY_OTHER, ClientTrouble
 from registry.services.failures import LOST_FOR_MS
 from registry.services.findings import Explanation, findings_of, gone_text, is_well
-from registry.services.machines import Machine, Sees, machine_named, machines_known_as
-from registry.services.nearest import nearest_names
+from registry.services.hidden_names import line_for, sees_all
+from registry.services.machines import Machine, Sees, machine_named
 from registry.services.refusals import Refusal, Refusals, Sent, Warned
 from registry.services.syncs import has_trouble, sync_findings
+from registry.services.why_match import Match, Matcher, instances_at, place_of, seen_of
 
 MAX_INSTANCES = 50
 # Services at one address or host, to search their histories.
@@ -47,45 +49,12 @@ MAX_NAMES = 50
 MAX_REFUSALS = 20
 MAX_WARNINGS = 10
 MAX_HISTORY = 10
-MAX_NEAREST = 5
 MAX_UNRESOLVED = 10
 MAX_MACHINES = 5
 MAX_OF_SYNCS = 5
-# The search for a client's id ends when it has found so many registrations.
-MAX_NAMESAKES = 10_000
 
-# What ``cause_texts.replaced`` returns. A long one is cut, perhaps within the name.
-_REPLACED = re.compile(r"replaced: (\S+) belongs to (\S+)( now)?")
 _WORDS = re.compile(r"[\w.~-]+")
 _HOST_IN_ORIGIN = re.compile(r"(?:pod [^/ ]+/|container )([\w.-]+)")
-
-
-class _Match(NamedTuple):
-    """What a query names."""
-
-    # See ``Explanation.matched``.
-    kind: str
-    found: Sequence[Instance] = ()
-    left: Sequence[Gone] = ()
-    machines: Sequence[Machine] = ()
-
-
-def sees_all(_name: str) -> bool:
-    """Stands for a client without limits."""
-    return True
-
-
-def cause_for(cause: str, sees: Sees) -> str:
-    """Return a cause without the name of a service that the client may not know of."""
-    found = _REPLACED.match(cause)
-    if found is None or sees(found[2] if found[3] else ""):
-        return cause
-    return cause_texts.replaced(found[1], "another service")
-
-
-def line_for(line: Transition, sees: Sees) -> Transition:
-    """Return a line of the history with its cause as ``cause_for`` shows it."""
-    return msgspec.structs.replace(line, cause=cause_for(line.cause, sees))
 
 
 class Why:
@@ -102,6 +71,7 @@ class Why:
         ``known_ids`` returns a registration's ids besides ours, its client's first.
         """
         self._known_ids = known_ids
+        self._matcher = Matcher(context, known_ids)
         self._look_up_failure = look_up_failure
         self.catalog = context.catalog
         self._lane = context.pacer.lane("why")
@@ -118,99 +88,97 @@ class Why:
         ``sees(name)`` tells whether the client may know of a service. The answer is as
         if there were no others. ``is_exact``: do not search the ids of clients.
         """
-        nearest: tuple[str, ...] = ()
-        match = self._match(query, sees)
-        is_former_service = match.kind == "service" and not match.found
-        if match.kind in ("registration", "nothing") or is_former_service:
-            namesakes = [] if is_exact else await self._namesakes(query, sees)
-            if match.kind == "nothing" and not namesakes:
-                known = chain(self.catalog.names(), self.catalog.historic_names())
-                nearest = await nearest_names(
-                    query, filter(sees, known), MAX_NEAREST, self._lane
-                )
-            # Again after the search, so that the whole answer is of one moment.
-            match = self._match(query, sees, namesakes)
-            if match.kind == "service" and not match.found and not is_exact:
-                # The history of a service must not hide registrations that live.
-                by_id = self._by_id(query, sees, namesakes)
-                match = by_id if by_id.found else match
-        matched, found, left, _ = match
-        claims = [each.registration for each in found]
-        claims += [each.registration for each in left]
-        names = (query,) if matched == "service" else _names(claims)
-        lines = self._lines(query, matched, names, claims)
-        if is_former_service and matched != "service":
-            lines += self.catalog.history(query)
-            lines.sort(key=lambda line: line.position, reverse=True)
+        match = await self._matcher.match(query, sees, is_exact=is_exact)
+        # Nothing below waits, so the whole answer is of one moment.
+        is_service = match.kind == "service"
+        names = (query,) if is_service else _names(match.registrations())
+        known = Explanation(query, match.kind, names, self._view(), match.nearest)
+        self._add_instances(known, match, sees)
+        self._add_routing(known, match, sees)
+        self._add_past(known, match, sees)
+        self._add_origins(known, match, sees)
+        self._add_requests(known, match, sees)
+        known.findings = tuple(findings_of(known, self._settings))
+        return known
+
+    def _add_instances(self, known: Explanation, match: Match, sees: Sees) -> None:
+        """Add the present instances, with their drains, machines and neighbours."""
+        known.total = len(match.found)
+        known.healthy = sum(each.status is Status.HEALTHY for each in match.found)
         # Instances with problems come first, so that they are not cut off the answer.
-        listed = tuple(sorted(found, key=is_well)[:MAX_INSTANCES])
-        ids = {claim.service_id for claim in claims}
-        ends = tuple(map(_end_of, left[:MAX_INSTANCES])) or self._gone(lines)
-        sharing = self._sharing(listed)
-        shown = [each.registration.service_id for each in listed]
-        named = (*shown, *chain(*sharing.values()), *(end.service_id for end in ends))
-        machines = self._machines(match.machines, listed, sees)
-        records = (r.shown.registration for one in machines for r in one.records)
-        checked = (*shown, *(record.service_id for record in records))
+        listed = tuple(sorted(match.found, key=is_well)[:MAX_INSTANCES])
+        known.instances = listed
+        known.drains = self._drains(listed)
+        known.in_maintenance = frozenset(self._in_maintenance(listed))
+        known.sharing = self._sharing(listed)
+        known.shared = self._shared(listed, sees)
+        known.shared_by_choice = frozenset(
+            address for address, _ in known.shared if self._is_by_choice(address, sees)
+        )
+        known.machines = self._machines(match.machines, listed, sees)
+        records = (record.shown for one in known.machines for record in one.records)
+        checked = (each.registration.service_id for each in (*listed, *records))
+        known.with_body = frozenset(
+            (i, check_id) for i in checked for check_id, _ in self.catalog.bodies(i)
+        )
+
+    def _add_routing(self, known: Explanation, match: Match, sees: Sees) -> None:
+        """Add why calls go elsewhere than the statuses suggest."""
+        known.unrouted = tuple(filter(self._is_unrouted, known.instances))
+        known.barred = barred_findings(self.catalog, match.found, sees)
+        known.panicking = tuple(filter(self._is_panic, known.names))
+        known.unresolved = tuple(islice(self._unresolved(match.found), MAX_UNRESOLVED))
+
+    def _add_past(self, known: Explanation, match: Match, sees: Sees) -> None:
+        """Add the history, and the registrations that have ended."""
+        lines = self._lines(known.query, match.kind, known.names, match.registrations())
+        if match.is_former_service and match.kind != "service":
+            lines += self.catalog.history(known.query)
+            lines.sort(key=lambda line: line.position, reverse=True)
+        known.history = tuple(line_for(line, sees) for line in lines[:MAX_HISTORY])
+        ends = tuple(map(_end_of, match.left[:MAX_INSTANCES])) or self._gone(lines)
+        known.gone = tuple(line_for(end, sees) for end in ends)
+        known.revivable = {
+            end.service_id: holder
+            for end in ends
+            if (holder := self.catalog.holder(end.service_id))
+        }
+        if match.kind == "host" and match.found:
+            known.lost = self._lost(known.query, sees)
+
+    def _add_origins(self, known: Explanation, match: Match, sees: Sees) -> None:
+        """Add the service, client's id and sync of each registration in the answer."""
+        ids = (
+            *(each.registration.service_id for each in known.instances),
+            *chain(*known.sharing.values()),
+            *(end.service_id for end in known.gone),
+        )
+        known.client_ids = {i: own for i in ids if (own := self.client_id(i))}
+        if match.kind != "service":
+            known.service_names = self._services(ids, known.names, sees)
+        holders = filter(None, map(self.catalog.last_holder, ids))
+        copies = {r.service_id: r.copy for r in holders if r.copy and sees(r.name)}
+        is_missing = not match.found
+        of_syncs = chain(
+            self._of_syncs(known.query, copies.values(), sees, is_missing=is_missing),
+            _listed_twice(match.found if copies else ()),
+        )
+        known.copies, known.of_syncs = copies, tuple(islice(of_syncs, MAX_OF_SYNCS))
+
+    def _add_requests(self, known: Explanation, match: Match, sees: Sees) -> None:
+        """Add the requests that this replica has refused or found odd."""
+        registrations = match.registrations()
+        ids = {each.service_id for each in registrations}
 
         def may_show(sent: Sent) -> bool:
             # Heartbeats have only an id. Without a name, "" stands for any service.
             return sees(sent.name) or (not sent.name and sent.service_id in ids)
 
-        refusals = filter(may_show, self._refused(query))
-        warnings = self._warned(query, claims)
-        shared = self._shared(listed, sees)
-        holders = filter(None, map(self.catalog.last_holder, named))
-        copies = {r.service_id: r.copy for r in holders if r.copy and sees(r.name)}
-        of_syncs = chain(
-            self._of_syncs(query, copies.values(), sees, is_missing=not found),
-            _listed_twice(found if copies else ()),
-        )
-        explanation = Explanation(
-            lost=self._lost(query, sees) if matched == "host" and found else {},
-            copies=copies,
-            of_syncs=tuple(islice(of_syncs, MAX_OF_SYNCS)),
-            query=query,
-            matched=matched,
-            names=names,
-            total=len(found),
-            healthy=sum(i.status is Status.HEALTHY for i in found),
-            instances=listed,
-            drains=self._drains(listed),
-            sharing=sharing,
-            gone=tuple(line_for(end, sees) for end in ends),
-            history=tuple(line_for(line, sees) for line in lines[:MAX_HISTORY]),
-            shared=shared,
-            refusals=tuple(r if sees("") else _without_rights(r) for r in refusals),
-            nearest=nearest,
-            findings=(),
-            view=self._view(),
-            unrouted=tuple(filter(self._is_unrouted, listed)),
-            barred=barred_findings(self.catalog, found, sees),
-            panicking=tuple(filter(self._is_panic, names)),
-            warnings=tuple(each for each in warnings if may_show(each[0])),
-            in_maintenance=frozenset(self._in_maintenance(listed)),
-            unresolved=tuple(islice(self._unresolved(found), MAX_UNRESOLVED)),
-            client_ids={i: own for i in named if (own := self.client_id(i))},
-            machines=machines,
-            client_troubles=self._troubles(query, names, sees),
-            with_body=frozenset(
-                (i, check_id) for i in checked for check_id, _ in self.catalog.bodies(i)
-            ),
-            revivable={
-                end.service_id: holder
-                for end in ends
-                if (holder := self.catalog.holder(end.service_id))
-            },
-            shared_by_choice=frozenset(
-                address for address, _ in shared if self._is_by_choice(address, sees)
-            ),
-            service_names={}
-            if matched == "service"
-            else self._services(named, names, sees),
-        )
-        findings = tuple(findings_of(explanation, self._settings))
-        return msgspec.structs.replace(explanation, findings=findings)
+        refusals = filter(may_show, self._refused(known.query))
+        known.refusals = tuple(r if sees("") else _without_rights(r) for r in refusals)
+        warnings = self._warned(known.query, registrations)
+        known.warnings = tuple(each for each in warnings if may_show(each[0]))
+        known.client_troubles = self._troubles(known.query, known.names, sees)
 
     def plans(self, registration: Registration) -> list[Plan]:
         """Return how each check of a registration is probed, with the defaults."""
@@ -253,35 +221,18 @@ class Why:
                 ids = heapq.nsmallest(limit, ids)
         return heapq.nsmallest(limit, ids), total
 
-    async def _namesakes(self, query: str, sees: Sees) -> list[ServiceId]:
-        """Search for present and ended registrations whose client has this id."""
-        catalog = self.catalog
-        slots = (slot for key in catalog.keys() for slot in catalog.slots_at(key))  # noqa: SIM118
-        present = (catalog.registration(i) for slot in slots for i in slot.ids)
-        ended = (gone.registration for gone in catalog.gone_lately())
-        found: list[ServiceId] = []
-        async for part in self._lane.slices(chain(present, ended)):
-            found += [
-                r.service_id
-                for r in part
-                if r is not None and self._is_known_as(r, query) and sees(r.name)
-            ]
-            if len(found) >= MAX_NAMESAKES:
-                break
-        return found
-
     def _lost(self, host: str, sees: Sees) -> dict[str, Finding]:
         """Find what a host has lost in the last hour, or what is still down."""
         catalog, since_ms = self.catalog, self._clock.wall_ms() - LOST_FOR_MS
         last: dict[Key, Gone] = {}
-        for gone in _seen(catalog.gone_from(host), sees):
+        for gone in seen_of(catalog.gone_from(host), sees):
             last.setdefault(key_of(gone.registration), gone)
         lost: dict[str, Finding] = {}
         for key, gone in last.items():
             r = gone.registration
-            if not r.name or r.name in lost or catalog.count_at(key):
+            if r.is_machine or r.name in lost or catalog.count_at(key):
                 continue
-            is_recent_loss = gone.at_ms > since_ms and cause_texts.is_loss(gone.cause)
+            is_recent_loss = gone.at_ms > since_ms and kind_of(gone.cause) in LOSSES
             if is_recent_loss or r.name in catalog.outages.down:
                 where = f"{r.name} at {host_port(r.host, r.port)}"
                 text = gone_text(line_for(_end_of(gone), sees), where, r.service_id)
@@ -289,11 +240,6 @@ class Why:
             if len(lost) == MAX_NAMES:
                 break
         return lost
-
-    def _is_known_as(self, r: Registration, query: str) -> bool:
-        if r.copy is not None:  # Its id is the name of a pod or container, and a hash.
-            return r.service_id.rpartition("-")[0] == query
-        return query in self._known_ids(r)
 
     def _machines(
         self, named: Sequence[Machine], instances: Iterable[Instance], sees: Sees
@@ -351,43 +297,6 @@ class Why:
         view = self.catalog.service(name)
         return view is not None and view.is_panic
 
-    def _match(self, query: str, sees: Sees, namesakes: Sequence[str] = ()) -> _Match:
-        """``namesakes``: the registrations whose clients know them by this query."""
-        catalog = self.catalog
-        service = catalog.service(query)
-        if (service is not None or catalog.history(query)) and sees(query):
-            return _Match("service", list(service.every() if service else ()))
-        by_id = self._by_id(query, sees, namesakes)
-        if by_id.found or by_id.left:
-            return by_id
-        place = _place(query)
-        if place is not None:
-            if found := self._shown(catalog.keys_at(*place), sees):
-                return _Match("address", found)
-            if left := _seen(catalog.gone_from(*place), sees):
-                return _Match("address", (), left)
-        machines = machines_known_as(catalog, query, sees)
-        on_it = chain(
-            self._shown(catalog.keys_of_host(query), sees),
-            *(machine.instances for machine in machines),
-        )
-        found = list({each.registration.service_id: each for each in on_it}.values())
-        found.sort(key=lambda each: each.registration.generation)
-        left = [] if found else _seen(catalog.gone_from(query), sees)
-        kind = "host" if found or left or machines else "nothing"
-        return _Match(kind, found, left, machines)
-
-    def _by_id(self, query: str, sees: Sees, namesakes: Sequence[str]) -> _Match:
-        ids = dict.fromkeys((query, *namesakes))
-        # Several registrations may stand behind one instance.
-        instances = {
-            each.registration.service_id: each
-            for each in map(self.catalog.instance, ids)
-            if each is not None and sees(each.registration.name)
-        }
-        left = _seen(filter(None, map(self.catalog.gone, ids)), sees)
-        return _Match("registration", list(instances.values()), left)
-
     def _services(
         self, ids: Iterable[ServiceId], names: Iterable[str], sees: Sees
     ) -> dict[ServiceId, str]:
@@ -399,13 +308,13 @@ class Why:
         return found if len({*names, *found.values()}) > 1 else {}
 
     def _is_by_choice(self, address: str, sees: Sees) -> bool:
-        place = _place(address)
-        here = self._shown(self.catalog.keys_at(*place), sees) if place else []
+        place = place_of(address)
+        here = (
+            instances_at(self.catalog, self.catalog.keys_at(*place), sees)
+            if place
+            else []
+        )
         return bool(here) and all(each.registration.shares_address for each in here)
-
-    def _shown(self, keys: Iterable[Key], sees: Sees) -> list[Instance]:
-        at = self.catalog.instances_at
-        return [instance for key in keys if sees(key[0]) for instance in at(key)]
 
     def _lines(
         self, query: str, matched: str, names: Iterable[str], claims: list[Registration]
@@ -415,7 +324,7 @@ class Why:
         if matched != "service":
             ids = {claim.service_id for claim in claims} | {query}
             places = {_at(claim.host, claim.port) for claim in claims}
-            if (place := _place(query)) is not None:
+            if (place := place_of(query)) is not None:
                 places.add(place)
             lines = [
                 t for t in lines if t.service_id in ids or _at(t.host, t.port) in places
@@ -515,10 +424,6 @@ def _listed_twice(instances: Sequence[Instance]) -> Iterator[Finding]:
             yield finding("listed_twice", text)
 
 
-def _seen(left: Iterable[Gone], sees: Sees) -> list[Gone]:
-    return [gone for gone in left if sees(gone.registration.name)]
-
-
 def _without_rights(refusal: Refusal) -> Refusal:
     """Hide which other services the sender's token permits."""
     if refusal.code != NotPermitted.code:
@@ -539,9 +444,3 @@ def _end_of(gone: Gone) -> Transition:
 
 def _at(host: str, port: int) -> tuple[str, int]:
     return canonical_host(host), port
-
-
-def _place(query: str) -> tuple[str, int] | None:
-    """Parse HOST:PORT; None if it is something else."""
-    place = split_host_port(query)
-    return None if place is None else _at(*place)

@@ -106,10 +106,10 @@ def parse_json(text: str) -> object:
 def json_mistake(text: str, position: int) -> str:
     """Name the mistake where a parser of JSON stops; '' if it is an unusual one."""
     found = (what for at, what in _JSON_MISTAKES.items() if at.match(text, position))
-    cause = _lookalike(text, position) or next(found, "")
-    if cause == _MISSING and _is_json(text[:position]):
+    mistake = _lookalike(text, position) or next(found, "")
+    if mistake == _MISSING and _is_json(text[:position]):
         return f"a {'comma' if text[position] == ',' else 'bracket'} too many"
-    return cause
+    return mistake
 
 
 def _is_json(text: str) -> bool:

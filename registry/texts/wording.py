@@ -1,4 +1,4 @@
-"""Times, causes and changes as people read them. JSON keeps the registry's codes."""
+"""Times and changes as people read them. JSON keeps the registry's codes."""
 
 import re
 import time
@@ -7,20 +7,6 @@ from datetime import datetime
 AGE_UNITS = ((86_400, "d"), (3_600, "h"), (60, "min"))
 # A unit is used from this many of it on: "90 s" says more than "1 min".
 AGE_UNITS_FROM = 2
-BEFORE = "; before: "
-# Beginnings of stored causes, in the words of the console's `words.js`.
-_CAUSES = {
-    "lease_expired": "lease expired",
-    "check_failed": "check failed",
-    "check_passed": "check passed",
-    "revived by heartbeat": "came back with a heartbeat",
-    "undrained": "the drain was ended",
-    "drained: time limit reached": "the drain reached its time limit",
-    "drained: maintenance": "in maintenance",
-    "no trial call was made; dealt anew": "no caller has tried this instance yet;"
-    " waiting for a trial call",
-}
-_BEGINNING = re.compile(rf"(?:^|(?<={BEFORE}))(?:{'|'.join(_CAUSES)})\b")
 _STATES = {
     "breaker:disabled": "breaker forced closed",
     "breaker:monitor": "breaker would open",
@@ -46,11 +32,6 @@ def ago(at: object) -> str | None:
         return age((time.time() - datetime.fromisoformat(str(at)).timestamp()) * 1000)
     except ValueError:
         return None
-
-
-def cause_text(cause: object) -> str:
-    """Reword the beginning of a cause; the rest may be a service's own text."""
-    return _BEGINNING.sub(lambda found: _CAUSES[found[0]], str(cause or ""))
 
 
 def state_text(state: object) -> str:

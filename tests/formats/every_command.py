@@ -6,10 +6,10 @@ from typing import Any
 from msgspec.structs import replace
 
 from registry.catalog import commands
+from registry.catalog.cause_texts import POD_STARTS
 from registry.catalog.commands import AnyCommand, Fence
 from registry.catalog.indexes import STANDS_FOR
 from registry.catalog.machine import CatalogMachine
-from registry.catalog.outages import POD_STARTS
 from registry.model import Check, Copy, OtherProbe
 from tests.support.random_commands import IDS, NAMES, RandomCommands
 

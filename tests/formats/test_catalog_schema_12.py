@@ -1,4 +1,4 @@
-"""What schema 12 first wrote over a snapshot of schema 11: names, and syncs' rights.
+"""What schema 12 writes over a snapshot of schema 11.
 
 Missing files are written by ``python -m tests.formats.test_catalog_schema_12``.
 """
@@ -10,7 +10,7 @@ import msgspec
 from registry.catalog import commands, outcomes, snapshot
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code
-from registry.model import Bar, Copy
+from registry.model import Bar, CheckState, Copy, Finding, NamedCheck
 from tests.support.one_by_one import apply_one
 from tests.support.oracles import catalog_invariants
 
@@ -77,6 +77,12 @@ AFTER = (
         only_unrenewed=True,
         at_ms=AT_MS,
     ),
+    _register("noted", "noted", schema=7, checks=(NamedCheck("reported", id="ttl"),)),
+    commands.ReportCheck(
+        service_id="noted",
+        finding=Finding("ttl", CheckState.FAILING, "no report yet"),
+        at_ms=AT_MS,
+    ),
 )
 FINALIZED = FIRST_INDEX + len(BEFORE)
 
@@ -115,7 +121,11 @@ def test_the_commands_of_schema_12_keep_their_meaning():
 def test_the_log_leads_to_the_stored_snapshot():
     machine = _upgraded()
 
-    assert list(machine.snapshot()) == list(_restored(SNAPSHOT).snapshot())
+    assert (
+        list(machine.snapshot())
+        == list(_restored(SNAPSHOT).snapshot())
+        == _read(SNAPSHOT)
+    )
     assert _schema_of(machine) == 12
 
 
@@ -138,6 +148,7 @@ def test_the_stored_snapshot_keeps_its_meaning():
     assert catalog.syncs.records["narrow"].report.unrenewed == (LOST,)
     assert list(catalog.syncs.copies_of("narrow")) == ["copy-kept"]
     assert "has had no right" in catalog.gone("copy-lost").cause
+    assert catalog.instance("noted").cause == "check_failed: ttl: no report yet"
 
 
 if __name__ == "__main__":

@@ -99,7 +99,7 @@ def test_ids_of_other_services_tombstones_are_registered(newest: list[History]) 
         machine = CatalogMachine(history.limits)
         for step in replay(history, machine):
             command, state = commands.decode(step.command), machine.state
-            if isinstance(command, commands.Register) and state.knows_outages:
+            if isinstance(command, commands.Register) and state.rules.outages:
                 for kind, tombstones in (
                     ("expired", state.gone),
                     ("ended", state.ended),

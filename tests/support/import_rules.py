@@ -128,6 +128,7 @@ OWNERS = {
     "jwt": "registry/http/access/",
     "prometheus_client": "registry/telemetry/",
     "pysyncobj": "cluster/raft/library.py",
+    "re2": "registry/protocols/consul/reading/filtering/",
     "rich": "registry/commands/",
     "yaml": "registry/copying/sync/",
 }

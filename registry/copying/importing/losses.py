@@ -2,11 +2,9 @@
 
 import msgspec
 
-from registry.catalog.cause_texts import DISPLACED, REPLACED
+from registry.catalog.cause_kinds import CauseKind, kind_of
+from registry.catalog.rules import rules_of
 
-# From this schema on, each id of Consul or Eureka is an instance of its own, and a
-# registration can opt out of exclusive addresses.
-SEPARATE_INSTANCES = 9
 GONE = "gone"
 
 _UPGRADE = "upgrade all replicas, run `registry upgrade finalize`, and import again"
@@ -22,7 +20,8 @@ class Upgrade(msgspec.Struct):
     @property
     def separates(self) -> bool:
         """True if the registry can hold all instances at one address."""
-        return self.written >= SEPARATE_INSTANCES
+        rules = rules_of(self.written)
+        return rules.separate_instances and rules.address_sharing
 
 
 def is_loss(cause: str, *, is_shared: bool) -> bool:
@@ -30,15 +29,17 @@ def is_loss(cause: str, *, is_shared: bool) -> bool:
 
     ``is_shared``: the source lists another service at the copy's address.
     """
-    return cause == DISPLACED or (is_shared and cause.startswith(REPLACED))
+    return kind_of(cause) is CauseKind.DISPLACED or (
+        is_shared and kind_of(cause) is CauseKind.REPLACED
+    )
 
 
 def explained(cause: str, *, separates: bool) -> str:
     """Return the note on a lost copy; ``cause`` is that of its end here, if known."""
-    if cause == DISPLACED:
+    if kind_of(cause) is CauseKind.DISPLACED:
         remedy = "deregister unused ids at the source" if separates else _UPGRADE
         return f"{_TOO_MANY}: {remedy}"
-    if cause.startswith(REPLACED):
+    if kind_of(cause) is CauseKind.REPLACED:
         remedy = "import again" if separates else _UPGRADE
         return f"{cause}, as addresses are exclusive here: {remedy}"
     if cause:

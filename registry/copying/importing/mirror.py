@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from typing import Generic
 
-from registry.catalog.cause_texts import REPLACED
+from registry.catalog.cause_kinds import CauseKind, kind_of
 from registry.client import Refused
 from registry.copying.importing import losses
 from registry.copying.importing.adapter import (
@@ -292,7 +292,7 @@ class MarkedMirror(Mirror[D]):
             self._let_go(tracked, Trigger.LOST, note)
             tracked.lost_under = self._circumstances(tracked)
         elif tracked.written is not None:
-            why = f": {cause}" if cause.startswith(REPLACED) else ""
+            why = f": {cause}" if kind_of(cause) is CauseKind.REPLACED else ""
             self._let_go(tracked, Trigger.ENDED_HERE, f"it was ended here{why}")
 
     def _circumstances(self, tracked: Tracked[D]) -> tuple[bool, str]:

@@ -18,7 +18,7 @@ from urllib.parse import quote
 import msgspec
 
 from registry.addresses import canonical_host, host_port
-from registry.catalog.cause_texts import REPLACED, REVIVED
+from registry.catalog.cause_kinds import CauseKind, kind_of
 from registry.client import Refused, RegistryError, UnknownServiceId
 from registry.client.asking.asker import Asker
 from registry.client.asking.transport import FAILURES, Transport
@@ -49,7 +49,6 @@ from registry.copying.importing.transitions import EARLIER_TRANSITIONS, Trigger
 from registry.texts import redaction
 
 PROBE_S = 2.0
-LEASE_EXPIRED = "lease_expired"
 ADDRESS_DENIED = "address_denied"
 WITHOUT_NAMED_CHECKS = "without its named checks: its service must register again"
 
@@ -149,7 +148,9 @@ class EarlierMirror(Mirror[Details]):
             self._apply(tracked, Trigger.ENDED_HERE, f"ended here: {cause}")
         else:
             # Registrations of our own API at one address stay one instance.
-            separates = not cause.startswith(REPLACED) or await self._separates()
+            separates = (
+                kind_of(cause) is not CauseKind.REPLACED or await self._separates()
+            )
             tracked.due_s = self._now_s() + RETRY_REFUSED_S
             self._apply(
                 tracked, Trigger.LOST, losses.explained(cause, separates=separates)
@@ -176,7 +177,9 @@ class EarlierMirror(Mirror[Details]):
         elif state.status != losses.GONE:
             index = state.lease.renewed_index
             self._apply(tracked, Trigger.FOUND_HERE)
-        elif state.cause.startswith(LEASE_EXPIRED) and record.details.is_fresh:
+        elif (
+            kind_of(state.cause) is CauseKind.LEASE_EXPIRED and record.details.is_fresh
+        ):
             if successor := await self._successor(record):
                 raise Refused(
                     f"it has expired here, and {successor} has its address now: if it"
@@ -193,7 +196,7 @@ class EarlierMirror(Mirror[Details]):
         """True if another service has ended a copy, and both can stay now."""
         return (
             state.service_name == record.name
-            and state.cause.startswith(REPLACED)
+            and kind_of(state.cause) is CauseKind.REPLACED
             and record.place in self._shared
             and await self._separates()
         )
@@ -217,7 +220,7 @@ class EarlierMirror(Mirror[Details]):
         if self._now_s() >= tracked.seen_s + PATIENCE_S:
             return
         state = await self._state(record)
-        if state is not None and state.cause.startswith(REPLACED):
+        if state is not None and kind_of(state.cause) is CauseKind.REPLACED:
             await self._explain_end(tracked, state.cause)
         elif (
             state is not None
@@ -227,7 +230,9 @@ class EarlierMirror(Mirror[Details]):
         ):
             with suppress(UnknownServiceId):
                 index = await self._send("POST", "heartbeat", record)
-                if state.cause != REVIVED and await self._undo_revival(tracked):
+                if kind_of(
+                    state.cause
+                ) is not CauseKind.REVIVED and await self._undo_revival(tracked):
                     index = 0
             tracked.due_s = self._now_s() + state.lease.ttl_seconds / RENEWALS_PER_LEASE
         tracked.written, tracked.heartbeat = record if index else None, index
@@ -236,7 +241,7 @@ class EarlierMirror(Mirror[Details]):
         """End a copy again that was replaced between our look and our heartbeat."""
         record = tracked.record
         state = await self._state(record)
-        if state is None or state.cause != REVIVED:
+        if state is None or kind_of(state.cause) is not CauseKind.REVIVED:
             return False
         if successor := await self._successor(record):
             await self._send("DELETE", "deregister", record)

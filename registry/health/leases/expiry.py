@@ -18,6 +18,7 @@ from typing import Any
 
 import structlog
 
+from registry.catalog.cause_texts import TIME_IS_OVER
 from registry.catalog.commands import (
     CheckExpiry,
     EndSync,
@@ -57,7 +58,6 @@ RETRY_S = 0.25
 DEADLINE_S = 1.0
 FORGET_EACH_S = 60.0
 MAX_IN_FLIGHT = 16
-TIME_IS_OVER = "drained: time limit reached"
 
 # How often the leader looks for a mass expiry, and at the leases of syncs.
 CHECK_EACH_S = 1.0

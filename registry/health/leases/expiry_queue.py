@@ -72,7 +72,7 @@ class ExpiryQueue:
             if lease is not None and not lease.expired and service_id not in at_risk:
                 own = lease.registration
                 ttl_s = own.ttl_seconds
-                if ttl_s and not (own.health_endpoint or own.check or own.checks):
+                if ttl_s and not own.has_any_check:
                     if lease.renewed_at >> POSITION_BITS != index:
                         index = lease.renewed_at >> POSITION_BITS
                         applied_s = self._apply_times.at(index)
@@ -107,7 +107,7 @@ class ExpiryQueue:
     def term(self, lease: Lease) -> Term | None:
         """Return the registration's time that ends first; None if none ever does."""
         registration = lease.registration
-        has_check = lease.expired or registration.probed is not None
+        has_check = lease.expired or registration.is_probed
         lasts_s = self.lasts_s(lease) if has_check else registration.ttl_seconds
         # Heartbeats may be all that an instance with a lenient check has.
         may_be_held = not lease.expired and (

@@ -7,6 +7,7 @@ they are short, printable, and never contain what the target has sent.
 import errno
 import re
 from dataclasses import replace
+from enum import Enum
 
 from registry.ports import ProbeResult
 from registry.texts.visible import visible
@@ -21,6 +22,7 @@ NO_DESCRIPTOR = "no descriptor left in the registry"
 NO_MEMORY = "no memory left in the registry"
 NOT_HERE = "this kind cannot be checked here"
 ONLY_READS_AT_LOOPBACK = "a check from elsewhere sends only GET or HEAD to loopback"
+HANDSHAKE_FAILED = "TLS handshake failed"
 MAX_CAUSE_CHARS = 120
 
 _BY_ERRNO = {
@@ -49,6 +51,30 @@ _UNREACHABLE = frozenset({REFUSED, NO_ROUTE, RESET})
 _OURS = frozenset({NO_DESCRIPTOR, NO_MEMORY, NOT_HERE})
 
 
+class ProbeFailure(Enum):
+    """How a probe failed, with the pattern of its words. The first that fits counts.
+
+    The patterns also fit the words of the operating system, which a probe may pass on.
+    """
+
+    CERTIFICATE = "certificate"
+    DENIED = "denied"
+    AT_LOOPBACK = "to loopback"
+    REFUSED = "refused"
+    UNREACHABLE = f"no route|{NO_ANSWER}"
+    TIMED_OUT = "timed out"
+    UNKNOWN_HOST = "name"
+    HANDSHAKE = HANDSHAKE_FAILED
+    # The answer had the wrong status.
+    STATUS = r"(^|: )[1-5]\d\d($| \()"
+    OTHER = ""
+
+
+def failure_in(output: str) -> ProbeFailure:
+    """Return the kind of a failed probe's output, as any version has stored it."""
+    return next(one for one in ProbeFailure if re.search(one.value, output))
+
+
 class NotReached(OSError):
     """There is no connection, for a reason that is already in words."""
 
@@ -57,13 +83,13 @@ class NotReached(OSError):
         self.cause = cause
 
 
-def failed(cause: str) -> ProbeResult:
+def failed(words: str) -> ProbeResult:
     """Return a failure that is none of the connection."""
-    text = visible(cause)
+    text = visible(words)
     return ProbeResult(
         passed=False,
         cause=text[:MAX_CAUSE_CHARS] or "failed",
-        is_inconclusive=cause in _OURS,
+        is_inconclusive=words in _OURS,
     )
 
 
@@ -79,8 +105,8 @@ def denied(refusal: str) -> str:
 
 def connect_failed(error: OSError) -> ProbeResult:
     """Return the failure of a connection attempt."""
-    result = failed(_words(error))
-    return replace(result, is_unreachable=result.cause in _UNREACHABLE)
+    words = _words(error)
+    return replace(failed(words), is_unreachable=words in _UNREACHABLE)
 
 
 def failure_of(error: Exception) -> ProbeResult:

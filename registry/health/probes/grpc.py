@@ -18,7 +18,13 @@ import ssl
 from typing import Any
 
 from registry.health.probes import tls
-from registry.health.probes.causes import RESET, connect_failed, failed, timed_out
+from registry.health.probes.causes import (
+    HANDSHAKE_FAILED,
+    RESET,
+    connect_failed,
+    failed,
+    timed_out,
+)
 from registry.health.probes.kind import Tools
 from registry.health.probes.tcp import connect
 from registry.ports import ProbeResult, Target
@@ -122,7 +128,7 @@ class GrpcProbe:
         is_refused = code == "UNAVAILABLE" and _REFUSED_CERTIFICATE.search(details)
         if is_refused and tls.uses_tls(target):
             is_skipped = tls.context_for(target, self._tls) is tls.unverified()
-            return failed(CANNOT_SKIP if is_skipped else tls.HANDSHAKE_FAILED)
+            return failed(CANNOT_SKIP if is_skipped else HANDSHAKE_FAILED)
         return failed(_WORDS.get(code, code))
 
 

@@ -42,6 +42,7 @@ from aiohttp.streams import StreamReader
 from registry.health.networks import reaches_loopback
 from registry.health.probes import bodies, tls
 from registry.health.probes.causes import (
+    HANDSHAKE_FAILED,
     ONLY_READS_AT_LOOPBACK,
     NotReached,
     connect_failed,
@@ -115,7 +116,7 @@ class HttpProbe:
         except aiohttp.ClientConnectorCertificateError as error:
             return failed(tls.bad_certificate(error.certificate_error))
         except aiohttp.ClientConnectorSSLError:
-            return failed(tls.HANDSHAKE_FAILED)
+            return failed(HANDSHAKE_FAILED)
         except aiohttp.ClientConnectorError as error:
             return connect_failed(error.os_error)
         except aiohttp.ServerDisconnectedError:

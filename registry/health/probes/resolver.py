@@ -77,7 +77,7 @@ class _Resolution:
     """The result of a look-up. ``cause`` says why there are no addresses."""
 
     addresses: tuple[str, ...]
-    cause: str
+    failure: str
     until_s: float
     # True if c-ares keeps the result, too; False if it came from the hosts file.
     is_in_channel: bool = False
@@ -205,7 +205,7 @@ class Resolver(AbstractResolver):
         await asyncio.wait((lookup,), timeout=STALE_AFTER_S if old else None)
         if lookup.done() and not lookup.cancelled():
             answer = lookup.result()
-            if answer.addresses or answer.cause == NAME_NOT_FOUND or not old:
+            if answer.addresses or answer.failure == NAME_NOT_FOUND or not old:
                 return _taken(answer)
         if old:
             return old
@@ -231,7 +231,7 @@ class Resolver(AbstractResolver):
         finally:
             del self._lookups[name]
         # While the name server is silent, its last answer stays.
-        if answer.addresses or answer.cause == NAME_NOT_FOUND:
+        if answer.addresses or answer.failure == NAME_NOT_FOUND:
             self._silent.pop(name, None)
             _put(self._answers, name, answer, max_names=self._max_names)
         else:
@@ -267,7 +267,7 @@ def _put(places: OrderedDict[str, _T], name: str, value: _T, *, max_names: int) 
 
 def _taken(answer: _Resolution) -> tuple[str, ...]:
     if not answer.addresses:
-        raise NotReached(answer.cause)
+        raise NotReached(answer.failure)
     return answer.addresses
 
 

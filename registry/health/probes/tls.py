@@ -6,10 +6,8 @@ import ssl
 from functools import cache
 
 from registry import client_tls
-from registry.health.probes.causes import NotReached
+from registry.health.probes.causes import HANDSHAKE_FAILED, NotReached
 from registry.ports import Target
-
-HANDSHAKE_FAILED = "TLS handshake failed"
 
 
 @cache

@@ -95,7 +95,7 @@ class NodeNames:
     def follow(self, key: InstanceKey) -> None:
         """Note that an instance or a record may have come, changed or gone."""
         catalog = self._catalog
-        found = catalog.instance_at(key) if key[0] else catalog.machine_record(key)
+        found = catalog.instance_or_machine(key)
         node = None if found is None else _node_of(found.registration)
         former = self._by_key.get(key)
         if node == former:
@@ -151,7 +151,7 @@ def _add(counts: Counter[_T], key: _T, change: int) -> None:
 
 def _node_of(registration: Registration) -> Node | str:
     annotations, host = dict(registration.annotations), registration.host
-    if registration.name:
+    if not registration.is_machine:
         name = dns_name(annotations.get(_NODE) or host)
         address = annotations.get(_NODE_ADDRESS) or host
         if name == address == host:

@@ -13,7 +13,8 @@ import msgspec
 import orjson
 
 from registry.addresses import canonical_host, is_loopback, is_wildcard
-from registry.catalog import limits
+from registry.catalog import commands, limits
+from registry.catalog.rules import SchemaRules, rules_of
 from registry.errors import InvalidField
 from registry.fields import (
     FLAG,
@@ -80,8 +81,7 @@ class Terms(msgspec.Struct, frozen=True, gc=False):
     """What the registry offers to the client of a registration."""
 
     settings: Settings = Settings(ttl_seconds=0.0)
-    # False until the upgrade to schema 9 is finalized.
-    separates: bool = True
+    rules: SchemaRules = rules_of(commands.SCHEMA)
     # Whether the client may end the registrations of other services.
     may_replace: bool = True
 
@@ -375,7 +375,7 @@ def _check(value: object, _: str, reading: Registering) -> Check | None:
 
 
 def _checks(value: object, field: str, reading: Registering) -> tuple[NamedCheck, ...]:
-    if not reading.terms.separates:
+    if not reading.terms.rules.native_named_checks:
         reading.warn(f"{field} {_NOT_YET}")
         return ()
     own = checks.Checked(reading.parsed["host"], reading.parsed["port"], "")
@@ -397,14 +397,14 @@ def _new_flag(value: object, field: str, reading: Registering) -> bool | None:
 
 def _separate(value: object, field: str, reading: Registering) -> bool | None:
     is_separate = _new_flag(value, field, reading)
-    if is_separate and not reading.terms.separates:
+    if is_separate and not reading.terms.rules.separate_instances:
         reading.warn(f"{field} {_NOT_YET}")
     return is_separate
 
 
 def _exclusive(value: object, field: str, reading: Registering) -> bool | None:
     is_exclusive, terms = _new_flag(value, field, reading), reading.terms
-    if is_exclusive is False and not terms.separates:
+    if is_exclusive is False and not terms.rules.address_sharing:
         reading.warn(f"{field} {_NOT_YET}")
     elif is_exclusive and not terms.settings.exclusive:
         reading.warn(

@@ -22,6 +22,7 @@ import math
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from registry.catalog.cause_texts import BreakerCause
 from registry.catalog.commands import Counts
 from registry.catalog.limits import MAX_CAUSE_LENGTH
 from registry.catalog.policy import BreakerMode, BreakerSettings
@@ -243,18 +244,18 @@ class CircuitBreaker:
     def _event(self, now_s: float) -> tuple[Event, str] | None:
         """Return what has happened, and its cause in words."""
         if self._is_forbidden:
-            return Event.SWITCHED_OFF, f"the policy's mode is {self._mode.value}"
+            return Event.SWITCHED_OFF, BreakerCause.MODE.format(mode=self._mode.value)
         if self.state is CLOSED:
             return self._tripped(now_s)
         result = self._trial_result()
         if result is not None:
             return result
         end_s = self._end_s
-        lasted = f"{now_s - self._since_s:.1f} s"
+        after_s = now_s - self._since_s
         if end_s is not None and now_s >= end_s:
-            return self._over(lasted)
+            return self._over(after_s)
         if self._check_passed_s is not None and now_s >= self._check_passed_s:
-            return Event.CHECKED, f"a health check passed after {lasted}"
+            return Event.CHECKED, BreakerCause.CHECK_PASSED.format(after_s=after_s)
         return None
 
     def _tripped(self, now_s: float) -> tuple[Event, str] | None:
@@ -273,29 +274,28 @@ class CircuitBreaker:
             return None
         if trial.failed:
             calls = trial.failed + trial.ok
-            return Event.FAILED, f"{trial.failed} of {calls} trial calls failed"
+            cause = BreakerCause.TRIALS_FAILED.format(count=trial.failed, calls=calls)
+            return Event.FAILED, cause
         if trial.ok < max(1, settings.half_open_successes):
             return None
         limit = settings.slow_rate_pct
         if limit and trial.slow * 100 >= limit * trial.ok:
             share = trial.slow * 100 // trial.ok
-            slow = f"{share} % of {trial.ok} trial calls were slow"
-            return Event.FAILED, f"{slow}; the limit is {limit} %"
-        return Event.PASSED, f"{trial.ok} of {trial.ok} trial calls passed"
+            cause = BreakerCause.TRIALS_SLOW.format(
+                rate=share, calls=trial.ok, limit=limit
+            )
+            return Event.FAILED, cause
+        return Event.PASSED, BreakerCause.TRIALS_PASSED.format(count=trial.ok)
 
-    def _over(self, lasted: str) -> tuple[Event, str]:
+    def _over(self, after_s: float) -> tuple[Event, str]:
         if self.state is not HALF_OPEN:
             is_limited = self.state not in (OPEN, MONITOR)
-            what = "time limit" if is_limited else "waiting time"
-            return Event.OVER, f"the {what} ended after {lasted}"
+            template = BreakerCause.TIME_LIMIT if is_limited else BreakerCause.WAITED
+            return Event.OVER, template.format(after_s=after_s)
         trial, needed = self._trial, self._settings.half_open_successes
         if not trial.is_used and self._unused_rounds + 1 >= UNUSED_ROUNDS:
-            cause = f"no caller has tried this instance in {UNUSED_ROUNDS} rounds"
-            return Event.UNUSED, cause
+            return Event.UNUSED, BreakerCause.NEVER_TRIED.format(rounds=UNUSED_ROUNDS)
         if not trial.is_used:
-            cause = "no caller has tried this instance yet; waiting for a trial call"
-            return Event.OVER, cause
-        return (
-            Event.OVER,
-            f"{trial.ok} of {needed} trial calls passed; waiting for more",
-        )
+            return Event.OVER, BreakerCause.UNTRIED.value
+        cause = BreakerCause.TOO_FEW_TRIALS.format(count=trial.ok, needed=needed)
+        return Event.OVER, cause

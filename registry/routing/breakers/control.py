@@ -17,6 +17,7 @@ import structlog
 from msgspec.structs import replace
 
 from registry.addresses import host_port, split_host_port
+from registry.catalog.cause_texts import BreakerCause, with_reason
 from registry.catalog.commands import Key, SetBreaker
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.records import key_of
@@ -46,9 +47,9 @@ class Action(StrEnum):
 
 
 _STATES = {
-    Action.FORCE_OPEN: (BreakerState.FORCED_OPEN, "forced open"),
-    Action.FORCE_CLOSED: (BreakerState.DISABLED, "forced closed"),
-    Action.RESET: (BreakerState.CLOSED, "reset"),
+    Action.FORCE_OPEN: (BreakerState.FORCED_OPEN, BreakerCause.FORCED_OPEN),
+    Action.FORCE_CLOSED: (BreakerState.DISABLED, BreakerCause.FORCED_CLOSED),
+    Action.RESET: (BreakerState.CLOSED, BreakerCause.RESET),
 }
 
 
@@ -210,7 +211,7 @@ def _command(key: Key, shown: Instance, order: Order, at_ms: int) -> SetBreaker:
         generation=shown.registration.generation,
         epoch=shown.epoch,
         state=state,
-        cause=f"{what}: {order.reason}" if order.reason else what,
+        cause=with_reason(what, order.reason),
         ejections=former.ejections if former is not None and forced else 0,
         limit_ms=round(order.limit_seconds * 1_000) if forced else 0,
         at_ms=at_ms,

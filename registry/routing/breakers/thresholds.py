@@ -8,6 +8,7 @@ and each quiet span as long as the last opening takes one step back.
 
 from collections.abc import Callable
 
+from registry.catalog.cause_texts import BreakerCause
 from registry.catalog.policy import BreakerSettings
 from registry.routing.breakers.sliding_window import SlidingWindow
 
@@ -21,23 +22,28 @@ def reason_to_open(
     """Return the cause in a few words; None if the breaker should stay closed."""
     limit = settings.consecutive_connect_errors
     if 0 < limit <= window.consecutive_connect:
-        return f"{window.consecutive_connect} connect errors in a row"
+        return BreakerCause.CONNECT_ERRORS.format(count=window.consecutive_connect)
     limit = settings.consecutive_errors
     if 0 < limit <= window.consecutive:
-        return f"{window.consecutive} errors in a row"
+        return BreakerCause.ERRORS.format(count=window.consecutive)
     # Both rates must reach the limit. A single broken client can raise the rate of all
     # calls, and the fair rate leaves out most calls of a large client that all pass.
     all_calls, fair = window.total(now_s), window.fair_total(now_s)
     calls = all_calls.calls + _ROUNDING
     if calls < max(1, settings.min_calls):
         return None
-    for what, of_all, of_fair, limit in (
-        ("failed", all_calls.failures, fair.failures, settings.failure_rate_pct),
-        ("were slow", all_calls.slow, fair.slow, settings.slow_rate_pct),
+    for template, of_all, of_fair, limit in (
+        (
+            BreakerCause.FAILURE_RATE,
+            all_calls.failures,
+            fair.failures,
+            settings.failure_rate_pct,
+        ),
+        (BreakerCause.SLOW_RATE, all_calls.slow, fair.slow, settings.slow_rate_pct),
     ):
         rate = 100 * min(of_all / all_calls.calls, of_fair / fair.calls) + _ROUNDING
         if 0 < limit <= rate:
-            return f"{int(rate)} % of {int(calls)} calls {what}; the limit is {limit} %"
+            return template.format(rate=int(rate), calls=int(calls), limit=limit)
     return None
 
 

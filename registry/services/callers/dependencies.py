@@ -13,6 +13,11 @@ from itertools import islice
 from msgspec import Struct
 
 from registry.catalog.callers import ADDRESS, EVERYTHING, OTHERS, TOKEN
+from registry.catalog.cause_kinds import (
+    CauseKind,
+    kind_of,
+)
+from registry.catalog.cause_wording import without_codes
 from registry.catalog.commands import Dependency, DependencyKey
 from registry.catalog.outages import Reason, ServiceState
 from registry.catalog.views import Catalog
@@ -20,10 +25,9 @@ from registry.replication.context import ReplicaContext
 from registry.services.advice import ADVICE, Finding, finding
 from registry.services.callers.naming import Naming
 from registry.services.callers.traffic import Traffic, TrafficMeter
+from registry.services.hidden_names import cause_for
 from registry.services.machines import Sees
-from registry.services.why import cause_for
 from registry.texts.enumerations import listed
-from registry.texts.wording import cause_text
 
 MAX_NAMED = 10
 MAX_CALLS = 500
@@ -62,6 +66,7 @@ class DownService(Struct):
     since: datetime
     reason: Reason
     cause: str
+    cause_kind: CauseKind
     address: str
     instances: int
     callers: list[Caller]
@@ -202,7 +207,7 @@ class Dependencies:
         state = self._catalog.state_of(name)
         if (down := self._down(name)) is not None:
             since = down.since.strftime("%Y-%m-%dT%H:%M:%SZ")
-            cause = cause_text(down.cause)
+            cause = without_codes(down.cause)
             if down.reason is Reason.MISSED:
                 cause = f"callers have asked for it and got nothing; {cause}"
             text = f"{name} is down since {since}. Cause: {cause} ({down.address})."
@@ -247,6 +252,7 @@ class Dependencies:
             _time(outage.since_ms),
             outage.reason,
             cause_for(outage.cause, self._sees),
+            kind_of(outage.cause),
             outage.address,
             self._catalog.counts(name)[0],
             *self._first(name),

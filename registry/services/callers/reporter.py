@@ -37,7 +37,7 @@ PAUSE_PER_LOOKUP_S = 0.000_5
 WATCHES_EACH_S = 5.0
 # Tools that follow all services need some time to end the watch of a finished job.
 WATCH_GRACE_S = 10.0
-# A pulse covers a round and is a round old. Beyond that its replica has stopped.
+# A pulse can lag by two rounds. An older one means that its replica has stopped.
 PULSE_LAG_MS = 23_000
 # How often the log hears that callers still miss a service.
 MISS_EACH_S = 600.0
@@ -108,7 +108,7 @@ class CallerReporter:
         now_s = self._clock.now_s()
         is_round = now_s >= self._round_s + ROUND_S
         taken = self._lookups.take(ends_round=is_round)
-        if not self._catalog.knows_outages:
+        if not self._catalog.rules.outages:
             return 0
         commands = max(1, int(min(ROUND_S, now_s - self._taken_s) / EACH_S))
         self._taken_s, self._taken_ms = now_s, self._clock.wall_ms()

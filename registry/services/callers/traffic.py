@@ -98,7 +98,7 @@ class TrafficMeter(Listener):
         context, now_s = self._context, self._clock.now_s()
         pending, self._pending = self._pending, {}
         span_ms, self._since_s = max(1, int((now_s - self._since_s) * 1000)), now_s
-        if not context.catalog.knows_outages or not context.proposals.has_leader():
+        if not context.catalog.rules.outages or not context.proposals.has_leader():
             return
         naming = Naming(context.catalog)
         async for (service, client), counts in self._lane.paced(pending.items()):

@@ -46,6 +46,7 @@ async def test_a_breaker_is_forced_open_shown_and_reset() -> None:
         "port": 80,
         "state": "forced_open",
         "cause": "forced open: it burns",
+        "cause_kind": "breaker",
         "ejections": 0,
         "open_ms": 0,
         "limit_ms": 60_000,

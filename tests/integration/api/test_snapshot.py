@@ -18,7 +18,6 @@ from registry.catalog.commands import SCHEMA
 from registry.commands.root import root
 from registry.protocols.native.endpoints.snapshot import (
     COMMAND_AGENT,
-    CONFIRMED_SINCE_SCHEMA,
     MAX_AT_ONCE,
     SnapshotApi,
 )
@@ -26,6 +25,7 @@ from registry.replication.backups import name_at
 from tests.support.api.harness import LOOPBACK, Harness, reset, running
 from tests.support.api.surface import context_of
 from tests.support.fakes.clock import START_WALL_MS, FakeClock
+from tests.support.releases import SCHEMAS
 
 SAVED = "registry_snapshot_saved_timestamp_seconds"
 DAY_S = 86_400.0
@@ -324,7 +324,7 @@ async def test_failed_save_does_not_count_as_saved(tmp_path: Path) -> None:
 async def test_older_command_counts_only_while_it_can_read_snapshots(
     is_finalized: bool,
 ) -> None:
-    schema = SCHEMA if is_finalized else CONFIRMED_SINCE_SCHEMA - 1
+    schema = SCHEMA if is_finalized else SCHEMAS["0.1.0"]
     async with running(schema=schema) as harness:
         await harness.get("/snapshot", headers={"User-Agent": COMMAND_AGENT})
         saved, _ = await saved_at(harness)

@@ -5,6 +5,8 @@ import math
 import msgspec
 
 from registry.catalog import limits
+from registry.catalog.commands import SCHEMA
+from registry.catalog.rules import rules_of
 from registry.fields import NAME, SERVICE_ID
 from registry.http.reading.hosts import is_endpoint, is_host
 from registry.model import NamedCheck, RegistrationRequest
@@ -62,7 +64,7 @@ def _register(service: services.Service, *, has_ttls: bool = True) -> None:
         _CLIENT,
         None,
         keeps_checks=True,
-        separates=True,
+        rules=rules_of(SCHEMA),
     )
     logged = msgspec.msgpack.encode(request)
     assert msgspec.msgpack.decode(logged, type=RegistrationRequest) == request

@@ -264,7 +264,7 @@ class CatalogWorkload:
             return
         catalog = catalog_of(node).catalog
         keys = tuple(others(catalog)[:RESPELLED_AT_ONCE])
-        if keys and catalog.compares_by_value:
+        if keys and catalog.rules.addresses_by_value:
             at_ms = next(self._times_ms)
             self._caller.judge.counts["respelled"] += len(keys)
             await self._propose(node, Respell(keys=keys, at_ms=at_ms))

@@ -42,6 +42,8 @@ MOODS = (*[CheckState.PASSING] * 3, CheckState.WARNING, CheckState.FAILING, None
 # removed begins.
 SETTLES_S = 2 * max(TTLS_S) + max(REMOVED_AFTER_S) + 5.0
 POLL_S = 0.2
+# The last one is also what the catalog shows before the first report.
+NOTES = ("", "said so", "no report yet")
 
 
 class Reporter:
@@ -103,7 +105,7 @@ class Reporter:
         while True:
             pause_s = check.ttl_seconds / 3 * self._random.uniform(0.8, 1.0)
             if (mood := self.moods[check.id]) is not None:
-                finding = Finding(check.id, mood, self._random.choice(("", "said so")))
+                finding = Finding(check.id, mood, self._random.choice(NOTES))
                 code = await self._workload.write(
                     ReportCheck(service_id=self.service_id, finding=finding, at_ms=0)
                 )

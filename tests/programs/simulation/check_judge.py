@@ -46,6 +46,8 @@ class CheckJudge(LeaseJudge):
         super().__init__(judge, now_s)
         self._accounts: dict[ServiceId, dict[str, Account]] = {}
         self._in_maintenance: set[ServiceId] = set()
+        # The checks of each registration whose last report must count as a failure.
+        self._said_failing: dict[ServiceId, set[str]] = {}
 
     def _weigh(
         self,
@@ -62,6 +64,8 @@ class CheckJudge(LeaseJudge):
                 self._demand_shown(machine, item.service_id)
         elif getattr(command, "service_id", "").startswith(REPORTER):
             self._take(command, outcome.code)
+            if isinstance(command, ReportCheck) and outcome.code is Code.OK:
+                self._note_failure(command, machine)
             self._demand_shown(machine, command.service_id)
         else:
             super()._weigh(machine, command, outcome, decision)
@@ -94,11 +98,21 @@ class CheckJudge(LeaseJudge):
             case Deregister():
                 self._forget(service_id)
 
+    def _note_failure(self, report: ReportCheck, machine: CatalogMachine) -> None:
+        finding = report.finding
+        said = self._said_failing.setdefault(report.service_id, set())
+        counts = machine.catalog.rules.schema >= 12 or finding.output != "no report yet"
+        if finding.state is CheckState.FAILING and counts:
+            said.add(finding.check_id)
+        else:
+            said.discard(finding.check_id)
+
     def _account(self, check: NamedCheck, state: CheckState) -> Account:
         return Account(check, state, self._now_s(), self._able_s)
 
     def _forget(self, service_id: ServiceId) -> None:
         del self._accounts[service_id]
+        self._said_failing.pop(service_id, None)
         self._in_maintenance.discard(service_id)
 
     def _ended(self, item: CheckExpiry, decision: Decision) -> None:
@@ -134,6 +148,8 @@ class CheckJudge(LeaseJudge):
         allowed = {Status.HEALTHY}
         if service_id in self._in_maintenance:
             allowed = {Status.DRAINING}
+        elif self._said_failing.get(service_id):
+            allowed = {Status.UNHEALTHY}
         elif CheckState.FAILING in states.values():
             allowed = {Status.STARTING, Status.UNHEALTHY}
         shown = {result.check_id: result.state for result in instance.results}

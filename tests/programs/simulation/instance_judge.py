@@ -137,14 +137,14 @@ class InstanceJudge(LeaseJudge):
     # -- the account
 
     def _registered(self, catalog: Catalog, sent: Register, generation: int) -> None:
-        if not catalog.separates:
+        if not catalog.rules.separate_instances:
             sent = replace(sent, is_separate=False, shares_address=False, machine=())
         sent = replace(sent, exclusive=sent.exclusive and not sent.shares_address)
         former = self._accounts.get(sent.service_id)
         lost = self._revivable.get(sent.service_id)
         self._begin(catalog, sent, generation)
         is_again = (former and former.sent.exclusive) or (lost and lost.is_replaced)
-        if not sent.exclusive or (is_again and catalog.separates):
+        if not sent.exclusive or (is_again and catalog.rules.address_sharing):
             return
         for service_id, other in list(self._accounts.items()):
             is_rival = (
@@ -153,12 +153,12 @@ class InstanceJudge(LeaseJudge):
             if is_rival and not other.sent.shares_address:
                 self._judge.counts["replaced"] += 1
                 del self._accounts[service_id]
-                if catalog.separates:
+                if catalog.rules.address_sharing:
                     other.is_replaced = True
                     self._revivable[service_id] = other
 
     def _begin(self, catalog: Catalog, sent: Register, generation: int) -> None:
-        if catalog.separates and sent.annotations:
+        if catalog.rules.separate_instances and sent.annotations:
             sent = replace(sent, is_separate=True)
         former = self._accounts.get(sent.service_id)
         account = Account(sent, generation, self._now_s())
@@ -180,7 +180,7 @@ class InstanceJudge(LeaseJudge):
             expected, account.proof_s = Code.OK, self._now_s()
         elif account is not None and not command.by_check:
             # Before schema 9, not if the address has another owner by now.
-            expected = Code.REVIVED if catalog.separates else code
+            expected = Code.REVIVED if catalog.rules.address_sharing else code
         if code is not expected:
             self._judge.violated(f"{service_id} of {command} is answered {code.name}")
         elif code is Code.REVIVED:

@@ -100,7 +100,7 @@ class OutageJudge(LeaseJudge):
             is_crash = isinstance(command, Deregister) and bool(command.crashed)
             is_lost = is_crash or isinstance(command, Expire)
             gap.has_failed |= is_lost or Status.UNHEALTHY in now
-            if is_lost and not now and catalog.knows_outages:
+            if is_lost and not now and catalog.rules.outages:
                 self._judge.counts["outage:last instance lost"] += 1
                 gap.stays_down = True
 
@@ -112,7 +112,7 @@ class OutageJudge(LeaseJudge):
             allowed = {"dismissed"}
         elif gap.stays_down:
             allowed = {"down"}
-        elif catalog.knows_outages and (gap.has_failed or gap.was_missed):
+        elif catalog.rules.outages and (gap.has_failed or gap.was_missed):
             allowed = {"idle", "down"}
             if state == "down" and isinstance(command, NoteCallers):
                 gap.stays_down = not gap.has_failed

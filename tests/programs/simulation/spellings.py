@@ -39,7 +39,7 @@ def others(catalog: Catalog) -> list[Key]:
 
 def demand_one_spelling(catalog: Catalog, judge: Judge) -> None:
     """Once an upgrade is finalized, each address is there once."""
-    if not catalog.compares_by_value:
+    if not catalog.rules.addresses_by_value:
         judge.violated("the upgrade is finalized, and addresses are compared by text")
     for key in others(catalog):
         judge.violated(f"the upgrade is finalized, and there still is {key}")

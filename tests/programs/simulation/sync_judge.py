@@ -100,7 +100,7 @@ class SyncJudge(LeaseJudge):
         self, machine: CatalogMachine, command: EndCopies, old: Registration
     ) -> None:
         catalog, lines = machine.catalog, machine.state.history.of(old.name)
-        is_crash = bool(command.crashed) and catalog.knows_outages
+        is_crash = bool(command.crashed) and catalog.rules.crashes
         ends = [one.cause for one in lines if one.service_id == old.service_id]
         if ends and (ends[-1] == f"crashed: {command.crashed}") != is_crash:
             self._judge.violated(f"WRONG CAUSE: {ends[-1]} after {command}")

@@ -10,8 +10,7 @@ from registry.catalog.machine import CatalogMachine
 class AgreedMachine(CatalogMachine):
     """Follows today's rules, like a new cluster, unless a test names an older schema.
 
-    A bare ``CatalogMachine`` follows the oldest rules, and returns to them with each
-    restore, because the ledger stores the agreed schema.
+    A bare ``CatalogMachine`` follows the oldest rules until its ledger names a schema.
     """
 
     def __init__(self, limits: Limits = LIMITS, schema: int = SCHEMA) -> None:

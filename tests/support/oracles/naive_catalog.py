@@ -10,7 +10,7 @@ It knows nothing of outages and callers.
 from hashlib import sha256
 
 import msgspec
-from msgspec.structs import replace
+from msgspec.structs import astuple, replace
 
 from registry.catalog.commands import (
     AnyCommand,
@@ -43,6 +43,7 @@ from registry.catalog.commands import (
     Suspect,
     Undrain,
 )
+from registry.catalog.named_checks import MarkedResult
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.tombstones import Gone
 from registry.model import CheckState, Finding, Registration, Status
@@ -408,8 +409,12 @@ class NaiveCatalog(NaiveRouting, NaiveSyncs, NaiveUpgrades):
 
     def _take_report(self, entry: Entry, finding: Finding) -> None:
         old = entry.reports[finding.check_id]
-        entry.reports[old.check_id] = naive_checks.updated(old, finding, self._now)
-        is_shown = old.output != finding.output and old.state is not CheckState.PASSING
+        new = naive_checks.updated(old, finding, self._now)
+        if self.schema >= 12 and finding.output == naive_checks.NOT_REPORTED:
+            new = MarkedResult(*astuple(new), is_own_note=True)
+        entry.reports[old.check_id] = new
+        differs = (old.output, type(old)) != (new.output, type(new))
+        is_shown = differs and old.state is not CheckState.PASSING
         if old.state is not finding.state or is_shown:
             self._look(entry.identity)
 

@@ -2,6 +2,7 @@
 
 from msgspec.structs import replace
 
+from registry.catalog.named_checks import MarkedResult
 from registry.model import CheckResult, CheckState, Finding, Status
 from tests.support.oracles.naive_memory import Entry, Health, Now
 
@@ -46,7 +47,9 @@ def assume(entry: Entry, status: Status, now: Now) -> None:
 
 def updated(old: CheckResult, finding: Finding, now: Now) -> CheckResult:
     """Return the result after a finding. A repeated failure restarts no timer."""
-    new = replace(old, state=finding.state, output=finding.output)
+    new = CheckResult(
+        old.check_id, finding.state, finding.output, old.position, old.since_ms
+    )
     if new.state is not old.state:
         return replace(new, position=now.position, since_ms=now.at_ms)
     return new if new.state is FAILING else replace(new, position=now.position)
@@ -80,7 +83,7 @@ def with_results(own: Health, entry: Entry) -> Health:
         return own
     bad = [entry.reports[check_id] for check_id in failing(entry.reports)]
     for result in bad:
-        if result.output != NOT_REPORTED:
+        if result.output != NOT_REPORTED or isinstance(result, MarkedResult):
             cause = _cause("check_failed", result)
             return Health(Status.UNHEALTHY, cause, result.since_ms)
     if bad:

@@ -38,7 +38,7 @@ class Takeovers:
         if lease is None or lease.registration.generation != position:
             return []
         new = lease.registration
-        if state.schema < GUARDED_NAMES:
+        if state.rules.schema < GUARDED_NAMES:
             return ["a bar before its schema"] if new.bars else []
         own = [r for r in self._before if r.name == new.name]
         gained = reached_by(new).difference(*map(reached_by, own))

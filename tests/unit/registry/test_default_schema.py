@@ -25,7 +25,7 @@ WORLDS = (health, leases, outlier_world, outcomes_world, callers)
 
 async def test_every_fake_begins_with_todays_schema():
     for make in (CatalogDriver, UseCases, DnsBed, Pair, *(m.World for m in WORLDS)):
-        assert make().machine.state.schema == SCHEMA, make
+        assert make().machine.state.rules.schema == SCHEMA, make
     assert LEADING.written_schema == SCHEMA
 
 
@@ -34,7 +34,7 @@ async def test_the_api_harness_begins_with_todays_schema():
         cluster = (await api.get("/cluster")).json
 
     assert cluster["schema"] == cluster["written_schema"] == SCHEMA
-    assert api.cases.machine.state.schema == SCHEMA
+    assert api.cases.machine.state.rules.schema == SCHEMA
 
 
 def test_every_simulated_catalog_has_todays_schema():
@@ -47,7 +47,7 @@ def test_a_restore_keeps_the_schema():
     machine = AgreedMachine()
     list(machine.restore(iter(machine.snapshot())))
 
-    assert machine.state.schema == SCHEMA
+    assert machine.state.rules.schema == SCHEMA
 
 
 def test_no_test_gets_the_oldest_rules_from_a_bare_machine():

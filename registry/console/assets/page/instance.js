@@ -144,11 +144,12 @@ function Host({ one }) {
 }
 
 function Gone({ told, now }) {
-  const isExpired = told.cause.startsWith("lease_expired");
+  const isExpired = told.cause_kind === "lease_expired";
   return html`
     <section class="card" aria-label="Registration">
       <p>${told.sync ? "A sync copied this instance from another source. The sync brings it back if the source still has it, unless the instance has registered itself."
         : isExpired ? "The instance stopped sending heartbeats. A heartbeat within about a day brings it back."
+        : told.revivable && told.cause_kind !== "replaced" ? "A heartbeat brings the instance back."
         : told.revivable ? "Another service took its address. If the instance still runs, a heartbeat or a new registration under its id brings it back, and then both stay."
         : "The instance will not come back by itself: it must register again."}</p>
       <${Known} rows=${[

@@ -41,37 +41,13 @@ export function Since({ time }) {
   return html`<time datetime=${time} title=${time}>${ago(time)}</time>`;
 }
 
-// The causes in registry/catalog/cause_texts.py are stored and compared by code, so they can be reworded only here. The patterns match
-// the start of a cause, because the rest may be a service's own text.
-const CAUSES = [
-  [/^lease_expired: only expired registrations are left/, "all registrations at this address have expired"],
-  [/^(lease_expired|check_failed|check_passed)\b/, (code) => code.replace("_", " ")],
-  [/^displaced: too many registrations behind the address/, "removed: too many registrations share this address"],
-  [/^registered elsewhere/, "its id was registered again with another address or service"],
-  [/^merged with another spelling of its address/, "merged with an instance that has the same address, written differently"],
-  [/^the same address as (.*)/, "merged with $1, which is the same address written differently"],
-  [/^waiting: machine /, "waiting for machine "],
-  [/^waiting: /, "waiting for check "],
-  [/^an instance of its own since schema 9/, "split from the other registrations at its address by the upgrade"],
-  [/^revived by heartbeat/, "came back with a heartbeat"],
-  [/^undrained$/, "the drain was ended"],
-  [/^drained: time limit reached$/, "the drain reached its time limit"],
-  [/^drained: (machine \S+): maintenance/, "$1 is in maintenance"],
-  [/^drained: maintenance/, "in maintenance"],
-  // Causes of breakers, as versions up to 0.2 have stored them.
-  [/^no trial call was made; dealt anew/, "no caller has tried this instance yet; waiting for a trial call"],
-  [/^(\d+ of \d+ trial calls passed); dealt anew/, "$1; waiting for more"],
-  [/^(\d+) deals of trial calls in a row were not used/, "no caller has tried this instance in $1 rounds"],
-  [/^failure_rate (\d+ %) >= (\d+ %) (of .*)/, "$1 $3 failed; the limit is $2"],
-  [/^slow (\d+ %) >= (\d+ %) (of .*)/, "$1 $3 were slow; the limit is $2"],
-];
+// The replica fills in the table of registry/catalog/cause_wording.py, and the text between an expiry and the cause before it.
+const { rewordings, before: BEFORE } = { /* wording of causes */ };
+const CAUSES = rewordings.map(([pattern, words]) => [new RegExp(`^${pattern}`), words]);
 
-// An expiry keeps the cause that it replaces behind this text.
-const BEFORE = "; before: ";
-
-function reworded(cause) {
-  const rule = CAUSES.find(([pattern]) => pattern.test(cause));
-  return rule ? cause.replace(...rule) : cause;
+function reworded(part) {
+  const rule = CAUSES.find(([pattern]) => pattern.test(part));
+  return rule ? part.replace(...rule) : part;
 }
 
 export const causeText = (cause = "") => cause.split(BEFORE).map(reworded).join(BEFORE);

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 
 import aiohttp
 
-from registry.catalog.outages import CONTAINER_ENDS, CONTAINER_STARTS
+from registry.catalog.cause_texts import CONTAINER_ENDS, CONTAINER_STARTS
 from registry.client.presence.hosts import Network, own_addresses
 from registry.copying.sync.docker.engine import (
     Address,

@@ -96,17 +96,21 @@ class Text:
             return _Yaml(self._text, marks=True).documents()
         return []
 
-    def _with_line(self, cause: str) -> str:
+    def _with_line(self, message: str) -> str:
         """Add the line where the parsers of JSON and TOML leave it out."""
         position = None
-        if cause.endswith("(at end of document)"):
+        if message.endswith("(at end of document)"):
             position = len(self._text.rstrip())
-        elif self._format == "json" and cause.endswith("appears twice"):
+        elif self._format == "json" and message.endswith("appears twice"):
             position = _repeated_key(self._marked)
-        elif cause.endswith("is not a JSON number"):
+        elif message.endswith("is not a JSON number"):
             words = re.finditer(rf"{_STRING}|(NaN|Infinity)", self._text)
             position = next((word.start() for word in words if word[1]), None)
-        return cause if position is None else f"line {self._line_at(position)}: {cause}"
+        return (
+            message
+            if position is None
+            else f"line {self._line_at(position)}: {message}"
+        )
 
 
 def letters(key: str | int) -> str:

@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from itertools import chain
 from typing import NamedTuple
 
-from registry.catalog.outages import POD_STARTS
+from registry.catalog.cause_texts import POD_STARTS
 from registry.copying.sync.kubernetes.objects import PREFIX, Service, Slice
 from registry.copying.sync.kubernetes.settings import Reading, Settings, read
 from registry.copying.sync.source_listing import Wanted, stored

@@ -16,7 +16,12 @@ For Fabio one passing check is enough, unless it sees a maintenance. So
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from registry.catalog import cause_texts
+from registry.catalog import cause_kinds, cause_texts
+from registry.catalog.cause_kinds import (
+    SAID,
+    CauseKind,
+    kind_of,
+)
 from registry.model import Check, CheckState, Instance, NamedCheck, Status
 from registry.protocols.consul import annotations, nodes
 from registry.protocols.consul.reading.entries import ServiceEntry
@@ -33,7 +38,7 @@ _NO_REASON = (
     "Maintenance mode is enabled for this node, but no reason was provided. This is a"
     " default message."
 )
-_OF_CHECKS = (cause_texts.CHECK_FAILED, cause_texts.WAITING)
+_OF_CHECKS = (CauseKind.CHECK_FAILED, CauseKind.WAITING)
 
 
 class ShownCheck(NamedTuple):
@@ -117,19 +122,18 @@ def _is_explained(entry: ServiceEntry, checks: list[ShownCheck]) -> bool:
     instance = entry.instance
     if instance.is_cut_off and entry.maintenance is None:
         return False
-    for record in (machine.instance for machine in entry.machines):
-        name = record.registration.machine[0]
-        if instance.cause == cause_texts.of_machine(name, record.cause):
+    for machine in entry.machines:
+        if cause_kinds.is_from_machine(instance.cause, machine.instance):
             return True
     if entry.maintenance is not None:
-        return instance.cause == cause_texts.in_maintenance(entry.maintenance)
+        return cause_kinds.is_from_maintenance(instance.cause, entry.maintenance)
     return _is_due_to_checks(instance) and any(c.status == CRITICAL for c in checks)
 
 
 def _is_due_to_checks(instance: Instance) -> bool:
     if instance.status is Status.STARTING:
-        return not instance.cause.startswith(cause_texts.REPORTED)
-    return instance.status is Status.UNHEALTHY and instance.cause.startswith(_OF_CHECKS)
+        return kind_of(instance.cause) not in SAID
+    return instance.status is Status.UNHEALTHY and kind_of(instance.cause) in _OF_CHECKS
 
 
 def _shown(

@@ -4,7 +4,7 @@ import msgspec
 
 from registry.catalog import cause_texts, named_checks
 from registry.catalog.commands import InstanceKey
-from registry.catalog.records import POSITION_BITS, instance_key
+from registry.catalog.records import POSITION_BITS, instance_key, is_machine
 from registry.catalog.views import Catalog, is_listed
 from registry.model import NO_SERVICE, Drain, Instance, Registration, ServiceId, Status
 from registry.protocols.consul import annotations, nodes
@@ -27,7 +27,7 @@ class ServiceEntry(msgspec.Struct, frozen=True, gc=False):
     @property
     def is_machine(self) -> bool:
         """True if this is the record of a machine."""
-        return not self.instance.registration.name
+        return self.instance.registration.is_machine
 
     @property
     def node(self) -> Registration:
@@ -48,7 +48,7 @@ class ServiceEntry(msgspec.Struct, frozen=True, gc=False):
 
 def entry_at(catalog: Catalog, key: InstanceKey) -> ServiceEntry | None:
     """Return an instance as readers see it now; None if there is none."""
-    if not key[0]:
+    if is_machine(key):
         record = catalog.machine_record(key)
         return None if record is None else machine_entry(catalog, record)
     instance = catalog.instance_at(key)

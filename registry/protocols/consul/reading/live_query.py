@@ -211,8 +211,12 @@ class LiveQuery:
         catalog, name = self._catalog, self.query.service
         own = catalog.service_index(name)
         if self.query.listing.has_machines:
-            own = catalog.index if catalog.separates else self._last_change()
-        elif catalog.separates:
+            own = (
+                catalog.index
+                if catalog.rules.consul_merged_reads
+                else self._last_change()
+            )
+        elif catalog.rules.consul_merged_reads:
             own = max(own, catalog.removal_index(name))
         self._ceiling = max(self._ceiling, own)
         return self._ceiling

@@ -107,7 +107,7 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
         senior = barred_by(registration) if registration.bars and self.service else ""
         if senior and self.may_see(senior):
             return False
-        if registration.name:
+        if not registration.is_machine:
             return self.may_see(registration.name)
         is_visible = self.readable is None or is_within(registration, self.readable)
         return self.listing.has_machines and is_visible

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from registry.cache import Cache
 from registry.catalog.commands import InstanceKey
 from registry.catalog.machine import Listener
+from registry.catalog.records import is_machine
 from registry.catalog.views import Catalog
 from registry.errors import Overloaded
 from registry.pacer import Pacer
@@ -72,7 +73,10 @@ class CoveredServices:
         name = query.service
         if not name:
             return None
-        if not self._catalog.separates and self._catalog.counts(name)[0]:
+        if (
+            not self._catalog.rules.consul_merged_reads
+            and self._catalog.counts(name)[0]
+        ):
             return (name,)
         if self._spellings is None:
             self._spellings = Spellings(self._catalog)
@@ -115,7 +119,7 @@ class QueryCache(Listener):
         self._node_of: dict[InstanceKey, str] = {}
         # The index of the last change of any service; None until a query needs it.
         self._changed_at: int | None = None
-        self._separates = catalog.separates
+        self._merges = catalog.rules.consul_merged_reads
         self._queries = Cache(self._bounds.size_bytes, on_drop=self._dropped)
         # The queries with work to do. They take turns.
         self._busy: OrderedDict[LiveQuery, None] = OrderedDict()
@@ -155,7 +159,7 @@ class QueryCache(Listener):
         return reader.result() if reader.done() else None
 
     def _read(self, live: LiveQuery) -> asyncio.Future[QueryResult]:
-        if self._separates != self._catalog.separates:
+        if self._merges != self._catalog.rules.consul_merged_reads:
             self.restored()
         reader: asyncio.Future[QueryResult] = asyncio.get_running_loop().create_future()
         live.readers[reader] = None
@@ -183,9 +187,9 @@ class QueryCache(Listener):
         return watcher
 
     def instances_changed(self, keys: list[InstanceKey]) -> None:
-        self.covered.changed(key[0] for key in keys if key[0])
+        self.covered.changed(key[0] for key in keys if not is_machine(key))
         scopes, catalog = self._scopes, self._catalog
-        if self._changed_at is not None and not catalog.separates:
+        if self._changed_at is not None and not catalog.rules.consul_merged_reads:
             indexes = [catalog.service_index(key[0]) for key in keys]
             self._changed_at = max([self._changed_at, *indexes])
         if not scopes:
@@ -200,7 +204,7 @@ class QueryCache(Listener):
             concerned = {(key[0].lower(), ""), _ALL, *self._nodes_of(key)}
             heard = [scope for scope in concerned if scope in scopes]
             # The service's index stays if only the drain of an absent instance changed.
-            if heard and (not key[0] or catalog.service_index(key[0]) == index):
+            if heard and (is_machine(key) or catalog.service_index(key[0]) == index):
                 change = (key, entry_at(catalog, key))
                 for scope in heard:
                     by_scope.setdefault(scope, []).append(change)
@@ -214,7 +218,7 @@ class QueryCache(Listener):
             return []
         names = [self._node_of.pop(key, "")]
         catalog = self._catalog
-        instance = catalog.instance_at(key) if key[0] else catalog.machine_record(key)
+        instance = catalog.instance_or_machine(key)
         if instance is not None:
             names.append(annotations.node_name(instance.registration).lower())
             if names[-1] in self._nodes:
@@ -236,7 +240,7 @@ class QueryCache(Listener):
     def restored(self) -> None:
         """Load all queries again that are in use, and drop the others."""
         self.covered.forget()
-        self._changed_at, self._separates = None, self._catalog.separates
+        self._changed_at, self._merges = None, self._catalog.rules.consul_merged_reads
         for query in list(self._queries.unused()):
             self._queries.drop(query)
         self._node_of.clear()

@@ -11,8 +11,9 @@ from msgspec.structs import replace
 
 from registry.addresses import canonical_host
 from registry.catalog import limits
-from registry.catalog.cause_texts import REPORTED
+from registry.catalog.cause_kinds import SAID, kind_of
 from registry.catalog.records import Slot
+from registry.catalog.rules import SchemaRules
 from registry.fields import invalid
 from registry.model import (
     COPY_MARK,
@@ -57,13 +58,13 @@ def registered(
     former: Former | None,
     *,
     keeps_checks: bool,
-    separates: bool,
+    rules: SchemaRules,
     last_holder: Registration | None = None,
 ) -> RegistrationRequest:
     """Return the request that registers a service. Raises InvalidField.
 
     ``last_holder`` is the last registration that had the id. Unlike ``former``, it may
-    have ended or belong to another service. ``separates``: see ``Catalog.separates``.
+    have ended or belong to another service.
     """
     request, service_id = service.request, chosen.service_id
     pairs = dict(request.annotations + annotations_for(chosen.wanted, service_id))
@@ -90,16 +91,16 @@ def registered(
         if client.node and not annotations.is_of_catalog(before):
             request = _written_back(request, before)
         request = replace(request, expected=before.generation)
-    request = _as_stored(request, separates)
+    request = _as_stored(request, rules)
     return bounded(replace(request, initial_status=_first_status(request, former)))
 
 
 def with_checks(
-    former: Former, checks: Sequence[NamedCheck], *, separates: bool
+    former: Former, checks: Sequence[NamedCheck], *, rules: SchemaRules
 ) -> RegistrationRequest:
     """Return the request that changes nothing but the checks. Raises InvalidField."""
     request = replace(repeating(former.registration), checks=tuple(checks))
-    request = _as_stored(request, separates)
+    request = _as_stored(request, rules)
     return bounded(replace(request, initial_status=_same_status(request, former)))
 
 
@@ -148,9 +149,9 @@ def is_same(request: RegistrationRequest, before: Registration) -> bool:
     return bool(description_of(stored) == description_of(before))
 
 
-def _as_stored(request: RegistrationRequest, separates: bool) -> RegistrationRequest:
+def _as_stored(request: RegistrationRequest, rules: SchemaRules) -> RegistrationRequest:
     """Set the fields of schema 9 as the log will store them."""
-    if not separates:
+    if not rules.separate_instances:
         pairs = [p for p in request.annotations if p[0] != annotations.FOLLOWS_NODE]
         request = replace(request, annotations=tuple(pairs))
         return replace(request, is_separate=False, shares_address=False, machine=())
@@ -218,20 +219,14 @@ def _is_at(before: Registration, request: RegistrationRequest) -> bool:
     return is_same_host and before.port == request.port
 
 
-def _is_probed(request: RegistrationRequest) -> bool:
-    has_named = any(not check.is_reported for check in request.checks)
-    return has_named or request.check is not None or bool(request.health_endpoint)
-
-
 def _goes_by_results(request: RegistrationRequest) -> bool:
     """True if each probed check can keep a result of its own, as at Consul."""
-    has_single = request.check is not None or bool(request.health_endpoint)
-    return request.is_separate and not has_single and _is_probed(request)
+    return request.is_separate and not request.has_single_check and request.is_probed
 
 
 def _first_status(request: RegistrationRequest, former: Former | None) -> Status:
     """Return the initial status. A healthy instance stays healthy in any case."""
-    if not _is_probed(request):
+    if not request.is_probed:
         return Status.HEALTHY
     # A shared instance that becomes separate has no results of its own to keep.
     was_shared = former is not None and not former.registration.is_separate
@@ -256,10 +251,10 @@ def _same_status(request: RegistrationRequest, former: Former) -> Status:
     failure that the probe found.
     """
     before, slot = former.registration, former.slot
-    is_reported = slot.cause.startswith(REPORTED)
+    is_reported = kind_of(slot.cause) in SAID
     if _goes_by_results(request) and before.is_separate and not is_reported:
         return Status.STARTING
-    lost_probes = before.probed is not None and not _is_probed(request)
+    lost_probes = before.is_probed and not request.is_probed
     if lost_probes and not is_reported:
         return Status.HEALTHY
     if slot.status is Status.HEALTHY and before.initial_status is Status.STARTING:
@@ -269,7 +264,7 @@ def _same_status(request: RegistrationRequest, former: Former) -> Status:
 
 def bounded(request: RegistrationRequest) -> RegistrationRequest:
     """Return the request if it is within the limits. Raises InvalidField."""
-    owner = "service" if request.name else "node"
+    owner = "node" if request.is_machine else "service"
     if len(request.checks) > limits.MAX_CHECKS:
         raise invalid("Checks", f"of one {owner} may be at most {limits.MAX_CHECKS}")
     if len(msgspec.msgpack.encode(request.checks)) > limits.MAX_CHECKS_BYTES:

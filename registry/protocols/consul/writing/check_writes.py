@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 
 from msgspec.structs import replace
 
-from registry.catalog.named_checks import place_of
+from registry.catalog.named_checks import awaits_report, place_of
 from registry.errors import UnknownCheck, UnknownServiceId
 from registry.fields import invalid
 from registry.model import CheckState, Finding, NamedCheck, Registration
@@ -39,9 +39,9 @@ async def _write_checks(
     if writer.client.node and tuple(checks) == before.checks:
         return
     request = changes.with_checks(
-        writer.former(before), checks, separates=writer.catalog.separates
+        writer.former(before), checks, rules=writer.catalog.rules
     )
-    await writer.register(request, may_replace=before.exclusive, is_change=True)
+    await writer.store(request, may_replace=before.exclusive, is_change=True)
 
 
 async def add_to_node(
@@ -137,7 +137,8 @@ async def report(writer: Writer, finding: Finding) -> None:
 async def set_status(writer: Writer, owner: Registration, finding: Finding) -> None:
     """Store the status from a catalog entry, unless it is known or a probe decides."""
     results = writer.catalog.results(owner.service_id)
-    is_known = finding in (Finding(r.check_id, r.state, r.output) for r in results)
+    reports = (result for result in results if not awaits_report(result))
+    is_known = finding in (Finding(r.check_id, r.state, r.output) for r in reports)
     if _is_probed(owner, finding.check_id):
         check_id = shown(finding.check_id)
         writer.warn(f"the Status of {check_id} has no effect: its probe decides")

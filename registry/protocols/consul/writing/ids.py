@@ -26,7 +26,7 @@ from itertools import chain, islice
 from msgspec import Struct
 
 from registry.addresses import canonical_host
-from registry.catalog.cause_texts import DEREGISTERED, REPLACED
+from registry.catalog.cause_kinds import CauseKind, kind_of
 from registry.catalog.limits import MAX_REGISTRATIONS_PER_INSTANCE
 from registry.catalog.named_checks import place_of
 from registry.catalog.views import Catalog
@@ -130,7 +130,9 @@ def id_to_register(scope: Scope, service: Service, client: Client) -> Chosen:
     gone = None if holder is None else scope.catalog.gone(holder.service_id)
     # Keep the tombstone of another client that did not deregister: that client may come
     # back, and must learn that its registration has ended.
-    if gone and (gone.cause == DEREGISTERED or client.owns(gone.registration)):
+    if gone and (
+        kind_of(gone.cause) is CauseKind.DEREGISTERED or client.owns(gone.registration)
+    ):
         holder = None
     if holder is None or _gives_way(holder, service, client):
         # Replicas of 0.2.0 know no substitutes, but they do look up the private id.
@@ -254,7 +256,7 @@ def own_with_check(scope: Scope, check_id: str, client: Client) -> Registration 
 def _owners(scope: Scope, check_id: str) -> Iterator[Registration | None]:
     """Yield a check's owners, newest first; None for machines and hidden services."""
     for owner in map(scope.exact, scope.catalog.check_owners(check_id)):
-        yield owner if owner is not None and owner.name else None
+        yield owner if owner is not None and not owner.is_machine else None
 
 
 def has_check(owner: Registration, check_id: str) -> bool:
@@ -282,7 +284,7 @@ def own_displaced(scope: Scope, consul_id: str, client: Client) -> list[Registra
         gone.registration
         for wanted in (plain_id(consul_id), private_id(consul_id, client))
         for gone in scope.tombstones(wanted)
-        if gone.cause.startswith(REPLACED)
+        if kind_of(gone.cause) is CauseKind.REPLACED
         and client.owns(gone.registration)
         and scope.catalog.holder(gone.registration.service_id)
     ]

@@ -68,7 +68,7 @@ async def check_owner(
     found = await _look_up(writer, lambda: _find_check(writer, check_id))
     if revives and not found.is_certain:
         found = await _revived(writer, check_id, found)
-    if found.registration is not None and not found.registration.name:
+    if found.registration is not None and found.registration.is_machine:
         return found.registration
     if found.registration is None:
         is_elsewhere = not found.is_ambiguous and _is_elsewhere(writer, check_id)
@@ -86,7 +86,7 @@ def _is_elsewhere(writer: Writer, check_id: str) -> bool:
     some = islice(writer.catalog.check_owners(check_id), MAX_EXPLAINED)
     owners = map(writer.catalog.registration, some)
     return any(
-        not owner.name
+        owner.is_machine
         and is_within(owner, writer.rights.services())
         and not nodes.describing(writer.client.machine, (owner,))
         for owner in filter(None, owners)

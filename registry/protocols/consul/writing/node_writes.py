@@ -90,7 +90,7 @@ async def _move(writer: Writer, guest: Registration, host: str) -> None:
         before = writer.scope.exact(guest.service_id)
         if before and writer.client.owns(before) and _is_left_behind(before, host):
             request = changes.moved(writer.former(before), host)
-            await writer.register(request, may_replace=False, is_change=True)
+            await writer.store(request, may_replace=False, is_change=True)
 
     await repeated(attempt)
 

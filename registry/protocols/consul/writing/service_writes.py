@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from registry.addresses import canonical_host
-from registry.catalog.cause_texts import REPLACED
+from registry.catalog.cause_kinds import CauseKind, kind_of
 from registry.catalog.commands import UNUSED_ID
 from registry.errors import RegistrationChanged, UnknownServiceId
 from registry.model import COPY_MARK, Registration, RegistrationRequest, Status
@@ -34,7 +34,7 @@ async def finish_registering(writer: Writer, service: Service) -> None:
     for older in own[1:]:
         await writer.end_if_there(older)
     await check_writes.take_from_node(writer, service.request.checks)
-    if service.request.shares_address and not writer.catalog.separates:
+    if service.request.shares_address and not writer.catalog.rules.address_sharing:
         writer.warn(f"Meta {EXCLUSIVE_KEY} has no effect until {FINALIZE}")
 
 
@@ -54,7 +54,7 @@ async def try_to_register(
         writer.client,
         former,
         keeps_checks=keeps_checks,
-        separates=writer.catalog.separates,
+        rules=writer.catalog.rules,
         last_holder=writer.scope.last_holder(chosen.wanted),
     )
     if must_be_new:
@@ -73,7 +73,7 @@ async def try_to_register(
         and ids.was_replaced(writer.scope, service.consul_id, writer.client)
     ):
         ending = _ending(writer, before)
-    await writer.register(request)
+    await writer.store(request)
     _note(writer, ending)
     if neighbours:
         _warn_of_ended(writer, neighbours - _neighbours(writer, request))
@@ -95,7 +95,7 @@ def _warn_of_ended(writer: Writer, left: set[str]) -> None:
         name
         for name in sorted(left)
         for line in writer.catalog.history(name)[-1:]
-        if line.cause.startswith(REPLACED)
+        if kind_of(line.cause) is CauseKind.REPLACED
     ]
     if ended:
         writer.warn(

@@ -28,19 +28,6 @@ class Writer(BaseWriter):
     ) -> None:
         super().__init__(context, rights, warn)
         self.client = client
-        self.context = context
-        self.rights = rights
-        self.warn = warn
-        self.catalog = self._catalog
-        self.registrar = self._registrar
-        self.scope = self._scope
-        self.deadline_s = self._deadline_s
-
-    # The base class offers these only to subclasses. An alias costs no further call.
-    catch_up = BaseWriter._catch_up
-    register = BaseWriter._register
-    end = BaseWriter._end
-    end_if_there = BaseWriter._end_if_there
 
     def former(self, registration: Registration) -> Former:
         return Former(registration, self.catalog.slot_of(registration))
@@ -50,7 +37,7 @@ class Writer(BaseWriter):
     ) -> None:
         """Write the record of a node, unless it is unchanged."""
         if before is None or not changes.is_same(request, before):
-            await self.register(request, may_replace=False)
+            await self.store(request, may_replace=False)
 
     def machines(self) -> MachineWriter:
         return MachineWriter(self.catalog, self.registrar, self.rights.services())
@@ -62,7 +49,7 @@ class Writer(BaseWriter):
 
     def need_machines(self, what: str) -> None:
         """Raise UpgradePending if the cluster cannot store machines yet."""
-        if not self.catalog.separates:
+        if not self.catalog.rules.machines:
             raise UpgradePending(
                 f"This registry offers {what} after {FINALIZE}. Until then, `registry"
                 " drain --host HOST` takes all services of a machine off the list."

@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from registry.catalog.commands import InstanceKey
 from registry.catalog.machine import Listener
 from registry.catalog.name_claims import barred_by
-from registry.catalog.records import key_of
+from registry.catalog.records import is_machine, key_of
 from registry.catalog.views import Catalog
 from registry.model import Instance, Registration, ServiceName, Status, Transition
 from registry.pacer import Pacer
@@ -205,7 +205,7 @@ class Mirror(Listener):
             if catalog.slot(key) is None:
                 self._put(key, None, self._clock.now_s())
             yield
-        for key in (key for key in catalog.instance_keys() if key[0]):
+        for key in (key for key in catalog.instance_keys() if not is_machine(key)):
             sighting = sighting_at(catalog, key)
             self._put(key, sighting, self._changed_s(sighting))
             self._version = max(self._version, catalog.service_index(key[0]))

@@ -57,7 +57,7 @@ class Writes:
         _warn_of_options(request)
         document = bodies.document_of(await self._body(request), noted)
         sent = instances.sent_instance(document, app, noted)
-        if not self._context.catalog.separates:
+        if not self._context.catalog.rules.eureka_original_ids:
             sent = instances.under_released_id(sent)
         subject["name"] = stored.names_of(sent.original)[0]
         wanted = request_of(sent, noted)

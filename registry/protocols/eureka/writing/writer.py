@@ -16,8 +16,11 @@ from dataclasses import replace
 
 from msgspec import structs
 
-from registry.catalog.cause_texts import REPLACED
-from registry.catalog.named_checks import NOT_REPORTED
+from registry.catalog.cause_kinds import (
+    CauseKind,
+    kind_of,
+)
+from registry.catalog.named_checks import awaits_report
 from registry.catalog.records import key_of
 from registry.errors import RegistrationChanged, UnknownCheck, UnknownServiceId
 from registry.fields import invalid
@@ -69,14 +72,14 @@ class Writer(BaseWriter):
     async def register(self, sent: SentInstance, request: RegistrationRequest) -> None:
         """Make or replace the registration. ``request`` was made from ``sent``."""
         # Callers also find the instance by its application and other virtual addresses.
-        self._rights.permit(*stored.names_of(sent.original))
+        self.rights.permit(*stored.names_of(sent.original))
         former = self._predecessor(sent, request)
         if former is not None and (override := self._override(former.service_id)):
             sent = replace(sent, override=override)
         await repeated(lambda: self._try_to_register(sent, request))
         # This replica has caught up by now.
         if (former := self._predecessor(sent, request)) is not None:
-            await self._end_if_there(former)
+            await self.end_if_there(former)
 
     def _predecessor(
         self, sent: SentInstance, request: RegistrationRequest
@@ -88,7 +91,7 @@ class Writer(BaseWriter):
         if not has_springs_id(sent):
             return None
         said = sent.original
-        former = self._scope.exact(stored.service_id_of(said.app, said.alias))
+        former = self.scope.exact(stored.service_id_of(said.app, said.alias))
         if former is None or not (its := springs_id(said.host_name, former.metadata)):
             return None
         return (
@@ -98,21 +101,21 @@ class Writer(BaseWriter):
     async def _try_to_register(
         self, sent: SentInstance, request: RegistrationRequest
     ) -> None:
-        holder = self._catalog.holder(self._wanted)
+        holder = self.catalog.holder(self._wanted)
         if holder is not None and holder.name != request.name:
-            await self._catch_up()
+            await self.catch_up()
         self._service_id = self._our_id()
-        holder = self._catalog.holder(self._service_id)
+        holder = self.catalog.holder(self._service_id)
         living = self._living()
         if living is not None and self._is_late(sent.original.last_dirty_ms, living):
             await self._acknowledge_late()
             return
         override = self._override(self._service_id) or sent.override
         if sent.override not in (None, override):
-            self._warn(f"overriddenStatus is ignored: the override {override} lasts")
+            self.warn(f"overriddenStatus is ignored: the override {override} lasts")
         if holder is not None and holder.name != request.name:
             # The log refuses an id that another service holds.
-            await self._end_if_there(holder)
+            await self.end_if_there(holder)
         if override and not self._override(self._service_id):
             await self._begin_overridden(request, override)
         await self._write(request, sent.original.status, self._generation())
@@ -122,7 +125,7 @@ class Writer(BaseWriter):
             await self._renew()
         except UnknownServiceId as error:
             raise RegistrationChanged("the newer registration has ended") from error
-        self._warn(
+        self.warn(
             "this registration only renewed the lease, as its lastDirtyTimestamp is"
             " older than that of the previous registration"
         )
@@ -147,7 +150,7 @@ class Writer(BaseWriter):
         """
         replaced = None
         if self._living() is None:
-            await self._catch_up()
+            await self.catch_up()
             replaced = self._replaced()
             if self._living() is None and replaced is None:
                 self._refuse_if_foreign()
@@ -186,7 +189,7 @@ class Writer(BaseWriter):
 
     def _is_late(self, dirty_ms: int, living: Registration) -> bool:
         # Another replica's clock has given this time, and may be ahead.
-        age_ms = abs(self._context.clock.wall_ms() - living.registered_at_ms)
+        age_ms = abs(self.context.clock.wall_ms() - living.registered_at_ms)
         if not dirty_ms or age_ms >= LATE_WITHIN_S * 1000:
             return False
         original = stored.original_of(living)
@@ -196,16 +199,16 @@ class Writer(BaseWriter):
 
     async def cancel(self) -> None:
         """End the registration, even if another API has made it."""
-        await self._catch_up()
-        found = self._found(self._catalog.holder)
+        await self.catch_up()
+        found = self._found(self.catalog.holder)
         try:
-            await self._end(found)
+            await self.end(found)
         except UnknownServiceId as error:
             raise self._unknown() from error
 
     async def set_override(self, status: EurekaStatus) -> None:
         """Override the status. UP ends an override and replaces the client's status."""
-        await self._catch_up()
+        await self.catch_up()
         if status is EurekaStatus.UP:
             await self._end_override(status)
         else:
@@ -215,7 +218,7 @@ class Writer(BaseWriter):
 
     async def remove_override(self, status: EurekaStatus | None) -> None:
         """End an override, if there is one. ``status`` replaces the client's status."""
-        await self._catch_up()
+        await self.catch_up()
         if self._override(self._found().service_id) is not None:
             await self._end_override(status)
         await self._count_as_heartbeat()
@@ -227,13 +230,13 @@ class Writer(BaseWriter):
             await self._change("value", lambda sent: _with_status(sent, status))
         if self._override(found.service_id) is not None:
             await self._set_maintenance(found.service_id, found.name, None)
-        drain = self._catalog.drain(key_of(found))
-        if drain or self._catalog.maintenance(found.service_id):
-            self._warn("the instance stays drained: `registry undrain` ends the drain")
+        drain = self.catalog.drain(key_of(found))
+        if drain or self.catalog.maintenance(found.service_id):
+            self.warn("the instance stays drained: `registry undrain` ends the drain")
 
     async def add_metadata(self, pairs: Mapping[str, str]) -> None:
         """Set some keys of the metadata, until the client registers again."""
-        await self._catch_up()
+        await self.catch_up()
         await self._change(
             "metadata", lambda sent: replace(sent, metadata={**sent.metadata, **pairs})
         )
@@ -262,7 +265,7 @@ class Writer(BaseWriter):
             sent = _as_sent(before, original)
             if (changed := change(sent)) != sent:
                 status = changed.original.status
-                request = request_of(changed, self._warn)
+                request = request_of(changed, self.warn)
                 await self._write(request, status, before.generation, is_change=True)
 
         await repeated(attempt)
@@ -274,18 +277,18 @@ class Writer(BaseWriter):
     ) -> Registration:
         """Return the registration that reads show under this application and id."""
         for service_id in (self._our_id(), self._identity[1]):
-            found = (look_up or self._catalog.registration)(service_id)
-            if found and self._is_meant(found) and self._scope.covers(found.name):
+            found = (look_up or self.catalog.registration)(service_id)
+            if found and self._is_meant(found) and self.scope.covers(found.name):
                 return found
         self._refuse_if_foreign()
         raise self._unknown()
 
     def _our_id(self) -> ServiceId:
         """Return the id that the instance has in the catalog, or would get."""
-        holders = self._scope.holders(self._wanted)
+        holders = self.scope.holders(self._wanted)
         if len(holders) > 1 and (meant := next(filter(self._is_meant, holders), None)):
             return meant.service_id
-        return holders[0].service_id if holders else self._scope.id_for(self._wanted)
+        return holders[0].service_id if holders else self.scope.id_for(self._wanted)
 
     def _is_meant(self, registration: Registration) -> bool:
         return stored.identity_of(registration) == self._identity
@@ -296,47 +299,47 @@ class Writer(BaseWriter):
         A client with the right for the application must get 404, and register again.
         """
         app, instance_id = self._identity
-        holders = map(self._catalog.holder, (self._wanted, instance_id))
+        holders = map(self.catalog.holder, (self._wanted, instance_id))
         if any(map(self._is_meant, filter(None, holders))):
-            self._rights.permit(stored.service_name_of(app))
+            self.rights.permit(stored.service_name_of(app))
 
     def _living(self) -> Registration | None:
-        lease = self._catalog.lease(self._service_id)
+        lease = self.catalog.lease(self._service_id)
         if lease is None or lease.expired:
             return None
         found = lease.registration
-        return found if self._scope.covers(found.name) else None
+        return found if self.scope.covers(found.name) else None
 
     def _replaced(self) -> Registration | None:
         """Return the registration if it lost its address, and can be revived."""
-        gone = self._catalog.gone(self._service_id)
-        if gone is None or not gone.cause.startswith(REPLACED):
+        gone = self.catalog.gone(self._service_id)
+        if gone is None or kind_of(gone.cause) is not CauseKind.REPLACED:
             return None
-        holder = self._catalog.holder(self._service_id)
-        return holder if holder and self._scope.covers(holder.name) else None
+        holder = self.catalog.holder(self._service_id)
+        return holder if holder and self.scope.covers(holder.name) else None
 
     def _generation(self) -> int:
-        before = self._catalog.registration(self._service_id)
+        before = self.catalog.registration(self._service_id)
         return 0 if before is None else before.generation
 
     def _override(self, service_id: str) -> EurekaStatus | None:
-        return stored.override_of(self._catalog.maintenance(service_id))
+        return stored.override_of(self.catalog.maintenance(service_id))
 
     def _unreported(self, status: EurekaStatus) -> str:
         """Return the id of the check that should show as failed, but does not yet."""
         if status in (EurekaStatus.UP, EurekaStatus.STARTING):
             return ""
         (check,) = status_checks(status)
-        results = self._catalog.results(self._service_id)
-        waits = any((r.check_id, r.output) == (check.id, NOT_REPORTED) for r in results)
+        results = self.catalog.results(self._service_id)
+        waits = any(r.check_id == check.id and awaits_report(r) for r in results)
         return check.id if waits else ""
 
     def _unknown(self) -> UnknownServiceId:
         app, instance_id = map(shown, self._identity)
         return UnknownServiceId(f"the application {app} has no instance {instance_id}")
 
-    async def _catch_up(self) -> None:
-        await super()._catch_up()
+    async def catch_up(self) -> None:
+        await super().catch_up()
         self._service_id = self._our_id()
 
     # Commands
@@ -351,14 +354,14 @@ class Writer(BaseWriter):
     ) -> None:
         service_id = self._service_id
         pairs = request.annotations + annotations_for(self._wanted, service_id)
-        await self._register(
+        await self.store(
             structs.replace(
                 request, service_id=service_id, annotations=pairs, expected=expected
             ),
             is_change=is_change,
         )
-        if request.shares_address and not self._catalog.separates:
-            self._warn(
+        if request.shares_address and not self.catalog.rules.address_sharing:
+            self.warn(
                 f"metadata.{EXCLUSIVE_KEY} counts only for registrations after"
                 " `registry upgrade finalize`"
             )
@@ -368,25 +371,25 @@ class Writer(BaseWriter):
         if check_id := self._unreported(status):
             # A later request may have replaced or ended the registration.
             with suppress(UnknownCheck, UnknownServiceId):
-                await self._registrar.report_check(
+                await self.registrar.report_check(
                     self._service_id,
                     Finding(check_id, CheckState.FAILING),
                     name=name,
-                    deadline_s=self._deadline_s,
+                    deadline_s=self.deadline_s,
                 )
 
     async def _renew(self) -> None:
-        await self._registrar.heartbeat(self._service_id, deadline_s=self._deadline_s)
+        await self.registrar.heartbeat(self._service_id, deadline_s=self.deadline_s)
 
     async def _set_maintenance(
         self, service_id: ServiceId, name: str, override: EurekaStatus | None
     ) -> None:
-        await self._registrar.set_maintenance(
+        await self.registrar.set_maintenance(
             service_id,
             is_on=override is not None,
             reason=stored.OVERRIDE_REASON + override if override else "",
             name=name,
-            deadline_s=self._deadline_s,
+            deadline_s=self.deadline_s,
         )
 
 

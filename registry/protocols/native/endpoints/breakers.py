@@ -9,12 +9,13 @@ from functools import partial
 import orjson
 from aiohttp import web
 
+from registry.catalog.cause_texts import BreakerCause
 from registry.http.answers import INDEX_HEADER, json_response, read_headers
 from registry.http.warnings import warn
 from registry.model import Breaker, BreakerState, Instance
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options, orders, parameters
-from registry.protocols.native.messages.render import timestamp
+from registry.protocols.native.messages.render import cause_fields, timestamp
 from registry.services.discovery import CONSISTENT
 
 
@@ -65,7 +66,7 @@ def breaker_fields(instance: Instance) -> dict[str, object]:
         "host": registration.host,
         "port": registration.port,
         "state": breaker.state.value,
-        "cause": breaker.cause,
+        **cause_fields(breaker.cause),
         "since": timestamp(breaker.since_ms) if breaker.since_ms else None,
         "ejections": breaker.ejections,
         "open_ms": breaker.open_ms,
@@ -88,4 +89,4 @@ def _until(breaker: Breaker) -> str | None:
     return timestamp(breaker.since_ms + lasts_ms) if lasts_ms else None
 
 
-_NEVER = Breaker(BreakerState.CLOSED, "it never was open", 0, 0)
+_NEVER = Breaker(BreakerState.CLOSED, BreakerCause.NEVER_OPEN.value, 0, 0)

@@ -28,15 +28,20 @@ from registry.protocols.native.messages.explained import (
     machine_fields,
     registered_as,
 )
-from registry.protocols.native.messages.render import timestamp, without_secrets
+from registry.protocols.native.messages.render import (
+    cause_fields,
+    timestamp,
+    without_secrets,
+)
 from registry.protocols.registrations.checks import lenient_fields
 from registry.replication.readiness import degraded
 from registry.services.callers.dependencies import Dependencies
 from registry.services.client_troubles import ClientTrouble
 from registry.services.findings import Explanation
+from registry.services.hidden_names import cause_for, line_for
 from registry.services.machines import Sees
 from registry.services.refusals import Refusal
-from registry.services.why import Why, cause_for, line_for
+from registry.services.why import Why
 
 MAX_HISTORY = 50
 # The beginning of an IP address. Such a text would also be a valid service name.
@@ -130,7 +135,7 @@ class ExplainApi(Endpoints):
             "host": r.host,
             "port": r.port,
             "status": "gone",
-            "cause": cause_for(gone.cause, _sees(request)),
+            **cause_fields(cause_for(gone.cause, _sees(request))),
             "at": timestamp(gone.at_ms),
             "last_heartbeat": timestamp(gone.heartbeat_ms),
             "registered_at": timestamp(r.registered_at_ms),
@@ -251,7 +256,7 @@ def _line(line: Transition) -> dict[str, object]:
         "port": line.port,
         "from": line.before,
         "to": line.after,
-        "cause": line.cause,
+        **cause_fields(line.cause),
         "index": line.position >> POSITION_BITS,
     }
 

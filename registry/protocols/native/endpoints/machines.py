@@ -151,7 +151,7 @@ class MachinesApi(Endpoints):
         rights.permit_any()
         context, deadline_s = self._context, self._context.deadline_s()
         await context.discovery.reach(CONSISTENT, deadline_s=deadline_s)
-        if not context.catalog.separates:
+        if not context.catalog.rules.machines:
             raise UpgradePending("machines need `registry upgrade finalize` first")
         writer = MachineWriter(context.catalog, context.registrar, rights.services())
         return self._find(word, rights.covers), writer, deadline_s

@@ -106,7 +106,7 @@ class OutagesApi(Endpoints):
 
     async def _reach(self, wanted: Consistency) -> dict[str, str]:
         provenance, catalog = await self._context.reach(wanted), self._context.catalog
-        if not catalog.knows_outages:
+        if not catalog.rules.outages:
             raise UpgradePending(
                 "outages and callers are known after `registry upgrade finalize`"
             )

@@ -68,14 +68,14 @@ class ServicesApi(Endpoints):
         may_replace = grant is None or grant.allows(Right.REGISTER, EVERY)
         wanted = registration.parse_typical(body)
         if wanted is None:
-            terms = Terms(registrar.settings, registrar.separates(), may_replace)
+            terms = Terms(registrar.settings, registrar.rules(), may_replace)
             noted, peer = partial(warn, request), request.remote or ""
             wanted = registration.parse(body, noted, peer, terms)
         elif grant is not None:  # This spares the audit log a second parsing.
             subject = request[SUBJECT] = {"name": wanted.name, "host": wanted.host}
             if wanted.service_id is not None:
                 subject["service_id"] = wanted.service_id
-        if wanted.health_endpoint or wanted.check or wanted.checks:
+        if wanted.has_any_check:
             wanted = Rights(request).confined(wanted)
         rights = None
         if grant is not None and not may_replace:

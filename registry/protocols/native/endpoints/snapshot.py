@@ -17,6 +17,7 @@ from typing import cast
 import structlog
 from aiohttp import web
 
+from registry.catalog.rules import rules_of
 from registry.errors import Overloaded
 from registry.http.answers import INDEX_HEADER, NODE_HEADER, age_headers, json_response
 from registry.http.connections.connection import ApiProtocol
@@ -30,9 +31,6 @@ MAX_AT_ONCE = 2
 # The time for the disk's worker to encode a piece, and for the client to read it.
 PIECE_WITHIN_S = 30.0
 WHOLE_WITHIN_S = 1_800.0
-# The `registry` commands that do not confirm are older than this schema. They read the
-# file to verify it, and then refuse it.
-CONFIRMED_SINCE_SCHEMA = 6
 COMMAND_AGENT = "registry-cli"
 # The wall clock and the monotonic clock drift apart less than this between two backups.
 CLOCK_SET_S = 10.0
@@ -137,9 +135,8 @@ class SnapshotApi(Endpoints):
 
     def _is_refused_by(self, request: web.Request) -> bool:
         """True if the client is an older `registry`, which cannot use the snapshot."""
-        is_newer = (
-            self._context.consensus.view().written_schema >= CONFIRMED_SINCE_SCHEMA
-        )
+        rules = rules_of(self._context.consensus.view().written_schema)
+        is_newer = rules.snapshots_outgrow_first_release
         return is_newer and request.headers.get("User-Agent") == COMMAND_AGENT
 
 

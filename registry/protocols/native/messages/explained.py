@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from registry.catalog.records import key_of
 from registry.model import Instance, Registration, Status
 from registry.protocols.native.messages.render import (
+    cause_fields,
     check_fields,
     instance_fields,
     timestamp,
@@ -44,7 +45,7 @@ def listed_fields(instance: Instance, why: Why) -> dict[str, object]:
     r = instance.registration
     fields = instance_fields(instance)
     fields["service_name"] = r.name
-    fields["cause"] = instance.cause
+    fields |= cause_fields(instance.cause)
     if instance.since_ms:  # 0 if an older version has written it.
         fields["since"] = timestamp(instance.since_ms)
     fields["registrations"] = instance.registrations
@@ -88,7 +89,7 @@ def machine_summary(machine: Machine) -> dict[str, object]:
         "name": machine.name,
         "addresses": machine.addresses,
         "status": machine.status.value,
-        "cause": "" if is_healthy else records[0].shown.cause,
+        **cause_fields("" if is_healthy else records[0].shown.cause),
         "services": sorted({name for record in records for name in record.services}),
         "instance_count": len(machine.instances),
         "taken_off": sum(map(machine.holds, machine.instances)),

@@ -7,6 +7,9 @@ from functools import lru_cache
 import msgspec
 import orjson
 
+from registry.catalog.cause_kinds import (
+    kind_of,
+)
 from registry.http.answers import INDEX_HEADER, JSON_TYPE, Headers, Reply
 from registry.labels import (
     labels_of,
@@ -98,10 +101,15 @@ def check_fields(check: NamedCheck, result: CheckResult) -> dict[str, object]:
     }
 
 
+def cause_fields(cause: str) -> dict[str, object]:
+    """Return a cause as every answer has it: for people, and for programs."""
+    return {"cause": cause, "cause_kind": kind_of(cause)}
+
+
 def detailed_fields(instance: Instance, drain: Drain | None) -> dict[str, object]:
     """Return the fields of an instance with its cause and its drain."""
     fields = instance_fields(instance)
-    fields["cause"] = instance.cause
+    fields |= cause_fields(instance.cause)
     if "breaker" in fields and instance.breaker is not None:
         fields["breaker_cause"] = instance.breaker.cause
     # 0: an older version, which did not record it, has written this instance.

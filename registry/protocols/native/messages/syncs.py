@@ -165,9 +165,7 @@ def copy_of(
     if sent.has_lenient_check:
         rule = "cannot be made as it is written: see the field `checks` for other ports"
         raise invalid("check", rule)
-    probes = [check for check in sent.checks if not check.is_reported]
-    has_probe = sent.check or sent.health_endpoint or probes
-    if has_probe and not item.registration.get("initial_status"):
+    if sent.is_probed and not item.registration.get("initial_status"):
         # Unlike a registration, a copy does not prove that the instance is up.
         sent = replace(sent, initial_status=Status.STARTING)
     if item.trouble:  # No passing check may overrule the source.

@@ -11,6 +11,9 @@ from typing import Annotated, Any, Literal
 
 from msgspec import UNSET, Meta, Struct, UnsetType, field
 
+from registry.catalog.cause_kinds import (
+    CauseKind,
+)
 from registry.catalog.policy import Retry
 from registry.model import BreakerState, CheckState, MetadataValue, Status
 from registry.ports import PartlyReachable
@@ -123,6 +126,7 @@ class Instance(Shown, kw_only=True):
 
     check: Annotated[Any, Meta(extra_json_schema=reference("Check"))] = UNSET
     cause: str | UnsetType = UNSET
+    cause_kind: CauseKind | UnsetType = UNSET
     breaker_cause: str | UnsetType = UNSET
     drain: Drain | UnsetType = UNSET
 
@@ -196,6 +200,7 @@ class Transition(Struct, kw_only=True):
     before: str = field(name="from")
     after: str = field(name="to")
     cause: str
+    cause_kind: CauseKind
     index: int
 
 
@@ -260,6 +265,7 @@ class Living(Shown, kw_only=True):
 
     service_name: str
     cause: str
+    cause_kind: CauseKind
     registrations: int
     client_id: str | UnsetType = UNSET
     instances_at_address: int | UnsetType = UNSET
@@ -278,6 +284,7 @@ class Gone(Struct):
     port: int
     status: Literal["gone"]
     cause: str
+    cause_kind: CauseKind
     at: datetime
     last_heartbeat: datetime
     registered_at: datetime
@@ -319,6 +326,7 @@ class MachineSummary(Struct):
     addresses: list[str]
     status: Status
     cause: str
+    cause_kind: CauseKind
     services: list[str]
     instance_count: int
     taken_off: int
@@ -470,6 +478,7 @@ class Breaker(Struct):
     port: int
     state: BreakerState
     cause: str
+    cause_kind: CauseKind
     since: datetime | None
     ejections: int
     open_ms: int

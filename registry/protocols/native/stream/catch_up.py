@@ -41,9 +41,9 @@ from registry.protocols.native.stream.policy_source import (
 )
 from registry.replication.context import ReplicaContext
 from registry.services.discovery import Discovery
+from registry.services.hidden_names import sees_all
 from registry.services.machines import Sees
 from registry.services.watch import Change, Watch, is_policy
-from registry.services.why import sees_all
 
 START = "start"
 TOO_OLD = "too_old"

@@ -23,9 +23,9 @@ from registry.protocols.native.stream.event_text import (
 )
 from registry.selection.steps import is_in
 from registry.services.discovery import EVERY, Discovery
+from registry.services.hidden_names import cause_for, sees_all
 from registry.services.machines import Sees
 from registry.services.watch import Change, is_policy
-from registry.services.why import cause_for, sees_all
 
 MAX_CACHED_BYTES = 64 * 1024 * 1024
 # What a cached service costs in addition to its text, about.

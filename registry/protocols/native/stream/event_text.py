@@ -14,7 +14,11 @@ from registry.catalog.commands import Key
 from registry.catalog.policy import Policy
 from registry.errors import InvalidField
 from registry.model import Drain, Instance
-from registry.protocols.native.messages.render import detailed_fields, instance_fields
+from registry.protocols.native.messages.render import (
+    cause_fields,
+    detailed_fields,
+    instance_fields,
+)
 
 MAX_DIGITS = 19
 # Characters of the cluster's id in the id of an event.
@@ -123,7 +127,7 @@ def gone_event(key: Key, *, index: int, cause: str) -> bytes:
         "index": index,
         "host": host,
         "port": port,
-        "cause": cause,
+        **cause_fields(cause),
     }
     return _event("gone", fields)
 

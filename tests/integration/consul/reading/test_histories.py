@@ -100,7 +100,7 @@ class History:
 
     def step(self) -> None:
         choice, driver = self.random.choice, self.driver
-        if self.catalog.separates and self.random.random() < 0.25:
+        if self.catalog.rules.separate_instances and self.random.random() < 0.25:
             self._change_machine()
             return
         name = choice(("web", "web", "web", *self.other_names))
@@ -162,7 +162,7 @@ class History:
             port=80,
             at_ms=0,
             ttl_seconds=300.0,
-            is_separate=self.catalog.separates and choice((True, False)),
+            is_separate=self.catalog.rules.separate_instances and choice((True, False)),
             annotations=choice(((), (), (("consul.node", "H1"),))),
             tags=choice(((), ("a",), ("b",), ("a", "b"))),
             checks=choice(((), (), (REPORTED,), (REPORTED, PROBED))),
@@ -242,7 +242,6 @@ def critical_outputs(entry: dict[str, Any]) -> list[str]:
     return [c["Output"] for c in entry["Checks"] if c["Status"] == "critical"]
 
 
-@pytest.mark.xfail(reason="listeners hear of a restore before the schema is set again")
 async def test_a_watcher_follows_all_spellings_after_a_snapshot() -> None:
     history = History(0)
     driver, cache = history.driver, history.cache()

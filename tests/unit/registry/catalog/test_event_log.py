@@ -115,12 +115,12 @@ def test_events_of_one_command_have_different_numbers() -> None:
 def test_a_snapshot_needs_schema_4_only_if_it_has_events(
     ships: bool,
 ) -> None:
-    driver = CatalogDriver(Limits(events=2))
+    driver = CatalogDriver(Limits(events=2), schema=4)
     if ships:
         ship(driver, 0)
     for number in range(3):
         driver.register(f"{number}", host=f"web-{number}")
-    restored = CatalogDriver(Limits(events=2))
+    restored = CatalogDriver(Limits(events=2), schema=4)
     for _ in restored.machine.restore(iter(driver.snapshot())):
         pass
 

@@ -4,6 +4,7 @@ import msgspec
 import pytest
 
 from registry.catalog.commands import (
+    SCHEMA,
     CheckExpiry,
     ExpireChecks,
     Register,
@@ -90,6 +91,24 @@ def test_an_instance_is_listed_while_all_its_reported_checks_pass_or_warn():
 
     assert log.shown() == (Status.UNHEALTHY, "check_failed: disk: full")
     assert log.catalog.service("web").listed == ()
+
+
+@pytest.mark.parametrize(
+    ("schema", "status", "state"),
+    [(11, Status.STARTING, "idle"), (SCHEMA, Status.UNHEALTHY, "down")],
+)
+def test_the_note_no_report_yet_is_a_failure_since_schema_12(schema, status, state):
+    log = Log(schema=schema)
+    log.named(TTL)
+    log.report("ttl", FAILING, "no report yet")
+    assert (log.shown()[0], log.catalog.state_of("web")) == (status, state)
+
+    list(log.machine.restore(iter(log.snapshot())))
+    assert log.shown()[0] is status
+    log.named(TTL)
+
+    assert log.shown()[0] is status
+    assert log.catalog.results("a")[0].output == "no report yet"
 
 
 def test_passing_again_shows_the_output_but_wakes_no_watcher():

@@ -5,19 +5,19 @@ from collections.abc import Iterable
 import msgspec
 import pytest
 
-from registry.catalog.commands import GUARDED_NAMES, Register
+from registry.catalog.commands import Register
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code
 from registry.catalog.policy import Policy
+from registry.catalog.sections import SECTIONS
 from registry.catalog.snapshot import (
     FORMAT,
     MAX_CHUNK_BYTES,
     SCHEMA,
-    Breakers,
     Header,
-    Leases,
 )
 from registry.model import BreakerState, ServiceId, ServiceName, Status
+from tests.formats.command_histories import SAMPLES, read
 from tests.support.catalog_driver import CHECK, KEY, T0_MS, CatalogDriver
 from tests.support.fakes.catalog import AgreedMachine
 from tests.support.oracles import catalog_invariants
@@ -90,12 +90,11 @@ def test_a_snapshot_has_the_lowest_schema_that_can_hold_it() -> None:
     assert schema_of(log) == 2
 
 
-def test_a_snapshot_with_an_ended_service_needs_the_schema_of_its_claim() -> None:
+def test_a_snapshot_has_the_agreed_schema_from_12_on() -> None:
     log = CatalogDriver()
     log.register("a")
-    log.deregister("a")
 
-    assert schema_of(log) >= GUARDED_NAMES
+    assert schema_of(log) == SCHEMA
 
 
 def schema_of(log: CatalogDriver) -> int:
@@ -236,6 +235,24 @@ def test_a_truncated_or_reordered_stream_is_refused() -> None:
             restored(stream)
 
 
+def test_a_snapshot_is_refused_whichever_section_it_lacks() -> None:
+    samples = [h.snapshot for h in read(SAMPLES / "histories-0.3.0.msgpack.xz")]
+    samples += [
+        msgspec.msgpack.decode(file.read_bytes())
+        for file in sorted(SAMPLES.glob("catalog_schema_1?/*snapshot*.msgpack"))
+    ]
+    untried = {section.tag for section in SECTIONS}
+    for sample in samples:
+        chunks = list(restored(sample).snapshot())
+        for place, chunk in enumerate(chunks):
+            if (tag := msgspec.msgpack.decode(chunk)[0]) in untried:
+                untried.remove(tag)
+                with pytest.raises(ValueError, match=r"a snapshot (promises|holds)"):
+                    restored(chunks[:place] + chunks[place + 1 :])
+
+    assert not untried, "record a sample with these sections in tests/formats/"
+
+
 def test_a_snapshot_of_another_format_is_refused() -> None:
     header = Header(FORMAT, SCHEMA, 1, 0, 0, 0, 0, 0)
     newer = msgspec.structs.replace(header, schema=SCHEMA + 1)
@@ -251,8 +268,8 @@ def test_a_breaker_without_its_instance_is_refused() -> None:
     log = filled()
     ((_, breaker),) = log.machine.state.breakers.items()
     chunks, encode = log.snapshot(), msgspec.msgpack.encode
-    place = chunks.index(encode(Breakers([(CUT_OFF, breaker)])))
-    chunks[place] = encode(Breakers([((CUT_OFF[0], "absent", 1), breaker)]))
+    place = chunks.index(encode(("breakers", [(CUT_OFF, breaker)])))
+    chunks[place] = encode(("breakers", [((CUT_OFF[0], "absent", 1), breaker)]))
 
     with pytest.raises(ValueError, match="a breaker without its instance"):
         restored(chunks)
@@ -268,8 +285,8 @@ def test_a_registration_without_its_instance_is_refused() -> None:
     )
     chunks = log.snapshot()
     encode = msgspec.msgpack.encode
-    place = chunks.index(encode(Leases(leases)))
-    chunks[place] = encode(Leases([moved, *leases[1:]]))
+    place = chunks.index(encode(("leases", leases)))
+    chunks[place] = encode(("leases", [moved, *leases[1:]]))
 
     with pytest.raises(ValueError, match="without its registrations"):
         restored(chunks)

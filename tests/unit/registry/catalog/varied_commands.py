@@ -16,7 +16,7 @@ from tests.support.random_commands import NAMES, RECORDS
 ODD_NAMES = ("web:80", "_web._tcp", "_web._blue")
 # The id of a machine's record follows from its rights, so they never change.
 RIGHTS = dict(zip(RECORDS, (("*",), ("web*",), ("db", "web")), strict=True))
-OUTPUTS = ("", "503", "no space\n  left")
+OUTPUTS = ("", "503", "no space\n  left", "no report yet")
 
 
 class VariedCommands(EveryCommand):

@@ -36,7 +36,7 @@ async def register(
     request = RegistrationRequest(
         name=ServiceName("shop"), host="127.0.0.1", port=port, checks=checks
     )
-    await writer._register(request, may_replace=may_replace)
+    await writer.store(request, may_replace=may_replace)
     return registrar.register
 
 

@@ -57,6 +57,6 @@ async def test_details_have_the_cause_and_its_time() -> None:
 
     fields = render.detailed_fields(instance, None)
 
-    assert list(fields)[-2:] == ["cause", "since"]
+    assert list(fields)[-3:] == ["cause", "cause_kind", "since"]
     assert fields["cause"] == "reported unhealthy by heartbeat"
     assert fields["since"] == "2026-01-22T23:55:00Z"

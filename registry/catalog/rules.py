@@ -1,0 +1,67 @@
+"""The rules that depend on the agreed schema, each under its name. Pure.
+
+Replicas of two versions apply one log, and old logs are replayed. So a new rule begins
+at the entry that agrees on its schema, and the former rule stays for earlier entries.
+Code asks for a rule by its name, and never compares the agreed schema with a number.
+"""
+
+from functools import lru_cache
+from typing import Final
+
+
+class SchemaRules:
+    """Which rules hold once ``schema`` is agreed."""
+
+    def __init__(self, schema: int) -> None:
+        self.schema: Final = schema
+
+        # All spellings of an address are one instance, under its canonical text.
+        self.addresses_by_value: Final = schema >= 6
+        # The command line of 0.1.0, which confirms no backup, refuses a snapshot.
+        self.snapshots_outgrow_first_release: Final = schema >= 6
+        # A lenient check is no longer stored as an ordinary check.
+        self.no_strict_stand_in: Final = schema >= 6
+        # A lenient check is stored as what it is.
+        self.lenient_checks: Final = schema >= 8
+
+        # A registration can be an instance of its own, also at a shared address.
+        self.separate_instances: Final = schema >= 9
+        # Machines have records, and a registration can name its machine.
+        self.machines: Final = schema >= 9
+        # Two services that both live stay at an exclusive address: a heartbeat revives
+        # a replaced registration, and a registration can choose to share.
+        self.address_sharing: Final = schema >= 9
+        # Our own API takes `checks`, and reports of them with a heartbeat.
+        self.native_named_checks: Final = schema >= 9
+        # The bodies of the answers to failing checks are kept.
+        self.check_bodies: Final = schema >= 9
+        # A Register can demand an id that has not even a tombstone.
+        self.unused_ids: Final = schema >= 9
+        # A former leader's verdict is stale if it contradicts newer results.
+        self.refuses_late_verdicts: Final = schema >= 9
+        # An instance that fails its check keeps that cause when its lease ends.
+        self.failure_outlasts_expiry: Final = schema >= 9
+        # After a drain or a maintenance, `since` is the time of the return.
+        self.since_follows_return: Final = schema >= 9
+        # Consul's reads merge all spellings of a name, and their index also follows
+        # machines and the removal of a spelling.
+        self.consul_merged_reads: Final = schema >= 9
+        # A Spring instance is stored under Eureka's id, and not under that of 0.2.0.
+        self.eureka_original_ids: Final = schema >= 9
+
+        # Outages, callers and their traffic are recorded.
+        self.outages: Final = schema >= 11
+        # The end of a registration can say that its program has crashed.
+        self.crashes: Final = schema >= 11
+
+        # No token takes over a name or a tombstone of another token's service.
+        self.guarded_names: Final = schema >= 12
+        # The copies of a sync have a lease only within the rights of its token.
+        self.sync_rights: Final = schema >= 12
+        # A reported failure counts even if its note reads "no report yet".
+        self.any_note_fails: Final = schema >= 12
+        # A snapshot has the agreed schema, and its header counts every section.
+        self.counted_snapshots: Final = schema >= 12
+
+
+rules_of = lru_cache(maxsize=64)(SchemaRules)

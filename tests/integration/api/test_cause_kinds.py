@@ -1,0 +1,55 @@
+"""Every answer with a cause has its kind, and no note passes for another kind."""
+
+import orjson
+import pytest
+
+from registry.catalog.cause_kinds import CauseKind
+from tests.integration.consul.writing.machines import TTL, A, consul_api
+from tests.support.processes.replica import TOP
+
+NOTE = "no report yet"
+CRITICAL = {"CheckID": "service:web", "Name": "ttl", "ServiceID": "web"}
+CRITICAL |= {"Status": "critical", "Output": NOTE}
+ENTRY = {"Node": "n", "Address": A, "Service": {"Service": "web", "Port": 80}}
+
+
+def kinds_in(value):
+    if isinstance(value, dict):
+        own = {value["cause_kind"]} if "cause" in value else set()
+        return own | kinds_in(list(value.values()))
+    return set().union(*map(kinds_in, value)) if isinstance(value, list) else set()
+
+
+async def kinds_at(api, path):
+    return kinds_in(orjson.loads((await api.get(path)).body))
+
+
+@pytest.mark.parametrize("by_catalog", [False, True])
+async def test_a_failure_has_its_kind_in_each_answer_whatever_its_note(by_catalog):
+    async with consul_api() as consul:
+        if by_catalog:
+            await consul.ok("catalog/register", ENTRY | {"Check": CRITICAL})
+        else:
+            await consul.register(Check=TTL)
+            await consul.ok(f"agent/check/fail/service:web?note={NOTE}")
+        api, service_id = consul.api, consul.only().service_id
+
+        for path in (
+            *("/services/web?status=all", "/services/web/registrations", "/outages"),
+            f"/instances/{service_id}",
+        ):
+            assert await kinds_at(api, path) == {"check_failed"}, path
+        for path in ("/history", "/services/web/history", "/why?q=web"):
+            assert await kinds_at(api, path) >= {"waiting", "check_failed"}, path
+        (check,) = await consul.get("health/checks/web")
+        assert (check["Status"], check["Output"]) == ("critical", NOTE)
+
+        await consul.ok("agent/service/deregister/web")
+        assert await kinds_at(api, f"/instances/{service_id}") == {"deregistered"}
+
+
+def test_the_manual_explains_every_kind():
+    page = (TOP / "docs/http-api.md").read_text()
+    section = page.partition("### Causes")[2].partition("###")[0]
+
+    assert [kind for kind in CauseKind if f"`{kind}`" not in section] == []
